@@ -9,16 +9,22 @@ import time
 from swarmpy.core.model.binds import PROJECTS_DIRECTORY
 from swarmpy.errors import AlreadyExists
 from tests.e2e.cluster import until
+from tests.journeys.events import edit_nginx_config
 from tests.journeys.sites import WAIT_S, Site, SwarmSite
 
 DATA = f"{PROJECTS_DIRECTORY}/shop/data"
+FILE = f"{PROJECTS_DIRECTORY}/shop/app.db"
 EDITS = [("compose.yaml", "- data:/data", "- ./data:/data"), ("compose.yaml", "  data:\n", "")]
+EDITS += [
+    ("compose.yaml", "- uploads:/uploads\n", "- uploads:/uploads\n      - ./app.db:/app.db\n")
+]
 
 
 def create_directory(site: Site) -> None:
     """The database's image does not run as root."""
     (site.project / "data").mkdir()
     (site.project / "data").chmod(0o777)
+    (site.project / "app.db").touch()
 
 
 def destroy_and_restore(site: SwarmSite) -> None:
@@ -27,13 +33,15 @@ def destroy_and_restore(site: SwarmSite) -> None:
     repository.mkdir()
     password.write_text("a password for this test")
     site.edit("compose.yaml", "services:\n", "x-swarmpy: {backup: true}\nservices:\n")
-    site.deploy()
+    host.exec("sh", "-c", f"echo rows >{FILE}")
+    deployed = site.swarmpy("stack", "deploy", "-c", str(site.project / "compose.yaml"), "shop")
+    assert re.search(r"at least \d\d+ MiB .*BackupNeedsSpace", deployed.stderr)
     added = site.swarmpy(
         "repository", "add", "main", str(repository), "--password-file", str(password)
     )
     key = re.search(r"SWMBAK-\S+", added.stdout).group()
     began_s = time.time()
-    for name in (DATA, f"{PROJECTS_DIRECTORY}/shop/nginx", "shop_uploads"):
+    for name in (DATA, FILE, f"{PROJECTS_DIRECTORY}/shop/nginx", "shop_uploads"):
         site.swarmpy("volume", "backup", name)
 
     def has_state_backup() -> bool:
@@ -56,3 +64,6 @@ def destroy_and_restore(site: SwarmSite) -> None:
         result = site.cluster.swarmpy(host, *restore, stdin=key, check=False)
         site.note(result.stdout + result.stderr)
         assert (result.returncode, DATA in result.stdout) == (0, True)
+    until(lambda: site.client.sample().serves, WAIT_S, "the restored swarm serves")
+    assert host.exec("cat", FILE).strip() == "rows"
+    edit_nginx_config(site)

@@ -1,12 +1,14 @@
-"""Edits to the mounted configuration that arrive through Git."""
+"""Edits to the mounted configuration that arrive through Git, or after a drain."""
 
 from __future__ import annotations
 
 import shutil
 
+from swarmpy.core.model.binds import PROJECTS_DIRECTORY
+from tests.e2e.cluster import until
 from tests.e2e.hosts import run
-from tests.journeys.events import edit_nginx_config
-from tests.journeys.sites import STACK, Site, SwarmSite
+from tests.journeys.events import drain, edit_nginx_config
+from tests.journeys.sites import STACK, WAIT_S, Site, SwarmSite
 
 
 def commit_nginx_config(site: Site) -> None:
@@ -23,6 +25,14 @@ def commit_nginx_config(site: Site) -> None:
     site.edit("nginx/default.conf", "X-Config 1", "X-Config 2")
     _commit(site)
     site.swarmpy("stack", "follow", STACK, "--now")
+
+
+def drain_and_edit(site: SwarmSite) -> None:
+    drain(site)
+    listing = ("ls", "-A", f"{PROJECTS_DIRECTORY}/{STACK}")
+    until(lambda: not site.host.exec(*listing), WAIT_S, "the old copy is removed")
+    until(lambda: site.client.sample().serves, WAIT_S, "the other node serves")
+    edit_nginx_config(site)
 
 
 def _commit(site: Site) -> str:

@@ -17,7 +17,7 @@ from tests.journeys.daemon_faults import on_a_worker, prevent_start
 from tests.journeys.events import NEXT_RELEASE, bad_release
 from tests.journeys.journey import ROUTE, Journey, Promise
 from tests.journeys.judge import Availability, Outcome
-from tests.journeys.project_edits import commit_nginx_config
+from tests.journeys.project_edits import commit_nginx_config, drain_and_edit
 
 DOWN = Outcome(Availability.DOWN)
 RECOVERS = Outcome(Availability.RECOVERS)
@@ -313,6 +313,14 @@ JOURNEYS = [
         other_nodes=["worker"],
     ),
     Journey(
+        "own-traefik",
+        one_host.add_own_traefik,
+        Promise.SERVING,
+        swarmpy=UNINTERRUPTED,
+        compose=None,
+        other_nodes=["worker"],
+    ),
+    Journey(
         "back-to-compose",
         one_host.move_out_in_and_out,
         Promise.DATA,
@@ -380,16 +388,16 @@ JOURNEYS = [
         "destroyed-host",
         lost_host.destroy_and_restore,
         Promise.PROTECTION | Promise.DATA,
-        swarmpy=RECOVERS,
+        swarmpy=Outcome(Availability.RECOVERS, config=2),
         compose=None,
         edits=lost_host.EDITS,
         prepare=lost_host.create_directory,
     ),
     Journey(
         "drain",
-        events.drain,
+        drain_and_edit,
         Promise.DATA,
-        swarmpy=RECOVERS,
+        swarmpy=Outcome(Availability.RECOVERS, config=2),
         compose=None,
         other_nodes=["worker"],
     ),

@@ -286,7 +286,7 @@ def test_a_deployment_that_a_move_overtakes_does_not_return_to_the_old_copy(simu
         monkeypatch.setattr(StorageBroker, "compare_files", after_the_switch)
         with pytest.raises(grpc.RpcError, match="has just moved"):
             await deploy(shop)
-        assert await deploy(shop) == ([], {})
+        assert await deploy(shop) == ([], {"OtherCopiesUnused": False})
 
     simulate(scenario)
 
