@@ -471,11 +471,11 @@ def _observed_failure(progress: Progress, volumes: Iterable[Volume]) -> SwarmPyE
     for service in sorted(progress.services, key=lambda one: bool(one.dependency_failure)):
         name = service.name
         if service.unplaceable:
-            remedy = "make room or change the service, and deploy again"
+            remedy = "free resources or change the service, and deploy again"
             remedy = "the update continues when a node can run it" if service.is_stalled else remedy
             return CannotBePlaced(
                 f"the new version of {name} was not started: {service.unplaceable}",
-                remedy=f"its running tasks were left alone; {remedy}",
+                remedy=f"its running tasks are unchanged; {remedy}",
             )
         if service.undone:
             message = f"the update of {name} failed and was rolled back: {service.rollout_message}"

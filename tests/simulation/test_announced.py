@@ -49,7 +49,7 @@ def web(version, case):
         ("host", "host ports, UDP and SCTP are not held"),
         ("udp", "host ports, UDP and SCTP are not held"),
         ("port", "may still call port 81"),
-        ("slow", "longer than they are held"),
+        ("slow", "longer than requests are held"),
         ("udp start-first", ""),
         ("ordinary", ""),
     ],
@@ -89,7 +89,7 @@ async def test_a_cron_job_that_is_removed_at_once_is_announced(client, swarm):
     await client.wait_done(await client.deploy(spec))
     assert await warnings_of(client.plan_stack(shop(app(1)))) == []
     [text] = await warnings_of(client.plan_stack(shop(app(2))))
-    assert text.startswith("shop_report: removed at once, also if this deployment fails")
+    assert text.startswith("shop_report will be removed at once, even if this deployment fails")
 
 
 @simulated

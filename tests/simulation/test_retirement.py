@@ -291,7 +291,7 @@ async def test_a_swarm_with_an_older_manager_removes_at_once(scene):
         ("s_other", False),
         ("s_db", False),
     ]
-    assert any(text.startswith("s_db: removed at once") for text in scene.warnings)
+    assert any(text.startswith("s_db will be removed at once") for text in scene.warnings)
     async with scene.swarm.stores()["m1"].update() as tx:
         tx.nodes.delete("m2")
     await scene.swarm.run_for(5)

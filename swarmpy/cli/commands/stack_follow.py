@@ -225,7 +225,7 @@ def follow(
             unset_variables=flags.env_rm or (),
         )
         render.echo(
-            f"{stack} follows nothing, and keeps running"
+            f"{stack} no longer follows a repository; its services keep running"
             if flags.stop
             else _heading(response.source)
         )
@@ -316,9 +316,7 @@ def _until_ready(
                 raise StateConflict(f"{name} was paused during the build", remedy=remedy)
             continue
         if waited_s >= flags.timeout:
-            raise TimedOut(
-                f"{title(commit)} is still waiting", remedy="it is deployed when it can be"
-            )
+            raise TimedOut(f"{title(commit)} is still waiting", remedy="each poll tries it again")
         client.run(asyncio.sleep(delay_s := min(WAITING_POLL_S, flags.timeout - waited_s)))
         awaited, waited_s, response = commit.message, waited_s + delay_s, client.follow_stack(name)
     return response
@@ -381,7 +379,7 @@ def _await_outcome(client: SyncClient, source: GitSource, timeout_s: float) -> N
         rows = client.services(stack=source.name).services
         if commit.state == COMMIT_STATE_IN_PROGRESS and any(phase(x).is_stopped for x in rows):
             render.echo(
-                f"{title(commit)} is deployed, and gets its outcome after: "
+                f"{title(commit)} is deployed, but services are stopped; to start them: "
                 f"swarmpy stack start {source.name}"
             )
             return

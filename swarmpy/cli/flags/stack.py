@@ -131,7 +131,7 @@ def stack_or_project(name: str | None) -> str:
     if not (name := stack_name(paths, os.environ) if paths else os.environ.get(NAME_VARIABLE)):
         raise InvalidInput(
             "no stack was named, and this directory has no Compose file",
-            remedy="name one of: swarmpy stack ls",
+            remedy="name a stack; swarmpy stack ls lists them",
         )
     render.note(f"stack: {name}")
     return name

@@ -172,8 +172,8 @@ def init(flags: InitFlags) -> None:
     render.echo("\nTo add one worker, run this command on another host within an hour:\n")
     render.echo(f"    swarmpy join {address} --token {token.secret}\n")
     render.echo(
-        "Add more nodes with swarmpy token create --role manager|worker, then run "
-        "swarmpy stack deploy."
+        "For each further node, run swarmpy token create --role manager|worker.\n"
+        "To deploy a Compose project, run swarmpy stack deploy in its directory."
     )
     render.echo("To use the docker CLI, run swarmpy docker-context.")
     if settings.kubernetes_port:

@@ -59,4 +59,4 @@ def plain_change(change: StackChange, *, show_values: bool) -> dict[str, object]
 def note_deferred(changes: Iterable[StackChange]) -> None:
     """Print which removals wait for the deployment to succeed."""
     if names := [f"{change.kind} {change.name}" for change in changes if change.deferred]:
-        render.note(f"removed only when the deployment has succeeded: {', '.join(names)}")
+        render.note(f"to be removed once the deployment has succeeded: {', '.join(names)}")

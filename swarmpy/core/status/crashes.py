@@ -166,7 +166,7 @@ def crash_problems(replicas: Replicas, now_ms: int) -> Iterator[Problem]:
         return
     history = _history(service, now_ms)
     if history.is_frequent:
-        cause = f"it has crashed repeatedly within an hour; last, {history.last_crash}"
+        cause = f"it has crashed repeatedly within an hour; last crash: {history.last_crash}"
         remedy = f"swarmpy service ps {name}, and swarmpy service logs {name}"
         yield Problem(SEVERITY_WARNING, "TasksFailing", cause, remedy)
     elif _is_within(history.memory_kill_ms, now_ms, WINDOW_MS):

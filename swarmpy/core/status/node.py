@@ -30,8 +30,8 @@ def node_problems(node: Node) -> Iterator[Problem]:
         cause = f"down since {format_utc_time(status.since_ms)}"
         check = f", and check that {status.address} is reachable" if status.address else ""
         remedy = (
-            f"run swarmpy status on that host{check}; if it is permanently lost, and with it the "
-            f"data of its volumes: {removal_commands(node)}"
+            f"run swarmpy status on that host{check}; if it is permanently lost, remove it, "
+            f"which gives up the data on it: {removal_commands(node)}"
         )
         detail = f": {status.message}" if status.message else ""
         yield Problem(SEVERITY_CRITICAL, "NodeDown", cause + detail, remedy)

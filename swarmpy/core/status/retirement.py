@@ -6,7 +6,7 @@ from swarmpy.core.status.problem import Problem
 from swarmpy.pb.monitoring_pb2 import SEVERITY_WARNING
 from swarmpy.pb.objects_pb2 import Service
 
-WAITS = "its file no longer has it; it is removed when the stack's deployment has succeeded"
+WAITS = "it is no longer in the stack's file, and is removed once a deployment succeeds"
 
 
 def removal_problems(service: Service) -> list[Problem]:

@@ -164,9 +164,9 @@ def _report_changes(added: AddUserResponse, *, chose_level: bool) -> None:
     elif added.changed_pod_security:
         render.note(
             f"Set the pod security level of namespace {namespace} to {added.pod_security}, because "
-            "without a level, edit amounts to root on every node. It refuses privileged "
-            "containers, host ports and host paths outside the stack's own directory, also from "
-            "administrators. To choose the level: --pod-security"
+            "the role edit would otherwise give root on every node. This level refuses privileged "
+            "containers, host ports and host paths outside the stack's own directory, even from "
+            "administrators. To choose another level, use --pod-security."
         )
 
 

@@ -34,7 +34,7 @@ EARLIER_DIRECTORY_UNUSED = risk(
 )
 EARLIER_DIRECTORY_REUSED = warning(
     "EarlierDirectoryReused",
-    "{object}: it is {path} on {node}, where an earlier deployment left data",
+    "{object} is {path} on {node}, where an earlier deployment left data",
     "to start without that data, remove the stack and rename the directory",
 )
 DEVICE_FOUND = note("DeviceFound", "{object} will run on {nodes}, for {devices}")

@@ -16,7 +16,7 @@ STANDBY_NEEDS_NODE = warning(
 STANDBY_NAME_TAKEN = warning(
     "StandbyNameTaken",
     "volume {object} gets no standby copy, because every other node has other data under its name",
-    "if that can be lost, run there: docker volume rm {engine_name}",
+    "if you do not need that data, run on such a node: docker volume rm {engine_name}",
 )
 FAILOVER_NEEDS_OTHER_DATA = risk(
     "FailoverNeedsOtherData",
@@ -58,8 +58,8 @@ BACKUP_PLANNED = note(
 )
 STACK_BACKUP_PLANNED = note(
     "StackBackupPlanned",
-    "the backups of stack {object} include its anonymous volumes, and double the disk space of its "
-    "data: each volume and directory gets a second copy on its node",
+    "the backups of stack {object} include its anonymous volumes; each volume and directory gets "
+    "a second copy on its node, so the data needs twice the disk space",
 )
 BACKUP_NEEDS_SPACE = note(
     "BackupNeedsSpace", "the backups of stack {object} need at least {size_mib} MiB more on {node}"
@@ -67,13 +67,13 @@ BACKUP_NEEDS_SPACE = note(
 STANDBY_PLANNED = note(
     "StandbyPlanned",
     "volume {object} is copied to a standby node every {interval_s} s, and fails over "
-    "{when_text}; if its node is lost, so are the writes after the last copy",
+    "{when_text}; a failed node loses the writes after the last copy",
 )
 ROLLBACK_KEEPS_PROTECTION = note(
     "RollbackKeepsProtection",
     "volume {object} keeps its current {settings} settings, which a rollback never "
     "changes{lacking_text}",
-    "to change them, deploy a file",
+    "to change them, deploy a Compose file with other settings",
 )
 LESS_PROTECTION = risk(
     "LessProtection",
@@ -112,7 +112,7 @@ DATA_MAY_PREDATE_MIGRATION = warning(
     "that again: {command}",
 )
 VOLUME_KEEPS_PROTECTION = warning(
-    "VolumeKeepsProtection", "volume {object} keeps its {setting}", "to end that, deploy a file"
+    "VolumeKeepsProtection", "volume {object} keeps its {setting}", "deploy a file to remove it"
 )
 BACKUP_STOPPED = risk(
     "BackupStopped",

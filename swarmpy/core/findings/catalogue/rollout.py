@@ -14,7 +14,7 @@ WAITS_FOR_MIGRATION = note(
 )
 REMOVED_AT_ONCE = note(
     "RemovedAtOnce",
-    "{objects}: removed at once, also if this deployment fails",
+    "{objects} will be removed at once, even if this deployment fails",
     "swarmpy stack rollback undoes that",
 )
 OUTCOME_NOT_AWAITED = warning(
@@ -73,13 +73,13 @@ STOP_DURING_UPDATE = risk(
     "to avoid that: swarmpy service rollback {object}",
 )
 STACK_STAYS_STOPPED = warning(
-    "StackStaysStopped", "{objects} will stay stopped until: swarmpy stack start"
+    "StackStaysStopped", "{objects} will stay stopped until you run: swarmpy stack start"
 )
 UPDATE_INTERRUPTS_MIGRATION = risk(
     "UpdateInterruptsMigration", "this update stops the migration {object}, which is still running"
 )
 SERVICE_STAYS_STOPPED = warning(
-    "ServiceStaysStopped", "{object} stays stopped until: swarmpy service start {object}"
+    "ServiceStaysStopped", "{object} stays stopped until you run: swarmpy service start {object}"
 )
 RUNS_OVERLAP = risk(
     "RunsOverlap",

@@ -89,8 +89,8 @@ VOLUME_BOUND = note(
 )
 REPLICAS_SHARE_NODE = note(
     "ReplicasShareNode",
-    "volume {object} is bound to {nodes_text}; {services} will run there, with all replicas",
-    "for a copy on each node, set its x-swarmpy to {{scope: node}}",
+    "volume {object} is bound to {nodes_text}; all replicas of {services} will run there",
+    "for a copy on each node, add x-swarmpy: {{scope: node}} to the volume",
 )
 VOLUME_PER_NODE = note(
     "VolumePerNode",

@@ -22,7 +22,7 @@ TARGET_PORT_CHANGED = warning(
 START_EXCEEDS_HOLD = warning(
     "StartExceedsHold",
     "requests to {object} can fail during this update, because its last start took {seconds_text} "
-    "s, longer than they are held",
+    "s, which is longer than requests are held",
     "raise x-swarmpy.hold",
 )
 CONNECTIONS_CLOSED = note(
@@ -38,7 +38,7 @@ HOST_SHARED = warning(
 ROUTE_GETS_NO_REQUESTS = warning(
     "RouteGetsNoRequests",
     "{owner} also serves {hosts_text}; this stack gets no requests for {urls} until that route is "
-    "removed, or its own has a higher priority",
+    "removed, or you give this stack's route a higher priority",
 )
 HOST_RELEASED = warning(
     "HostReleased",

@@ -380,7 +380,7 @@ def test_another_checkout_finds_the_data_after_a_removal(world, first_host, seco
         world.paths[second_host][str(world.project / "data")] = EMPTY
     again = world.deploy(service("'./data:/d'"))
     assert (again.spec, again.create) == (first.spec, {})
-    warning = f"./data: it is {path} on {node_id}, where an earlier deployment left data"
+    warning = f"./data is {path} on {node_id}, where an earlier deployment left data"
     assert [text.partition(";")[0] for text in warnings(again)] == [warning] * bool(first_host)
     assert warnings(world.plan(service("'./data:/d'"))) == []
 
