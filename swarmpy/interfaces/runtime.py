@@ -120,6 +120,9 @@ class DiskSpace:
 class DataBaseline(Protocol):
     """The state of a task's data at one time."""
 
+    async def dump(self) -> bytes:
+        """Return what `Runtime.data_baseline` loads, also in another process."""
+
     async def compare(self, shared_targets: Collection[str]) -> DataChanges:
         """Return what has changed since, except owners, modes and files added at `shared_targets`.
 
@@ -233,8 +236,8 @@ class Runtime(Protocol):
             EngineUnavailable: the engine does not answer, or the task has no container.
         """
 
-    async def data_baseline(self, task: Task) -> DataBaseline:
-        """Record the state of the data that a prepared task can write.
+    async def data_baseline(self, task: Task, saved: bytes = b"") -> DataBaseline:
+        """Record the state of the data that a prepared task can write, or load a `saved` one.
 
         Raises:
             OSError, WrongState, EngineUnavailable: its files cannot be observed.

@@ -240,6 +240,9 @@ class MemoryBaseline:
         self._exempt, self._exempt_before = exempt, exempt()
         self._mounts = [(target, dict(files), files) for target, files in mounts]
 
+    async def dump(self) -> bytes:
+        return b"in FakeMounts.baselines"
+
     async def compare(self, shared_targets: Collection[str]) -> DataChanges:
         changed = [
             f"{target}/{name}"
@@ -263,6 +266,7 @@ class FakeMounts:
         self._clock = clock
         self._check_available = check_available
         self._containers: dict[FakeContainer, ContainerStorage] = {}
+        self.baselines: dict[str, MemoryBaseline] = {}
         self._volume_count = 0
         self._ephemeral: dict[str, dict[str, Files]] = {}
         """By task id and source."""

@@ -293,9 +293,11 @@ class FakeRuntime:
             if (source := shared_source(own, self._mounts.sources(fake)))
         ]
 
-    async def data_baseline(self, task: Task) -> DataBaseline:
-        self._check_available()
-        return self._mounts.baseline(self._task_containers(task.id))
+    async def data_baseline(self, task: Task, saved: bytes = b"") -> DataBaseline:
+        if not saved:
+            self._check_available()
+            self._mounts.baselines[task.id] = self._mounts.baseline(self._task_containers(task.id))
+        return self._mounts.baselines[task.id]
 
     async def start(self, task_id: str, container: str = "") -> Container:
         fake = self._require(task_id, container)

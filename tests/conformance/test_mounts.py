@@ -414,5 +414,6 @@ async def changes_are_observed_at_every_kind_of_written_mount(host):
     for target in ("/image", "/path", "/volume", "/memory"):
         await host.write(task, target, {"row": b"2"})
     await host.stop(task)
+    baseline = await host.runtime.data_baseline(task, await baseline.dump())
     assert sorted((await baseline.compare(())).files) == ["/image/row", "/path/row", "/volume/row"]
     assert len((await baseline.compare(["/image", "/path"])).files) == 2

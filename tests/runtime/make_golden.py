@@ -1,8 +1,9 @@
-"""Writes the golden project directory, delivery record and staging marker.
+"""Writes the golden project directory, delivery record, staging marker and data baseline.
 
 Run it once per version: python -m tests.runtime.make_golden
 """
 
+import asyncio
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
@@ -11,6 +12,7 @@ from swarmpy.core.storage.binds.delivery import listing
 from swarmpy.pb.binds_pb2 import FileTree, FileTreeEntry
 from swarmpy.runtime.storage.delivery import RECORD_VERSION, _Directory
 from swarmpy.runtime.storage.volume_data.staging import StagingCopy
+from swarmpy.runtime.storage.file_changes import FORMAT, FileBaseline
 
 GOLDEN = Path(__file__).with_name("golden")
 
@@ -36,6 +38,13 @@ def main() -> None:
         [link] = Path(directory).glob("keep.*")
         if not (path := GOLDEN / f"{link.name}.target").exists():
             path.write_text(str(link.readlink()))
+    if not (path := GOLDEN / f"baseline.v{FORMAT}.json").exists():
+        with TemporaryDirectory() as root:
+            Path(root, "d").mkdir()
+            Path(root, "d/row").write_text("1\n")
+            Path(root, "link").symlink_to("../outside")
+            baseline = asyncio.run(FileBaseline.take([("/data", root)]))
+            path.write_bytes(asyncio.run(baseline.dump()).replace(root.encode(), b"ROOT"))
 
 
 if __name__ == "__main__":

@@ -5,6 +5,7 @@ import sqlite3
 import subprocess
 import time
 from contextlib import closing
+from pathlib import Path
 
 import pytest
 
@@ -39,6 +40,7 @@ def run(script, directory):
 async def changed(data, script, shared=()):
     baseline = await FileBaseline.take([("/data", str(data))])
     run(script, data)
+    baseline = await FileBaseline.take([], saved=await baseline.dump())
     changes = await baseline.compare(shared)
     assert not changes.error
     return sorted(name.removeprefix("/data/") for name in changes.files)
@@ -97,10 +99,22 @@ async def test_a_mounted_sqlite_file(data, sql, files):
     assert (await baseline.compare(())).files == files
 
 
-async def test_a_clock_step_makes_the_changes_unknown(data, monkeypatch):
+async def test_a_stored_baseline_is_read_unless_its_format_is_later(data):
+    saved = (Path(__file__).parent / "golden" / "baseline.v1.json").read_bytes()
+    baseline = await FileBaseline.take([], saved=saved.replace(b"ROOT", bytes(data)))
+    assert not (await baseline.compare(())).ByteSize()
+    run("echo 2 >d/row", data)
+    assert (await baseline.compare(())).files == ["/data/d/row"]
+    with pytest.raises(OSError, match="later release"):
+        await FileBaseline.take([], saved=b"[2" + saved[2:])
+
+
+@pytest.mark.parametrize("entries", [0, 100])
+async def test_only_an_incomplete_baseline_needs_a_steady_clock(data, monkeypatch, entries):
+    monkeypatch.setattr(file_changes, "MAX_ENTRIES", entries)
     baseline, now_ns = await FileBaseline.take([("/data", str(data))]), time.time_ns
     monkeypatch.setattr(time, "time_ns", lambda: now_ns() - 60 * 10**9)
-    assert "clock" in (await baseline.compare(())).error
+    assert ("clock" in (await baseline.compare(())).error) == (not entries)
 
 
 @pytest.mark.parametrize(("name", "value"), [("COMPARISON_S", -1), ("LOCAL_FILE_SYSTEMS", ())])

@@ -130,18 +130,23 @@ async def test_a_good_deployment_compares_nothing(client, swarm):
     assert checks == {1: 0, 2: DATA_CHECK_PENDING, 3: DATA_CHECK_PENDING}
 
 
+@pytest.mark.parametrize("converts", [False, True])
+@pytest.mark.parametrize("event", ["stop", "crash"])
 @simulated
-async def test_a_restarted_daemon_does_not_know_the_changes(client, swarm):
+async def test_a_restarted_daemon_knows_the_changes(client, swarm, event, converts):
+    writes(swarm, run=int(converts))
     await deploy(client, app(1, data=True))
     await client.deploy(shop(never_ready()))
     await swarm.run_for(8)
     [node] = (name for name, host in swarm.hosts.items() if host.running())
-    await swarm.stop(node)
+    await getattr(swarm, event)(node)
     swarm.restart(node)
     await swarm.run_for(40)
     [task] = filter(is_live, swarm.newest_view().tasks)
-    assert task.spec_version == 2
-    assert assess(swarm.newest_view().services.resolve("shop_web"), [task], {}).obstacle.error
+    view = swarm.newest_view()
+    changes = assess(view.services.resolve("shop_web"), view.tasks, {}).obstacle
+    found = task.spec_version, changes and changes.files
+    assert found == ((2, ["/data/row"]) if converts else (1, None))
 
 
 def test_the_operator_notices_an_old_version_on_converted_data(monkeypatch):

@@ -76,11 +76,8 @@ async def test_the_changed_services_return_with_dependents_first(client, swarm):
 
 @simulated
 async def test_a_new_leader_finishes_the_rollback(client, swarm):
-    """The data is on w1, because a node whose daemon restarts cannot compare it."""
-    await release(client, on("w1", app(1, data=True)), worker(1))
-    await client.deploy(
-        shop(on("w1", app(2, data=True, stop_s=5)), bad_worker()), rollback_on_failure=True
-    )
+    await release(client, app(1, data=True), worker(1))
+    await client.deploy(shop(app(2, data=True, stop_s=5), bad_worker()), rollback_on_failure=True)
     await swarm.until(lambda: len(runs(swarm, "web:1")) > 1, 60, "the rollback begins")
     await swarm.stop("m1")
     swarm.restart("m1")

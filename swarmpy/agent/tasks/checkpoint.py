@@ -21,6 +21,7 @@ from swarmpy.security.sealed import FileCipher
 log = structlog.get_logger()
 
 SUFFIX = ".task"
+BASELINE_SUFFIX = ".baseline"
 
 
 class TaskCheckpoints:
@@ -65,9 +66,21 @@ class TaskCheckpoints:
         path, plain = self._path(task.id), task.SerializeToString(deterministic=True)
         self._disk.replace(path, self._seal.encrypt(plain, path.name))
 
-    def remove(self, task_id: str) -> None:
-        self._disk.remove(self._path(task_id))
+    def write_baseline(self, task_id: str, data: bytes) -> None:
+        path = self._path(task_id, BASELINE_SUFFIX)
+        self._disk.replace(path, self._seal.encrypt(data, path.name))
 
-    def _path(self, task_id: str) -> Path:
+    def read_baseline(self, task_id: str) -> bytes:
+        """Return the state of a task's data before its start, or b"" if that is unreadable."""
+        path = self._path(task_id, BASELINE_SUFFIX)
+        try:
+            return self._seal.decrypt(self._disk.read(path), path.name)
+        except (OSError, StorageCorrupt):
+            return b""
+
+    def remove(self, task_id: str, suffix: str = SUFFIX) -> None:
+        self._disk.remove(self._path(task_id, suffix))
+
+    def _path(self, task_id: str, suffix: str = SUFFIX) -> Path:
         assert task_id.isalnum(), "the task id is used as a file name"
-        return self._directory / f"{task_id}{SUFFIX}"
+        return self._directory / f"{task_id}{suffix}"

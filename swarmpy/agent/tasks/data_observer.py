@@ -5,45 +5,43 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Iterable
 
+from swarmpy.agent.tasks.checkpoint import TaskCheckpoints
 from swarmpy.core.model.pod import mount_path
 from swarmpy.core.storage.model import data_of, written_keys
 from swarmpy.errors import SwarmPyError
-from swarmpy.interfaces.runtime import DataBaseline, Runtime
+from swarmpy.interfaces.runtime import Runtime
 from swarmpy.pb.objects_pb2 import DataChanges, Task
 
 BASELINE_TIMEOUT_S = 2.0
 COMPARISON_TIMEOUT_S = 10.0
-KEEP_S = 1200.0
-"""How long a baseline stays in memory: beyond the default progress deadline and probation."""
+OBSERVED_MS = 1_200_000
+"""Beyond this run time, probation is over, and a comparison would only delay a restart."""
 
 
 class DataObserver:
-    def __init__(self) -> None:
-        self._baseline: DataBaseline | None = None
-        self._error = "the node's daemon has restarted meanwhile"
-        self._expiry: asyncio.TimerHandle | None = None
+    """The baseline is on disk, so that it outlasts a restart of the daemon or the host."""
 
-    async def begin(self, task: Task, runtime: Runtime) -> None:
+    def __init__(self, task: Task, runtime: Runtime, checkpoints: TaskCheckpoints) -> None:
+        self._runtime, self._checkpoints = runtime, checkpoints
+        self._unsaved, self._error = b"", "the node has no record of the earlier files"
+        self.has_begun = task.HasField("data_watch") and bool(checkpoints.read_baseline(task.id))
+
+    async def begin(self, task: Task) -> None:
         """Take the baseline. None of the task's containers may have started."""
+        self.has_begun = True
         try:
             async with asyncio.timeout(BASELINE_TIMEOUT_S):
-                self._baseline = await runtime.data_baseline(task)
+                self._unsaved = await (await self._runtime.data_baseline(task)).dump()
+            self._checkpoints.write_baseline(task.id, self._unsaved)
+            self._unsaved = b""
         except (SwarmPyError, OSError) as error:
             self._error = _describe(error)
-        self._expiry = asyncio.get_running_loop().call_later(KEEP_S, self.end)
 
-    @property
-    def has_begun(self) -> bool:
-        return self._expiry is not None
-
-    def end(self) -> None:
-        self._baseline, self._error = None, "the task has outlasted the observation"
-        if self._expiry is not None:
-            self._expiry.cancel()
-
-    async def changes(self, task: Task, running: Iterable[Task]) -> DataChanges:
+    async def changes(self, task: Task, running: Iterable[Task], ran_ms: int) -> DataChanges:
         """Compare the files with the baseline. `running` are the node's running tasks."""
-        if self._baseline is None:
+        if ran_ms > OBSERVED_MS:
+            return DataChanges(error="the task has outlasted the observation")
+        if not (saved := self._unsaved or self._checkpoints.read_baseline(task.id)):
             return DataChanges(error=self._error)
         versions = task.data_watch.previous_versions
         previous = (one for one in running if versions.get(one.service_id) == one.spec_version)
@@ -51,7 +49,8 @@ class DataObserver:
         shared = {x.mount.target for x in data_of(task.spec) if _identity(task, x.key) in used}
         try:
             async with asyncio.timeout(COMPARISON_TIMEOUT_S):
-                return await self._baseline.compare(set(map(mount_path, shared)))
+                baseline = await self._runtime.data_baseline(task, saved)
+                return await baseline.compare(set(map(mount_path, shared)))
         except (SwarmPyError, OSError) as error:
             return DataChanges(error=_describe(error))
 

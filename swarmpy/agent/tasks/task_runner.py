@@ -18,7 +18,7 @@ from swarmpy.agent.storage.leases.lazy import Leases
 from swarmpy.agent.storage.start_gate import StartGate
 from swarmpy.agent.storage.volume_guard import GUARDED_STEPS, VolumeGuard
 from swarmpy.agent.swarm_time import SwarmTime
-from swarmpy.agent.tasks.checkpoint import TaskCheckpoints
+from swarmpy.agent.tasks.checkpoint import BASELINE_SUFFIX, TaskCheckpoints
 from swarmpy.agent.tasks.data_observer import DataObserver
 from swarmpy.agent.tasks.dependencies import DependencyCache, prepare
 from swarmpy.agent.tasks.drain import RequestCheck
@@ -144,7 +144,7 @@ class TaskRunner:
         self._shutdown: asyncio.Event | None = None
         """Exists once the task is to stop for a host shutdown, and is set when it has."""
         self._wakeup = asyncio.Event()
-        self._data = DataObserver()
+        self._data = DataObserver(task, context.runtime, context.checkpoints)
         self._requests = RequestCheck(context.read_connections)
         self._needs_sandbox = needs_sandbox(task.spec)
         self._pod_executor = PodExecutor(
@@ -274,7 +274,6 @@ class TaskRunner:
         """Remove the task's secrets now: its exited containers stay, but only for their logs."""
         if self._has_files and self.status.state > TASK_STATE_RUNNING:
             self._has_files = False
-            self._data.end()
             self._context.runtime.remove_files(self._task.id)
             await self._context.deliveries.after_end(self._task)
 
@@ -515,7 +514,7 @@ class TaskRunner:
             has_run = any(one.run_id for one in self._containers() if one.name != SANDBOX)
             has_data = written_targets(task.spec) or keeps_anonymous_volumes(task, observed)
             if has_data and not has_run:
-                await self._data.begin(task, self._context.runtime)
+                await self._data.begin(task)
                 return True
         is_due = task.data_watch.is_requested and self.status.data_check == DATA_CHECK_PENDING
         if not (is_due and self.is_wanted) or isinstance(step, Report | Stop):
@@ -553,7 +552,9 @@ class TaskRunner:
     async def _data_changes(self) -> DataChanges:
         others = (one for one in self._context.gate.tasks.values() if one is not self)
         running = [one.assigned for one in others if one.status.state == TASK_STATE_RUNNING]
-        return await self._data.changes(self._task, running)
+        started_ms = self.status.started_at_ms
+        ran_ms = started_ms and self._context.time.now_ms() - started_ms
+        return await self._data.changes(self._task, running, ran_ms)
 
     # --- reporting
 
@@ -610,6 +611,8 @@ class TaskRunner:
         self._context.reporter.forget(self._task.id)
         while True:
             try:
+                if self._data.has_begun or self.status.data_check:
+                    self._context.checkpoints.remove(self._task.id, BASELINE_SUFFIX)
                 self._context.checkpoints.remove(self._task.id)
             except OSError as error:
                 log.warning("task_not_removed", task=self._task.id, error=str(error))

@@ -280,17 +280,17 @@ class DockerRuntime:
             "list containers", lambda client: find_mount_conflicts(client, own)
         )
 
-    async def data_baseline(self, task: Task) -> DataBaseline:
+    async def data_baseline(self, task: Task, saved: bytes = b"") -> DataBaseline:
         from swarmpy.runtime.storage.delivery import data_paths  # noqa: PLC0415
         from swarmpy.runtime.storage.file_changes import FileBaseline  # noqa: PLC0415
 
         mounts = []
-        for name in await self._containers.names(task.id) or [""]:
+        for name in () if saved else await self._containers.names(task.id) or [""]:
             inspected = await self._containers.inspect_existing(task.id, name)
             mounts += await written_paths(self._engine, task.spec, inspected)
         own = {one.source: one.project for one in delivered_mounts(task.spec)}
         return await FileBaseline.take(
-            mounts, lambda: {os.path.realpath(path): data_paths(path, own[path]) for path in own}
+            mounts, lambda: {os.path.realpath(x): data_paths(x, own[x]) for x in own}, saved
         )
 
     async def start(self, task_id: str, container: str = "") -> Container:

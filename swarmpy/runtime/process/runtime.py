@@ -306,7 +306,7 @@ class ProcessRuntime:
                 )
         return conflicts
 
-    async def data_baseline(self, task: Task) -> DataBaseline:
+    async def data_baseline(self, task: Task, saved: bytes = b"") -> DataBaseline:
         from swarmpy.runtime.storage.file_changes import FileBaseline  # noqa: PLC0415
 
         mounts = [
@@ -314,7 +314,7 @@ class ProcessRuntime:
             for directory in directories_of(self._root, task.id)
             for target in written_targets(directory.task().spec)
         ]
-        return await FileBaseline.take(mounts)
+        return await FileBaseline.take(mounts, saved=saved)
 
     async def recreate(self, container: Container) -> bool:
         del container

@@ -11,6 +11,7 @@ from __future__ import annotations
 import asyncio
 import errno
 import hashlib
+import json
 import os
 import stat
 import time
@@ -25,6 +26,7 @@ from swarmpy.pb.objects_pb2 import DataChanges
 from swarmpy.runtime.storage.survey import MOUNTS, file_system_type
 from swarmpy.runtime.storage.volume_tree import HANDLE, descriptor_path
 
+FORMAT: Final = 1
 BASELINE_S: Final = 0.25
 COMPARISON_S: Final = 9.0
 MAX_ENTRIES: Final = 20_000
@@ -69,11 +71,30 @@ class FileBaseline:
         self._digests: dict[str, bytes] = {}
 
     @classmethod
-    async def take(cls, mounts: Sequence[tuple[str, str]], narrow: Narrow = dict) -> FileBaseline:
+    async def take(
+        cls, mounts: Sequence[tuple[str, str]], narrow: Narrow = dict, saved: bytes = b""
+    ) -> FileBaseline:
         """`mounts` are pairs of a target and a host path. Raises OSError."""
         baseline = cls(narrow)
-        await asyncio.to_thread(baseline._record, mounts)
+        await asyncio.to_thread(
+            lambda: baseline._load(saved) if saved else baseline._record(mounts)
+        )
         return baseline
+
+    async def dump(self) -> bytes:
+        header = [FORMAT, self._since_ns, self._offset_ns, self._roots, self._watched]
+        files = [self._entries, sorted(self._listed), self._digests]
+        return (await asyncio.to_thread(json.dumps, header + files, default=bytes.hex)).encode()
+
+    def _load(self, saved: bytes) -> None:
+        version, *header, entries, listed, digests = json.loads(saved)
+        if version != FORMAT:
+            raise OSError(errno.ENOTSUP, "a later release has recorded the earlier files")
+        self._since_ns, self._offset_ns, self._roots, self._watched = header
+        for path, (inode, mode, owner, *rest) in entries.items():
+            self._entries[path] = Entry(tuple(inode), mode, tuple(owner), *rest)
+        self._listed = set(listed)
+        self._digests = {path: bytes.fromhex(text) for path, text in digests.items()}
 
     async def compare(self, shared_targets: Collection[str]) -> DataChanges:
         return await asyncio.to_thread(self._compare, shared_targets)
@@ -105,8 +126,10 @@ class FileBaseline:
                 if len(changes.files) == MAX_NAMED_FILES:
                     return changes
         low_ns, high_ns = _clock_offset_ns()
-        if low_ns > self._offset_ns[1] or high_ns < self._offset_ns[0]:
-            changes.error = "the node's clock was set meanwhile"
+        directories = {path for path, one in self._entries.items() if stat.S_ISDIR(one.mode)}
+        has_stepped = low_ns > self._offset_ns[1] or high_ns < self._offset_ns[0]
+        if has_stepped and directories - self._listed:  # a complete baseline needs no clock
+            changes.error = "the node has rebooted or its clock was set meanwhile"
         return changes
 
     def _changed(self, root: str, deadline_s: float, *, may_grow: bool) -> Iterator[str]:
