@@ -3456,6 +3456,9 @@ class RemovedServices(_message.Message):
     SERVICES_FIELD_NUMBER: _builtins.int
     ROUTES_FIELD_NUMBER: _builtins.int
     VOLUME_IDS_FIELD_NUMBER: _builtins.int
+    NETWORKS_FIELD_NUMBER: _builtins.int
+    CRON_JOBS_FIELD_NUMBER: _builtins.int
+    DEPLOYED_CRON_JOBS_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def services(self) -> _containers.RepeatedCompositeFieldContainer[Global___Service]: ...
     @_builtins.property
@@ -3466,16 +3469,27 @@ class RemovedServices(_message.Message):
     def volume_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """the data of those services"""
 
+    @_builtins.property
+    def networks(self) -> _containers.RepeatedCompositeFieldContainer[Global___Network]: ...
+    @_builtins.property
+    def cron_jobs(self) -> _containers.RepeatedCompositeFieldContainer[Global___CronJob]:
+        """Set with the deployment, if it changes cron jobs: all the stack's, before and after it."""
+
+    @_builtins.property
+    def deployed_cron_jobs(self) -> _containers.RepeatedCompositeFieldContainer[Global___CronJob]: ...
     def __init__(
         self,
         *,
         services: _abc.Iterable[Global___Service] | None = ...,
         routes: _abc.Iterable[Global___Route] | None = ...,
         volume_ids: _abc.Iterable[_builtins.str] | None = ...,
+        networks: _abc.Iterable[Global___Network] | None = ...,
+        cron_jobs: _abc.Iterable[Global___CronJob] | None = ...,
+        deployed_cron_jobs: _abc.Iterable[Global___CronJob] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["routes", b"routes", "services", b"services", "volume_ids", b"volume_ids"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cron_jobs", b"cron_jobs", "deployed_cron_jobs", b"deployed_cron_jobs", "networks", b"networks", "routes", b"routes", "services", b"services", "volume_ids", b"volume_ids"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -3486,7 +3500,6 @@ class StackRollback(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     SERVICES_FIELD_NUMBER: _builtins.int
-    CRON_JOBS_FIELD_NUMBER: _builtins.int
     IS_ONE_WAY_FIELD_NUMBER: _builtins.int
     ONLY_FAILED_FIELD_NUMBER: _builtins.int
     IS_RUNNING_FIELD_NUMBER: _builtins.int
@@ -3500,15 +3513,10 @@ class StackRollback(_message.Message):
     """what serves; set when the rollback has ended"""
     @_builtins.property
     def services(self) -> _containers.RepeatedCompositeFieldContainer[Global___ChangedService]: ...
-    @_builtins.property
-    def cron_jobs(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """the names of those that it changed; they are not rolled back"""
-
     def __init__(
         self,
         *,
         services: _abc.Iterable[Global___ChangedService] | None = ...,
-        cron_jobs: _abc.Iterable[_builtins.str] | None = ...,
         is_one_way: _builtins.bool = ...,
         only_failed: _builtins.bool = ...,
         is_running: _builtins.bool = ...,
@@ -3516,7 +3524,7 @@ class StackRollback(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cron_jobs", b"cron_jobs", "is_one_way", b"is_one_way", "is_running", b"is_running", "only_failed", b"only_failed", "services", b"services", "summary", b"summary"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["is_one_way", b"is_one_way", "is_running", b"is_running", "only_failed", b"only_failed", "services", b"services", "summary", b"summary"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

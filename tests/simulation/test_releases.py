@@ -4,6 +4,7 @@ import pytest
 
 from swarmpy.errors import CannotBePlaced, NotFound, Unhealthy
 from swarmpy.manager.dispatcher import balancers
+from swarmpy.pb.types_pb2 import PUBLISH_MODE_HOST
 from swarmpy.rpc import call_warnings
 from tests.client.test_wait import simulated
 from tests.simulation.test_fallback import writes
@@ -305,8 +306,11 @@ async def test_a_removed_service_does_not_return_to_what_another_one_uses(client
     assert "stack rollback" in (await client.stack_revisions("shop"))[-1].outcome_message
 
 
+@pytest.mark.parametrize("data", [True, False], ids=["data", "host port"])
 @simulated
-async def test_the_name_of_a_renamed_service_leads_to_its_successor(client, swarm, monkeypatch):
+async def test_the_name_of_a_renamed_service_leads_to_its_successor(
+    client, swarm, monkeypatch, data
+):
     sent, compute = {}, balancers.compute_endpoints
 
     def record(view, key, nodes):
@@ -316,7 +320,9 @@ async def test_the_name_of_a_renamed_service_leads_to_its_successor(client, swar
     monkeypatch.setattr(balancers, "compute_endpoints", record)
 
     def stack(version, name):
-        spec = shop(app(version, start_s=30), app(1, name=name, data=True, start_s=6))
+        spec = shop(app(version, start_s=30), app(1, name=name, data=data, start_s=6))
+        if not data:
+            published(spec.services[1]).endpoint.ports[0].mode = PUBLISH_MODE_HOST
         spec.networks.add(name="shop_default")
         for one in spec.services:
             on("m1", one).task.networks.add(network="shop_default")

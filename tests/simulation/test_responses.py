@@ -120,3 +120,13 @@ async def test_errors_with_another_cause_are_only_a_problem(site, cause):
     assert site.state() == ("succeeded", "web:2")
     [web] = site.swarm.newest_view().services.by("name", "shop_web")
     assert web.error_responses.errors == web.error_responses.requests > 0
+
+
+@pytest.mark.parametrize(("before_s", "image"), [(1, "web:2"), (4, "web:1")])
+@simulated
+async def test_a_handful_of_successes_is_no_baseline(site, before_s, image):
+    await site.release(app(1), wait_s=0)
+    await site.swarm.run_for(6)
+    await site.send(before_s)
+    await site.release(app(2), wait_s=70)
+    assert serving(site.swarm) == [image]

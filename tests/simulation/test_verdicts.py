@@ -509,12 +509,14 @@ async def test_a_proxy_is_not_switched_to_a_new_backend_that_has_merely_started(
     assert serving(swarm, "proxy") == ["proxy:2"]
 
 
-@pytest.mark.parametrize("change", ["database", "network", "ciphertext"])
+@pytest.mark.parametrize("change", ["database", "split", "network", "ciphertext"])
 @simulated
 async def test_what_fails_requests_between_services_is_announced(client, swarm, change):
     def stack(database, network):
         user, db = app(1), app(1, name=database)
         db.endpoint.ports.add(target=80, published=8080, mode=PUBLISH_MODE_HOST)
+        owner = user if (change, database) == ("split", "pg") else db
+        owner.endpoint.ports.add(target=81, published=8081, mode=PUBLISH_MODE_HOST)
         user.depends_on.add(service=db.name)
         for spec in (user, db):
             spec.task.networks.add(network=network)
@@ -522,15 +524,17 @@ async def test_what_fails_requests_between_services_is_announced(client, swarm, 
 
     await client.wait_done(await client.deploy(stack("db", "shop_a")))
     new = stack(
-        "pg" if change == "database" else "db", "shop_b" if change == "network" else "shop_a"
+        "pg" if change in {"database", "split"} else "db",
+        "shop_b" if change == "network" else "shop_a",
     )
     if change == "ciphertext":
         new.services[0].task.containers[0].environment["A"] = "ENC[AES256_GCM,data:6Q==]"
     warnings = []
     with call_warnings.handled_by(warnings.append):
         await client.plan_stack(new, allow_empty_secrets=True)
-    expected = {"database": "alias db", "network": "another network", "ciphertext": "sops"}
-    assert [key for key, text in expected.items() if text in " ".join(warnings)] == [change]
+    expected = {"split": "alias db", "network": "another network", "ciphertext": "sops"}
+    found = [key for key, text in expected.items() if text in " ".join(warnings)]
+    assert found == ([] if change == "database" else [change])
     assert serving(swarm) == ["web:1"]
 
 

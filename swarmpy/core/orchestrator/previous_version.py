@@ -66,6 +66,10 @@ def version_to_start(service: Service, tasks: Sequence[Task]) -> tuple[Service, 
     is_unproven |= is_paused and not rules_of(service.spec).is_docker
     if is_unproven and any(is_serving(task) and not is_current(service, task) for task in tasks):
         return previous_version(service, tasks) or service, True
+    is_halted = is_paused and rules_of(service.spec).reverts_failures
+    is_empty = is_halted and not any(occupies_slot(x) and is_current(service, x) for x in tasks)
+    if is_empty and assess(service, tasks, {}).is_allowed:  # as after a stop
+        return previous_version(service, tasks) or service, True
     if not awaits_dependencies(service):
         return service, not is_skipped(service)
     previous = None if runs_to_completion(service) else previous_version(service, tasks)

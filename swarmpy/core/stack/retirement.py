@@ -51,11 +51,12 @@ from swarmpy.pb.objects_pb2 import (
     DataChanges,
     Node,
     Retirement,
+    Route,
     Service,
     StackRevision,
     Task,
 )
-from swarmpy.pb.specs_pb2 import TaskSpec
+from swarmpy.pb.specs_pb2 import ServiceSpec, TaskSpec
 from swarmpy.pb.types_pb2 import (
     FAILURE_ACTION_ROLLBACK,
     PUBLISH_MODE_HOST,
@@ -94,10 +95,12 @@ def needed_claim(
 
 
 def renamed_to(old: Service, stack: Iterable[Service], find: VolumeLookup) -> Service | None:
-    """Return the only successor that writes a retiring service's data, if there is one."""
+    """Return the only successor with a retiring service's data, or else its port or address."""
     state = old.retirement
-    rows = (row for row in stack if row.id in state.successors and not runs_to_completion(row))
+    rows = [row for row in stack if row.id in state.successors and not runs_to_completion(row)]
     found = [row for row in rows if shared_source(state.claims, written_keys(row.spec.task, find))]
+    claims = ((row, claims_of(row.spec.task, row.spec.endpoint.ports, find)) for row in rows)
+    found = found or [row for row, own in claims if own.intersection(state.claims)]
     return found[0] if len(found) == 1 else None
 
 
@@ -107,6 +110,16 @@ def stays_during_rollout(service: Service) -> bool:
     return service.HasField("retirement") and not (
         service.retirement.successors or has_reservations
     )
+
+
+def takes_requests(
+    new: ServiceSpec, old: str, ports: Iterable[PortConfig], routes: Iterable[Route]
+) -> bool:
+    """Return whether a service gets one of the published `ports`, or a route, of service `old`."""
+    numbers = {port.published for port in ports} - {0}
+    moved = (row for row in routes if any(one.service == old for one in row.previous_backends))
+    is_routed = any(one.service == new.name for row in moved for one in row.spec.backends)
+    return is_routed or any(port.published in numbers for port in new.endpoint.ports)
 
 
 def takes_unserved_port(new: Service, old: Service) -> bool:
@@ -200,7 +213,7 @@ class Handover:
         if claim := needed_claim(retirement, task.spec, task.ports, self.find):
             return claim
         is_successor = retirement.successors.get(task.service_id) == task.spec_version
-        return "the same resources of a node" if is_successor else ""
+        return "the same port, route or node resources" if is_successor else ""
 
     def _written_by(self, task: Task) -> str:
         return shared_source(self.service.retirement.claims, written_keys(task.spec, self.find))
@@ -229,7 +242,11 @@ def wait_reason(handovers: Iterable[Handover], task: Task) -> str:
 
 
 def handover_steps(
-    handover: Handover, revision: StackRevision, place: TryPlacement, now_ms: int
+    handover: Handover,
+    revision: StackRevision,
+    place: TryPlacement,
+    routes: Sequence[Route],
+    now_ms: int,
 ) -> Iterator[Action]:
     """Yield the actions for a retiring service while `revision`, the newest, has not succeeded."""
     service, state = handover.service, Retirement()
@@ -243,6 +260,8 @@ def handover_steps(
         if state.stopped and _should_return(handover, revision, now_ms):
             state.stopped = state.replaced and not handover.fallback.is_allowed
             yield from handover.fallback.requests
+        elif not state.stopped and now_ms < revision.updated_at_ms + RETURN_WITHIN_MS:
+            state.successors.update(_crashing_successors(handover, revision, routes))
         known = service.retirement.obstacle
         state.obstacle = (
             known
@@ -260,6 +279,22 @@ def handover_steps(
         yield service_event(service, "PreviousVersionStarted", message, warning=True)
     for task in filter(occupies_slot, handover.tasks if state.stopped else handover.admitted):
         yield SetDesiredState(task.id, TASK_STATE_SHUTDOWN)
+
+
+def _crashing_successors(
+    handover: Handover, revision: StackRevision, routes: Sequence[Route]
+) -> dict[str, int]:
+    """Return the new services that would take its requests between their crashes."""
+    old, changed = handover.service, {one.name for one in revision.rollback.services}
+    down = (x for x in handover.others if occupies_slot(x) and not is_serving(x))
+    crashing = (handover.stack[task.service_id] for task in down if task.previous.failures > 1)
+    return {
+        row.id: row.spec_version
+        for row in (crashing if any(map(is_serving, handover.tasks)) else ())
+        if row.spec.name in changed
+        and not row.proven_version
+        and takes_requests(row.spec, old.spec.name, old.ports, routes)
+    }
 
 
 def _describe_failure(name: str, stack: str, state: Retirement) -> str:

@@ -289,7 +289,5 @@ class Rollback:
         for name, row in self._state.services.items():
             if phase(row).is_retiring and phase(row).wants_tasks:
                 groups.setdefault("the previous version", []).append(name)
-        for name in self._status.cron_jobs:
-            groups.setdefault("the new version", []).append(f"{name} (a cron job)")
         parts = (f"{text} of {', '.join(names)}" for text, names in sorted(groups.items())[::-1])
         return f"the stack now has {'; '.join(parts) or 'its previous version'}"

@@ -140,8 +140,7 @@ def judge(
         found = SUCCEEDED
     else:
         found = Convergence(replicas, started_ms, now_ms, find, stored).assess()
-        if found == SUCCEEDED and service.rollout.state == ROLLOUT_STATE_PAUSED:
-            steps = (SetRollout(service.id, _completed(service, now_ms)),)
+        steps = _rollout_steps(replicas, stored, found, now_ms)
     if found == SUCCEEDED:
         verdict.outcome, verdict.message = found.outcome, ""
         verdict.has_crash_loop = verdict.is_unplaceable = False
@@ -157,6 +156,21 @@ def judge(
     deadline = _first_deadline(replicas, verdict, started_ms, now_ms)
     times = (found.requeue_at_ms, probation.requeue_at_ms, deadline.requeue_at_ms)
     return Decision((*actions, *deadline.actions), min(filter(None, times), default=None))
+
+
+def _rollout_steps(
+    replicas: Replicas, stored: Verdict, found: Assessment, now_ms: int
+) -> tuple[Action, ...]:
+    """End a pause after a recovery, or fail a version that started without an update (a stop)."""
+    service = replicas.service
+    if found == SUCCEEDED and service.rollout.state == ROLLOUT_STATE_PAUSED:
+        return (SetRollout(service.id, _completed(service, now_ms)),)
+    is_new = stored.since_ms and stored.outcome == REVISION_OUTCOME_IN_PROGRESS
+    fails = is_new and found.outcome == REVISION_OUTCOME_FAILED and not found.is_unplaceable
+    if not fails or is_job(service) or runs_to_completion(service) or dependency_wait(service):
+        return ()
+    is_settled = service.proven_version and service.rollout.state in SETTLED_ROLLOUT_STATES
+    return _failure_action(replicas, found.message, now_ms) if is_settled else ()
 
 
 def _first_deadline(replicas: Replicas, verdict: Verdict, started_ms: int, now_ms: int) -> Decision:

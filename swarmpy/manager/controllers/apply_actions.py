@@ -129,7 +129,7 @@ def apply_actions(  # noqa: C901, PLR0912  # one case per group of actions
             case SetRetirement() | CloseRetiringPorts() | SetPreviousBackends():
                 _edit_retiring(tx, action)
             case SetRevisionOutcome():
-                store_outcome(tx, action, ids)
+                store_outcome(tx, action, ids, now_ms)
             case DeleteTask() | DeleteRow():
                 _delete(tx, action)
             case (

@@ -24,7 +24,7 @@ from swarmpy.core.model.task import is_serving, occupies_slot
 from swarmpy.core.orchestrator.depends_on import dependencies_of
 from swarmpy.core.scheduler.node_info import build_node_infos
 from swarmpy.core.scheduler.place import Placement, place
-from swarmpy.core.stack.retirement import Handover, handover_steps
+from swarmpy.core.stack.retirement import Handover, handover_steps, takes_requests
 from swarmpy.core.stack.route_succession import after_success
 from swarmpy.core.storage.writers import takes_over_data
 from swarmpy.manager.controllers.base import Controller
@@ -67,16 +67,10 @@ def awaits_successor(view: View, service: Service) -> bool:
         return False
     tasks = view.tasks.by("service_id", service.id)
     name, find = service.spec.name, service_lookup(view).find
-    numbers = {port.published for port in service.retiring_ports} - {0}
-    routed = {
-        backend.service
-        for route in view.routes.by("stack_id", service.stack_id)
-        if any(one.service == name for one in route.previous_backends)
-        for backend in route.spec.backends
-    }
+    routes = view.routes.by("stack_id", service.stack_id)
     verdicts = verdicts_of(view, service.stack_id)
     return any(
-        (spec.name in routed or any(x.published in numbers for x in spec.endpoint.ports))
+        takes_requests(spec, name, service.retiring_ports, routes)
         and (deployed := verdicts.get((spec.name, newest.spec_versions.get(spec.name, 0))))
         and deployed.verdict.outcome in {REVISION_OUTCOME_IN_PROGRESS, REVISION_OUTCOME_FAILED}
         and (row := find(spec.name))
@@ -122,10 +116,11 @@ class RetirementController(Controller):
             return NO_ACTION
         if revisions[-1].outcome == REVISION_OUTCOME_SUCCEEDED:
             return Decision(tuple(_removals(view, revisions[-1])))
-        unused = (row for row in view.routes.by("stack_id", key) if _is_abandoned(view, row))
+        routes, try_place = view.routes.by("stack_id", key), partial(_place, view, now_ms)
+        unused = (row for row in routes if _is_abandoned(view, row))
         actions: list[Action] = [DeleteRow("routes", row.id) for row in unused]
         for one in handovers(view, key):
-            actions += handover_steps(one, revisions[-1], partial(_place, view, now_ms), now_ms)
+            actions += handover_steps(one, revisions[-1], try_place, routes, now_ms)
         return Decision(tuple(actions))
 
 

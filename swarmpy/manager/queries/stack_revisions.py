@@ -6,7 +6,7 @@ from collections.abc import Mapping
 
 from swarmpy.core.container.images import common_digests, images_of
 from swarmpy.core.model.actions import SetRevisionOutcome
-from swarmpy.core.model.service import runs_to_completion
+from swarmpy.core.model.service import is_job, runs_to_completion
 from swarmpy.core.model.task import is_serving
 from swarmpy.core.stack.history import (
     expired,
@@ -30,6 +30,7 @@ from swarmpy.core.storage.volumes import conversion
 from swarmpy.errors import NotFound
 from swarmpy.manager.auth.admission import ACTOR
 from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.queries.removed_services import record_cron_jobs
 from swarmpy.manager.queries.service_revisions import verdict_of
 from swarmpy.pb.control_pb2 import DeployStackRequest
 from swarmpy.pb.objects_pb2 import (
@@ -121,7 +122,7 @@ def record(
             revision.awaited_volume_ids.extend(before[-1].awaited_volume_ids)
         mark_rolled_back(before, request.revision)
         if request.rollback_on_failure:
-            _plan_rollback(tx.view, revision, before[-1], services, planned)
+            _plan_rollback(tx, revision, before[-1], services, planned)
     revision.id, revision.stack_id = ctx.ids.new_id(), stack.id
     revision.number, revision.reason = before[-1].number + 1 if before else 1, request.reason
     revision.requested_at_ms = request.waiting_since_ms
@@ -138,7 +139,7 @@ def record(
 
 
 def _plan_rollback(
-    view: View,
+    tx: Transaction,
     revision: StackRevision,
     last: StackRevision,
     services: list[Service],
@@ -147,7 +148,7 @@ def _plan_rollback(
     """List the versions that a deployment starts, tries again, or takes over from `last`."""
     if any(row.spec.update.failure_action == FAILURE_ACTION_CONTINUE for row in services):
         return
-    rollback, updated = revision.rollback, dict(planned.update_services)
+    view, rollback, updated = tx.view, revision.rollback, dict(planned.update_services)
     is_unfinished = last.outcome == REVISION_OUTCOME_SUPERSEDED or not (
         is_good(last) or last.rollback.summary
     )
@@ -163,9 +164,12 @@ def _plan_rollback(
             oldest = min((task.spec_version for task in serving), default=0)
             if oldest > row.proven_version and not (is_inherited or is_retry):
                 entry.kept_because = "the version before it had not succeeded"
-    for change in planned.changes if rollback.services else ():
-        if (change.kind, change.action) == ("cron job", "updated"):
-            rollback.cron_jobs.append(change.name)
+    if not rollback.services:
+        return
+    record_cron_jobs(tx, revision, view.stack_revisions.get(last.id), inherits=is_unfinished)
+    jobs = {x.spec.name for x in map(view.services.get, planned.remove_services) if is_job(x)}
+    unneeded = {("service", name) for name in jobs if not view.services.by("depends_on", name)}
+    for change in (one for one in planned.changes if (one.kind, one.name) not in unneeded):
         is_removed = change.action == "removed" and change.kind in {"service", "route", "network"}
         rollback.is_one_way |= is_removed or (change.kind, change.action) == ("route", "updated")
         rollback.only_failed |= is_removed and not change.deferred

@@ -41,10 +41,10 @@ services:
 
     assert deploy(1).exit_code == 0
     result = deploy(2, "{fake.exit_after_s: '1', fake.exit_code: '1'}")
-    previous, new = result.stderr.splitlines()[-1].split("; ")
+    previous, cron = result.stderr.splitlines()[-1].split("; ")
     assert result.exit_code == 4
     assert all(text in previous for text in ("the previous version", "shop_web", "shop_api"))
-    assert new == "the new version of shop_report (a cron job)"
+    assert cron == "the previous version of these cron jobs: shop_report"
     assert "failure_action" not in run("stack", "export", "shop").stdout
 
 

@@ -154,10 +154,17 @@ def test_these_change_a_stopped_service_without_starting_it(ok, swarm, tmp_path,
     assert {row.outcome for row in swarm.rows("stack_revisions")} == {REVISION_OUTCOME_SUCCEEDED}
 
 
+def test_stopping_an_update_that_a_user_has_paused_is_a_risk(ok, tmp_path):
+    edit(tmp_path, ":1", ":2")
+    ok("stack deploy -d")
+    ok("service pause shop_db")
+    assert "has not finished" in ok("stack stop")
+
+
 def test_a_deployment_that_a_stop_interrupts_is_judged_after_the_start(ok, swarm, tmp_path):
     edit(tmp_path, ":1", ":2")
     ok("stack deploy -d")
-    assert "has not finished" in ok("stack stop")
+    assert "has not finished" not in ok("stack stop")
     swarm.run_for(700)
     assert "in progress" in ok("stack history").replace("_", " ").replace("-", " ")
     ok("stack start")

@@ -313,7 +313,7 @@ def _apply(
         *released_hosts(tx, stack.id),
         *broken_calls(view, planned),
         *unawaited_outcome(request, planned),
-        *(() if request.remove_now else immediate_removals(planned)),
+        *(() if request.remove_now else immediate_removals(request, planned)),
         *hidden_ipv6_clients(view, planned),
     ):
         warn(finding)

@@ -163,10 +163,11 @@ def broken_calls(view: View, planned: StackPlan) -> Iterator[Finding]:
         yield traffic.NETWORK_CHANGED(*moved)
 
 
-def immediate_removals(planned: StackPlan) -> Iterator[Finding]:
+def immediate_removals(request: DeployStackRequest, planned: StackPlan) -> Iterator[Finding]:
     """Name the workloads that a deployment removes although it can still fail."""
     removed = (one for one in planned.changes if one.action == "removed" and not one.deferred)
-    names = [one.name for one in removed if one.kind in {"service", "cron job"}]
+    kinds = {"service"} if request.rollback_on_failure else {"service", "cron job"}
+    names = [one.name for one in removed if one.kind in kinds]
     if names and (planned.create_services or planned.update_services):
         yield rollout.REMOVED_AT_ONCE(*names)
 

@@ -10,7 +10,14 @@ from typing import TypeAlias
 
 from swarmpy.core.findings.catalogue import rollout
 from swarmpy.core.findings.catalogue.protection import BACKUP_STOPPED
-from swarmpy.core.model.service import has_unfinished_update, is_bare, is_job_finished, is_one_off
+from swarmpy.core.model.canary import awaits_canary
+from swarmpy.core.model.service import (
+    has_unfinished_update,
+    is_bare,
+    is_job_finished,
+    is_one_off,
+    rules_of,
+)
 from swarmpy.core.stack.plan import StackPlan
 from swarmpy.core.stack.reruns import is_running_migration
 from swarmpy.core.stack.selection import full_names
@@ -110,9 +117,11 @@ def stop(tx: Transaction, row: Workload, now_ms: int) -> None:
                 stop(tx, run, now_ms)
     elif not row.stopped:
         name, tasks = row.spec.name, tx.view.tasks.by("service_id", row.id)
+        is_checked = rules_of(row.spec).reverts_failures and not (row.paused or awaits_canary(row))
+        is_at_risk = has_unfinished_update(row) and not is_checked
         if is_running_migration(row, tasks):
             warn(rollout.STOP_INTERRUPTS_MIGRATION(name))
-        elif has_unfinished_update(row) and any(x.spec_version < row.spec_version for x in tasks):
+        elif is_at_risk and any(x.spec_version < row.spec_version for x in tasks):
             warn(rollout.STOP_DURING_UPDATE(name))
         with tx.services.edit(row.id) as service:
             service.stopped = True

@@ -1,0 +1,158 @@
+"""Cron jobs, routes, networks and stopped services after a failed release."""
+
+import pytest
+
+from swarmpy.errors import Unhealthy
+from swarmpy.pb.specs_pb2 import StackSpec
+from swarmpy.pb.types_pb2 import PUBLISH_MODE_ROUTED, RESTART_CONDITION_NONE
+from tests.client.test_wait import simulated
+from tests.simulation.test_releases import bad_worker, published, runs, versions, worker
+from tests.simulation.test_verdicts import app, history, on, problems, script, serving, shop
+
+pytestmark = pytest.mark.slow
+
+
+async def begin(client, stack):
+    return await client.deploy(stack, rollback_on_failure=True)
+
+
+async def release(client, stack):
+    await client.wait_done(await begin(client, stack))
+
+
+async def fail(client, stack):
+    with pytest.raises(Unhealthy):
+        await release(client, stack)
+
+
+def job(version, name="report", **options):
+    spec = app(version, name=name, exit_after_s=1, **options)
+    spec.task.restart.condition, spec.replicated_job.completions = RESTART_CONDITION_NONE, 1
+    spec.ClearField("update")
+    return spec
+
+
+def with_cron(service, *jobs, schedule="0 3 1 6 *"):
+    stack = shop(service)
+    for one in jobs:
+        stack.cron_jobs.add(name=one.name, schedule=schedule, job=one).job.name = ""
+    return stack
+
+
+def cron_jobs(swarm):
+    rows = (row for row in swarm.newest_view().cron_jobs if not row.removing)
+    return [row.spec.job.task.containers[0].image for row in rows]
+
+
+@pytest.mark.parametrize(
+    ("names", "life_s"), [(["report"], 0.1), ([], 0.1), (["renamed"], 0.1), (["report"], 20)]
+)
+@simulated
+async def test_cron_jobs_return_with_the_services(client, swarm, names, life_s):
+    jobs = [job(2, name) for name in names]
+    await release(client, with_cron(app(1), job(1)))
+    await begin(client, with_cron(app(2, life_s=life_s), *jobs))
+    await swarm.run_for(15 + 4 * life_s)
+    assert serving(swarm) + cron_jobs(swarm) == ["web:1", "report:1"]
+    await release(client, with_cron(app(3), *jobs))
+    assert cron_jobs(swarm) == [f"{name}:2" for name in names]
+
+
+@simulated
+async def test_cron_jobs_skip_a_superseded_deployment(client, swarm):
+    await release(client, with_cron(app(1), job(1)))
+    await begin(client, with_cron(app(2, start_s=60), job(2)))
+    await fail(client, with_cron(app(3, life_s=0.1), job(2)))
+    assert serving(swarm) + cron_jobs(swarm) == ["web:1", "report:1"]
+
+
+@pytest.mark.parametrize("data", [False, True])
+@simulated
+async def test_a_cron_job_does_not_return_to_data_that_a_new_run_has_had(client, swarm, data):
+    await release(client, with_cron(app(1), job(1, data=data)))
+    bad = app(2, start_s=65, life_s=0.1)
+    await fail(client, with_cron(bad, job(2, data=data), schedule="* * * * *"))
+    assert cron_jobs(swarm) == ["report:2" if data else "report:1"]
+
+
+@simulated
+async def test_a_removed_job_does_not_prevent_the_rollback(client, swarm):
+    await release(client, shop(app(1), worker(1), job(1)))
+    await fail(client, shop(app(2), bad_worker()))
+    assert versions(swarm) == ["web:1", "worker:1"]
+
+
+def site(service, host="", network="shop_default"):
+    stack = StackSpec(name=network.partition("_")[0], networks=[{"name": network}])
+    on("m1", service).task.networks.add(network=network)
+    if host:
+        service.endpoint.ports.add(target=80, mode=PUBLISH_MODE_ROUTED)
+        backends = [{"service": service.name, "port": 80}]
+        stack.routes.add(name=service.name, matches=[{"hosts": [host]}], backends=backends)
+    stack.services.append(service if host else published(service))
+    return stack
+
+
+@pytest.mark.parametrize("is_taken", [False, True])
+@simulated
+async def test_a_removed_host_returns_unless_another_stack_has_it(client, swarm, is_taken):
+    def backends():
+        routes = (row.spec for row in swarm.newest_view().routes)
+        return [x.backends[0].service for x in routes if x.matches[0].hosts == ["a.example"]]
+
+    await release(client, site(app(1), "a.example"))
+    await release(client, site(app(2, life_s=20), "b.example"))
+    await swarm.run_for(2)
+    assert not backends()
+    if is_taken:
+        other = app(1)
+        other.name = "blog_web"
+        await release(client, site(other, "a.example", "blog_default"))
+    await swarm.run_for(90)
+    assert serving(swarm) + backends() == ["web:1", "blog_web" if is_taken else "shop_web"]
+    await release(client, site(app(3), "b.example"))
+    await swarm.run_for(2)
+    assert "shop_web" not in backends()
+
+
+@simulated
+async def test_a_removed_service_returns_with_its_network(client, swarm):
+    await release(client, site(app(1, name="old"), network="shop_a"))
+    await release(client, site(app(2, life_s=20), network="shop_b"))
+    await swarm.run_for(5)
+    assert not swarm.newest_view().networks.by("name", "shop_a")
+    await swarm.run_for(90)
+    assert serving(swarm, "old") == ["old:1"]
+
+
+@pytest.mark.parametrize(("host", "life_s"), [("", 3), ("a.example", 20)])
+@simulated
+async def test_a_crashing_successor_waits_for_the_next_deployment(client, swarm, host, life_s):
+    await release(client, site(app(1, name="old"), host))
+    crash = {"exit_after_s": str(life_s), "exit_code": "1"}
+    script(swarm, lambda image: crash if image == "web:2" else {})
+    await begin(client, site(app(2), host))
+    await swarm.run_for(20 + 4 * life_s)
+    last = runs(swarm, "web:2")[-1]
+    await swarm.run_for(40)
+    assert (runs(swarm, "web:2")[-1], last.status.started_at_ms) == (last, 0)
+    assert serving(swarm, "old") == ["old:1"]
+    assert problems(swarm)
+    script(swarm, lambda _: {})
+    await release(client, site(app(2), host))
+    await swarm.run_for(5)
+    assert (serving(swarm), serving(swarm, "old"), problems(swarm)) == (["web:2"], [], [])
+
+
+@pytest.mark.parametrize(("as_a_whole", "after_s"), [(True, 1), (False, 1), (False, 20)])
+@simulated
+async def test_a_bad_update_that_a_stop_interrupts_is_undone(client, swarm, as_a_whole, after_s):
+    await release(client, shop(app(1, replicas=2)))
+    await client.deploy(shop(app(2, replicas=2, life_s=3)), rollback_on_failure=as_a_whole)
+    await swarm.run_for(after_s)
+    await client.wait_done(await client.stop_services(stack="shop"))
+    last = runs(swarm, "web:2")[-1].id
+    await client.start_services(stack="shop")
+    await swarm.run_for(30)
+    assert (serving(swarm), await history(client)) == (["web:1"] * 2, ["succeeded", "failed"])
+    assert after_s == 1 or runs(swarm, "web:2")[-1].id == last
