@@ -1765,6 +1765,7 @@ class Verdict(_message.Message):
     IS_UNPLACEABLE_FIELD_NUMBER: _builtins.int
     RESPONSE_FAILURE_FIELD_NUMBER: _builtins.int
     ROUTED_SERVICE_ID_FIELD_NUMBER: _builtins.int
+    RESPONSES_FIELD_NUMBER: _builtins.int
     outcome: Global___RevisionOutcome.ValueType
     message: _builtins.str
     """why it has failed or was superseded"""
@@ -1789,6 +1790,10 @@ class Verdict(_message.Message):
     """set while errors have replaced the successful responses"""
     routed_service_id: _builtins.str
     """the service for which the ingress counted those errors"""
+    @_builtins.property
+    def responses(self) -> _containers.RepeatedCompositeFieldContainer[Global___ResponseWindow]:
+        """of that service, for a new leader; set after errors"""
+
     def __init__(
         self,
         *,
@@ -1805,14 +1810,57 @@ class Verdict(_message.Message):
         is_unplaceable: _builtins.bool = ...,
         response_failure: _builtins.str = ...,
         routed_service_id: _builtins.str = ...,
+        responses: _abc.Iterable[Global___ResponseWindow] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["crashed_after_ms", b"crashed_after_ms", "crashes", b"crashes", "has_crash_loop", b"has_crash_loop", "is_unplaceable", b"is_unplaceable", "message", b"message", "monitor_ms", b"monitor_ms", "outcome", b"outcome", "probation_until_ms", b"probation_until_ms", "response_failure", b"response_failure", "routed_service_id", b"routed_service_id", "since_ms", b"since_ms", "spec_version", b"spec_version", "succeeded_at_ms", b"succeeded_at_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["crashed_after_ms", b"crashed_after_ms", "crashes", b"crashes", "has_crash_loop", b"has_crash_loop", "is_unplaceable", b"is_unplaceable", "message", b"message", "monitor_ms", b"monitor_ms", "outcome", b"outcome", "probation_until_ms", b"probation_until_ms", "response_failure", b"response_failure", "responses", b"responses", "routed_service_id", b"routed_service_id", "since_ms", b"since_ms", "spec_version", b"spec_version", "succeeded_at_ms", b"succeeded_at_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___Verdict: _TypeAlias = Verdict  # noqa: Y015
+
+@_typing.final
+class ResponseWindow(_message.Message):
+    """The ingress's counts for one service between two samples (core/update/responses.py)."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    END_MS_FIELD_NUMBER: _builtins.int
+    DURATION_MS_FIELD_NUMBER: _builtins.int
+    REQUESTS_FIELD_NUMBER: _builtins.int
+    SUCCESSES_FIELD_NUMBER: _builtins.int
+    ERRORS_FIELD_NUMBER: _builtins.int
+    ALL_5XX_FIELD_NUMBER: _builtins.int
+    UNAVAILABLE_FIELD_NUMBER: _builtins.int
+    MISSING_REPORTS_FIELD_NUMBER: _builtins.int
+    end_ms: _builtins.int
+    duration_ms: _builtins.int
+    requests: _builtins.int
+    successes: _builtins.int
+    errors: _builtins.int
+    all_5xx: _builtins.int
+    unavailable: _builtins.int
+    missing_reports: _builtins.int
+    def __init__(
+        self,
+        *,
+        end_ms: _builtins.int = ...,
+        duration_ms: _builtins.int = ...,
+        requests: _builtins.int = ...,
+        successes: _builtins.int = ...,
+        errors: _builtins.int = ...,
+        all_5xx: _builtins.int = ...,
+        unavailable: _builtins.int = ...,
+        missing_reports: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["all_5xx", b"all_5xx", "duration_ms", b"duration_ms", "end_ms", b"end_ms", "errors", b"errors", "missing_reports", b"missing_reports", "requests", b"requests", "successes", b"successes", "unavailable", b"unavailable"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ResponseWindow: _TypeAlias = ResponseWindow  # noqa: Y015
 
 @_typing.final
 class Revision(_message.Message):

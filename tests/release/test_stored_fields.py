@@ -61,6 +61,7 @@ SAFE_TO_IGNORE: dict[str, str] = {
     "Service.error_responses": "it does not report them, and a newer leader counts again",
     "ResponseCounts.unavailable": "it is only displayed",
     "Verdict.response_failure": "it judges a version by its tasks",
+    "Verdict.responses": "it judges a version by its tasks",
     "Verdict.routed_service_id": "it judges a version by its tasks",
     "Task.pending_cause": "it reads the message",
     "Volume.missing_cause": "it reads the message",

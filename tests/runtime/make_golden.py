@@ -11,8 +11,8 @@ from swarmpy.core.model.binds import DIRECTORY_KEY
 from swarmpy.core.storage.binds.delivery import listing
 from swarmpy.pb.binds_pb2 import FileTree, FileTreeEntry
 from swarmpy.runtime.storage.delivery import RECORD_VERSION, _Directory
-from swarmpy.runtime.storage.volume_data.staging import StagingCopy
 from swarmpy.runtime.storage.file_changes import FORMAT, FileBaseline
+from swarmpy.runtime.storage.volume_data.staging import StagingCopy
 
 GOLDEN = Path(__file__).with_name("golden")
 

@@ -130,3 +130,14 @@ async def test_a_handful_of_successes_is_no_baseline(site, before_s, image):
     await site.send(before_s)
     await site.release(app(2), wait_s=70)
     assert serving(site.swarm) == [image]
+
+
+@simulated
+async def test_a_new_leader_continues_the_verdict(site):
+    await site.release(app(1))
+    await site.release(app(2), wait_s=10)
+    await site.swarm.stop("m1")
+    site.swarm.restart("m1")
+    await site.swarm.run_for(3)
+    await site.send(70)
+    assert site.state() == ("failed", "web:1")

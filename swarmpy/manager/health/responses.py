@@ -1,6 +1,6 @@
 """Keeps the recent responses of each service with a route, and stores what follows from them.
 
-The counts are only in the leader's memory, so a new leader fails no release that began before it.
+The counts are in the leader's memory. While errors prevail, an open verdict has a copy.
 """
 
 from __future__ import annotations
@@ -9,6 +9,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from copy import deepcopy
 from functools import partial
+from operator import attrgetter
 from typing import Final
 
 from swarmpy.core.model.references import networks_of
@@ -22,7 +23,14 @@ from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.verdicts import neighbors_of
 from swarmpy.manager.queries.service_revisions import current_revision, store_verdict
 from swarmpy.manager.queries.service_status import service_lookup
-from swarmpy.pb.objects_pb2 import ResponseCounts, Revision, Service, Verdict
+from swarmpy.pb.objects_pb2 import (
+    REVISION_OUTCOME_FAILED,
+    ResponseCounts,
+    ResponseWindow,
+    Revision,
+    Service,
+    Verdict,
+)
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
 
@@ -35,6 +43,10 @@ class ResponseMonitor:
         self._ctx = ctx
         self._windows: dict[str, list[Window]] = {}
         """By service id, oldest first. A service without recent requests has none."""
+        saved = (row.verdict for row in ctx.store.view.revisions if row.verdict.responses)
+        for verdict in sorted(saved, key=lambda one: one.responses[-1].end_ms):
+            values = map(attrgetter(*Window._fields), verdict.responses)
+            self._windows[verdict.routed_service_id] = list(map(Window._make, values))
 
     async def add(self, latest: Mapping[str, Window], empty: Window) -> None:
         """Add a window to each service; `empty` is for those that had no requests."""
@@ -50,7 +62,8 @@ class ResponseMonitor:
                     service.error_responses.CopyFrom(counts)
                     if not counts.errors:
                         service.ClearField("error_responses")
-            for key, verdict in dict(self._verdicts(tx.view)).items():
+            failures_last = sorted(self._verdicts(tx.view), key=lambda x: x[1].response_failure)
+            for key, verdict in dict(failures_last).items():
                 store_verdict(tx, key, verdict)
 
         if any(self._problems(self._ctx.store.view)) or any(self._verdicts(self._ctx.store.view)):
@@ -90,14 +103,18 @@ class ResponseMonitor:
                 continue
             for service, revision in _suspects(view, routed, now_ms):
                 others = partial(_neighbors, view, routed, service, start_of(revision))
-                replicas = lookup.replicas_of(service)
+                replicas, verdict = lookup.replicas_of(service), deepcopy(revision.verdict)
+                verdict.routed_service_id = key
+                del verdict.responses[:]
+                has_failed = verdict.outcome == REVISION_OUTCOME_FAILED
                 if found := failing_responses(revision, replicas, windows, now_ms, others):
-                    verdict = deepcopy(revision.verdict)
-                    verdict.routed_service_id = key
                     verdict.response_failure = (
                         f"since the update of {service.spec.name}, {found.errors} of "
                         f"{found.requests} requests to {routed.spec.name} got a 5xx response"
                     )
+                    yield service.id, verdict
+                elif windows[-1].errors > windows[-1].successes and not has_failed:
+                    verdict.responses.extend(ResponseWindow(**one._asdict()) for one in windows)
                     yield service.id, verdict
 
 
