@@ -1,0 +1,69 @@
+"""A stack that follows a repository, in Chromium against a real swarm."""
+
+import pytest
+from playwright.sync_api import expect
+
+from tests.e2e.cluster import until
+from tests.e2e.dashboard.driver import check_page, go, open_tab, swarmpy_ui
+from tests.e2e.dashboard.test_workloads import confirm, status_of
+from tests.e2e.local_swarm import local_swarm
+from tests.gitops.servers import Repository
+
+pytestmark = [pytest.mark.engine, pytest.mark.long, pytest.mark.timeout(600)]
+
+SHOP = """\
+services:
+  web:
+    %s
+    command: [httpd, -f, -h, /www]
+    stop_grace_period: 1s
+    configs: [{source: fail, target: /www/cgi-bin/fail, mode: 0755}]
+    x-swarmpy: {ingress: {host: shop.example, port: 80}}
+configs:
+  fail: {content: "#!/bin/sh\\necho 'Status: 500 Error\\r\\n\\r'"}
+"""
+
+
+def test_the_page_of_a_followed_stack_shows_what_needs_attention(browser, tmp_path):
+    repository = Repository(tmp_path)
+    repository.commit("Add web", {"compose.yaml": SHOP % "image: swarmpy/hello:1"})
+    with local_swarm(workers=0) as swarm, swarmpy_ui(swarm.host(1)) as url:
+        swarm.must("stack", "follow", "shop", str(repository.path), "--every", "5s")
+        with open_tab(browser, url) as page:
+            go(page, "stacks/shop?tab=commits")
+            live = page.get_by_role("listitem").filter(has=page.get_by_text("live", exact=True))
+            broken = "FROM swarmpy/hello:1\nRUN echo no such package && false"
+            repository.commit("Build it", {"compose.yaml": SHOP % "build: .", "Dockerfile": broken})
+            expect(page.locator("pre")).to_contain_text("no such package")
+            repository.commit("Release 2", {"compose.yaml": SHOP % "image: swarmpy/hello:2$UNSET"})
+            expect(status_of(page)).to_have_text("commit held")
+            expect(page.get_by_role("button", name="Approve")).to_be_visible()
+            expect(live).to_contain_text("Add web")
+            check_page(page, "commit-held")
+            page.get_by_role("button", name="Approve").click()
+            confirm(page, "Approve")
+            expect(live).to_contain_text("Release 2")
+
+            page.get_by_role("button", name="Stop").click()
+            confirm(page, "Stop")
+            expect(status_of(page)).to_have_text("stopped")
+            for button, status in (
+                ("Start", "healthy"),
+                ("Pause polling", "Git paused"),
+                ("Resume polling", "healthy"),
+            ):
+                page.get_by_role("button", name=button).click()
+                expect(status_of(page)).to_have_text(status)
+
+            repository.path.rename(tmp_path / "moved")
+            expect(status_of(page)).to_have_text("Git poll failing")
+
+            def shows_errors():
+                swarm.nodes[0].get(80, "/cgi-bin/fail", "shop.example")
+                return status_of(page).inner_text() == "error responses"
+
+            go(page, "stacks/shop")
+            until(shows_errors, 120, "the stack shows its error responses")
+            check_page(page, "error-responses")
+            go(page, "")
+            expect(page.get_by_text("requests get a 5xx response")).to_be_visible()
