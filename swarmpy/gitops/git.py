@@ -338,7 +338,7 @@ class _Session:
         if target[:3] != parse_url(own)[:3]:
             raise WrongState(
                 f"{own} redirects to another origin, which must not get its credentials",
-                remedy=f"if you trust it: swarmpy stack follow {self._source.name} {url}",
+                remedy=f"if you trust it: {how_to_set(self._source)} {url}",
             )
         self.url = self.url.removesuffix(parse_url(self.url).path) + target.path
         self._redirects += 1

@@ -101,7 +101,7 @@ def _run(arguments: list[str], name: str) -> bytes:
     remedy = "check that sops --decrypt works for it on this machine"
     command, environment = ["sops", *arguments], None
     if checkout := CHECKOUT.get():
-        remedy = "install sops on all managers, and pass an age key: stack follow --sops-key FILE"
+        remedy = "install sops on all managers, and add --sops-key FILE to stack follow"
         if not checkout.sops_key:
             raise InvalidManifest(f"{name}: is encrypted with sops", remedy=remedy)
         # A file names the key servers to call, so sops gets no network.

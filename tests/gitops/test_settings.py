@@ -128,12 +128,15 @@ async def test_a_manual_deployment_must_supply_or_ignore_stored_variables(team):
 
 @pytest.mark.slow
 @simulated()
-async def test_the_remedies_for_a_missing_file_and_variable_work(team):
+async def test_the_remedies_for_missing_values_and_a_pause_work(team):
     secrets = "secrets: {a: {file: a}, b: {environment: B}}"
     team.push("Add web", "services: {web: {image: web, secrets: [a, b]}}\n" + secrets)
     flags = " ".join(re.findall("add (--.*?) to stack follow", await team.run(FOLLOW, 2)))
     flags = flags.replace("PATH", "a").replace("FILE", str(file(team, "B=b")))
     assert "succeeded" in await team.run(f"{FOLLOW} {flags}")
+    await team.run(remedy(await team.run("service scale shop_web=2")))
+    assert "add --resume" in await team.run(f"{SET} --profile a", 1)
+    assert "succeeded" in await team.run(f"{SET} --profile a --resume")
 
 
 @pytest.mark.parametrize(

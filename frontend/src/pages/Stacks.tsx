@@ -120,7 +120,8 @@ function Stack({ id }: { id: string }) {
         >
           {stack.notices.map(([label, tone, reason]) => (
             <Notice key={label} tone={tone} title={capitalize(label)}>
-              <a href={href(["stacks", stack.name], { tab: "commits" })}>{capitalize(reason)}</a>
+              <p>{capitalize(reason)}</p>
+              <a href={href(["stacks", stack.name], { tab: "commits" })}>Show the commits</a>
             </Notice>
           ))}
           <Card>

@@ -76,13 +76,14 @@ async def _row(ctx: ViewContext, stack: str, commit: GitCommit) -> Json:
     is_held, params = commit.state == COMMIT_STATE_HELD, {"name": stack, "commit": commit.id}
     effect = f"It is deployed despite this: {'; '.join(commit.risks)}."
     offer = Offer("approve_commit", "Approve", params, needed_to_deploy(stack), effect, danger=True)
+    findings = (sentence(one) for one in commit.findings if one not in commit.holds)
     return {
         "id": short_id(commit),
         "subject": commit.subject,
         "author": commit.author,
         "at_ms": commit.seen_at_ms,
         "outcome": _outcome(commit),
-        "findings": [sentence(x) for x in commit.findings if x not in commit.holds],
+        "findings": [x for x in findings if x != _outcome(commit).reason],
         "output": "\n".join(commit.plan) if is_held else commit.build_log,
         "offers": await permitted(ctx, title(commit), [offer] if is_held else []),
     }
