@@ -317,10 +317,10 @@ def drain(
     Their tasks are rescheduled on other nodes, and they receive no new tasks. A volume without a
     scope moves with its tasks, which keep running until it has been copied.
     """
+    from swarmpy.cli.machine.drain import check_fit, wait_until_empty  # noqa: PLC0415
+
     with SyncClient.connect() as client:
         if wait:
-            from swarmpy.cli.machine.drain import check_fit, wait_until_empty  # noqa: PLC0415
-
             check_fit(client, nodes, move_volumes=move_volumes)
         awaited = {node: client.tasks(node=node) for node in nodes if wait}
         if move_volumes:
