@@ -108,7 +108,7 @@ def test_the_metrics_have_the_times_of_both_copies():
     [
         (volume(), NODES, []),
         (backed_up(0), NODES, [("without backup.keep, no snapshot is ever removed", False)]),
-        (with_standby(), NODES, [("loses the writes after the last copy", False)]),
+        (with_standby(), NODES, [("you lose the writes after the last copy", False)]),
         (with_standby(), NODES[:1], [("until a second node joins", True)]),
         (changed(with_standby(), candidate_node_ids=["n2"]), NODES, [("volume rm data.v1", True)]),
         (volume(storage=VOLUME_STORAGE_SUBVOLUME), NODES, [("its tasks restart once", False)]),

@@ -67,7 +67,7 @@ BACKUP_NEEDS_SPACE = note(
 STANDBY_PLANNED = note(
     "StandbyPlanned",
     "volume {object} is copied to a standby node every {interval_s} s, and fails over "
-    "{when_text}; a failed node loses the writes after the last copy",
+    "{when_text}; if its node is lost, you lose the writes after the last copy",
 )
 ROLLBACK_KEEPS_PROTECTION = note(
     "RollbackKeepsProtection",
