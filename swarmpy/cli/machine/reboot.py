@@ -54,6 +54,8 @@ class Reboot:
             nodes = _in_order(swarm, hosts)
             due = [node for node in nodes if not _has_rebooted(node, hosts[node.id])]
             losses = list(map(self._show_cost, due))
+            if any(loss.reboot.moving or loss.reboot.volumes for loss in losses[:-1]):
+                render.echo("What moves to a later host moves again before that host reboots.")
             if dry_run or not hosts:
                 return
             self._confirm(losses)

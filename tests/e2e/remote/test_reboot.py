@@ -17,7 +17,8 @@ from tests.e2e.hosts import run
 from tests.e2e.kubernetes.real_clients import tool
 from tests.e2e.remote.systemd_hosts import systemd_hosts
 from tests.journeys.client import Client
-from tests.journeys.sites import PROJECT, PUBLISHED_PORT, WAIT_S
+from tests.journeys.journey import ROUTE
+from tests.journeys.sites import INGRESS_PORT, PROJECT, PUBLISHED_PORT, WAIT_S
 from tests.journeys.test_journeys import engine_data  # noqa: F401
 
 pytestmark = [pytest.mark.hosts, pytest.mark.long, pytest.mark.timeout(1200)]
@@ -29,11 +30,18 @@ POOL_SIZE = 4
 
 @contextlib.contextmanager
 def shop(count, directory, images):
-    """Yield the hosts, and a client for each. With several hosts, the volumes have standbys."""
+    """Yield the hosts, and a client for each.
+
+    With several hosts, the volumes have standbys, and the clients use the ingress. A connection to
+    the published port would end when nginx moves, and these clients retry nothing.
+    """
     with systemd_hosts(count, directory, images) as site, contextlib.ExitStack() as stack:
         file = shutil.copytree(PROJECT, directory / "shop") / "compose.yaml"
         for name in ("data", "uploads") if count > 1 else ():
             file.write_text(file.read_text().replace(f"  {name}:\n", f"  {name}:{STANDBY}"))
+        port = INGRESS_PORT if count > 1 else PUBLISHED_PORT
+        if port == INGRESS_PORT:
+            file.write_text(file.read_text().replace(*ROUTE[1:]))
         for box in site.boxes.values():
             box.run("rm", "-rf", str(file.parent))  # from its overlay: only the client has it
         site.create_swarm()
@@ -50,7 +58,7 @@ def shop(count, directory, images):
 
         until(lambda: count == 1 or has_standbys(), WAIT_S, "the standbys have copies")
         timeout_s = 60 if count > 1 else 1  # a long one would hide the end of the outage
-        clients = {one: Client(site.address(one), PUBLISHED_PORT, timeout_s) for one in site.boxes}
+        clients = {one: Client(site.address(one), port, timeout_s) for one in site.boxes}
         for client in clients.values():
             stack.enter_context(client.running())
             until(lambda client=client: client.sample().serves, WAIT_S, "the site serves")
