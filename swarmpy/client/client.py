@@ -9,16 +9,15 @@ from pathlib import Path
 from types import TracebackType
 from typing import TYPE_CHECKING, Self
 
+from swarmpy.client._stack_commands import StackCommandCalls
 from swarmpy.client.accounts import AccountCalls
 from swarmpy.client.address import selected_context
 from swarmpy.client.backups import BackupCalls
 from swarmpy.client.cluster import ClusterCalls
 from swarmpy.client.connection import Connection
-from swarmpy.client.dependencies import DependencyCalls
 from swarmpy.client.dialing import dial_local
 from swarmpy.client.docker_semantics import DockerSemanticsCalls
 from swarmpy.client.load_balancers import LoadBalancerCalls
-from swarmpy.client.loaded_stacks import LoadedStackCalls
 from swarmpy.client.nodes import NodeCalls
 from swarmpy.client.notifications import NotificationCalls
 from swarmpy.client.objects import ObjectCalls
@@ -31,7 +30,6 @@ from swarmpy.client.volume_archives import VolumeArchiveCalls
 from swarmpy.client.volume_moves import VolumeMoveCalls
 from swarmpy.client.volume_restores import VolumeRestoreCalls
 from swarmpy.client.volumes import VolumeCalls
-from swarmpy.client.wait import WaitCalls
 from swarmpy.core.auth.credentials import INVITATION_PREFIX
 from swarmpy.errors import InvalidInput, PermissionDenied
 from swarmpy.rpc.grpc_channel import channel_to
@@ -46,7 +44,6 @@ class Client(
     ClusterCalls,
     NodeCalls,
     TaskCalls,
-    DependencyCalls,
     RegistryCalls,
     LoadBalancerCalls,
     RouteCalls,
@@ -58,8 +55,7 @@ class Client(
     VolumeCalls,
     StorageCalls,
     ObjectCalls,
-    WaitCalls,
-    LoadedStackCalls,
+    StackCommandCalls,
     DockerSemanticsCalls,
 ):
     """Async client for a local or remote swarm. All errors are from `swarmpy.errors`.

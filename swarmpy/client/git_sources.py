@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Literal
+from copy import deepcopy
+from typing import Any, Literal, cast
 
-from swarmpy.client.calls import Calls
-from swarmpy.errors import InvalidInput
+from swarmpy.client.services import ServiceCalls
+from swarmpy.client.stacks import StackCalls
+from swarmpy.errors import InvalidInput, NotFound
 from swarmpy.pb.control_pb2 import FollowAction, FollowStackRequest, FollowStackResponse
 from swarmpy.pb.git_pb2 import GitSecrets, GitSource, GitSourceSpec, ListGitSourcesRequest
 
@@ -14,13 +16,21 @@ _FETCH_S = 480.0
 """How much longer a call may take that waits for a running poll, and then for its own."""
 
 
-class GitSourceCalls(Calls):
+class GitSourceCalls(ServiceCalls, StackCalls):
     async def follow_stack(  # noqa: PLR0913
         self,
         stack: str,
-        spec: GitSourceSpec | None = None,
+        spec: str | GitSourceSpec | None = None,
         secrets: GitSecrets | None = None,
         *,
+        branch: str | None = None,
+        tag: str | None = None,
+        paths: Sequence[str] | None = None,
+        profiles: Sequence[str] | None = None,
+        interval_s: int | None = None,
+        skip_pre_releases: bool | None = None,
+        watch_images: bool | None = None,
+        build: bool | None = None,
         action: Literal["check", "deploy", "pause", "resume", "stop"] = "check",
         approve: str = "",
         allow_build: bool | None = None,
@@ -29,12 +39,13 @@ class GitSourceCalls(Calls):
     ) -> FollowStackResponse:
         """Let a stack follow a repository, change that, or poll now. It waits for no rollout.
 
-        `spec` replaces the stored one, except for its unset optional fields. `secrets` adds to the
-        stored ones. With `take_over`, commits get the caller's permissions. "check" and "resume"
-        deploy the newest commit unless that was done, and "deploy" does so in any case. `approve`
-        is the id of the newest commit, which is then deployed despite its risks. The last of the
-        response's `source.commits` says whether it is held or waiting; otherwise pass the
-        response's `deployment` to `wait`.
+        `spec` is the repository's URL. Each argument changes only its own setting, and an empty
+        value removes it. A `GitSourceSpec` replaces all settings except its unset optional fields.
+        `secrets` adds to the stored ones. With `take_over`, commits get the caller's permissions.
+
+        "check" and "resume" deploy the newest commit unless that was done, and "deploy" does so in
+        any case. `approve` is the id of the newest commit, which is then deployed despite its
+        risks. Pass the response to `wait_outcome`.
 
         Raises:
             InvalidInput, PermissionDenied: a setting or the commit was rejected, as by `deploy`.
@@ -45,6 +56,21 @@ class GitSourceCalls(Calls):
         name = f"FOLLOW_ACTION_{'deploy' if approve else action}".upper()
         if name not in FollowAction.keys():  # noqa: SIM118  not a dict
             raise InvalidInput(f"invalid action {action!r}")
+        if isinstance(paths, str) or isinstance(profiles, str):
+            raise InvalidInput("paths and profiles must be lists", remedy='paths=["compose.yaml"]')
+        if branch or tag:
+            branch, tag = branch or "", tag or ""
+        given: dict[str, Any] = {"branch": branch, "tag": tag, "paths": paths, "profiles": profiles}
+        given |= {"interval_s": interval_s, "skip_pre_releases": skip_pre_releases}
+        given |= {"watch_images": watch_images, "build": build}
+        if isinstance(spec, str):
+            stored = (one.spec for one in await self.git_sources() if one.name == stack)
+            given["url"], spec = spec, next(stored, GitSourceSpec())
+        if changed := [field for field, value in given.items() if value is not None]:
+            spec = deepcopy(spec or (await self._source(stack)).spec)
+            for field in changed:
+                spec.ClearField(cast("Any", field))
+            spec.MergeFrom(GitSourceSpec(**given))
         request = FollowStackRequest(
             stack=stack,
             action=FollowAction.Value(name),
@@ -61,3 +87,9 @@ class GitSourceCalls(Calls):
         """List what one stack or all stacks follow, with their latest commits and no secrets."""
         request = ListGitSourcesRequest(stack=stack)
         return list((await self._connection.read(lambda c: c.ListGitSources, request)).sources)
+
+    async def _source(self, stack: str) -> GitSource:
+        for source in await self.git_sources(stack):
+            return source
+        remedy = f"swarmpy stack follow {stack} URL"
+        raise NotFound(f"stack {stack!r} does not follow a repository", remedy=remedy)

@@ -17,7 +17,7 @@ from swarmpy.pb.binds_pb2 import BindSource
 from swarmpy.pb.control_pb2 import DeployStackResponse
 from swarmpy.pb.findings_pb2 import Finding
 from swarmpy.pb.specs_pb2 import StackSpec
-from swarmpy.rpc.call_warnings import warn
+from swarmpy.rpc.call_warnings import reported_to, warn
 
 if TYPE_CHECKING:
     from swarmpy.core.container.images import ImageBuild
@@ -70,7 +70,7 @@ class LoadedStackCalls(GitSourceCalls, ImageCalls, StackCalls):
 
         It looks up image tags and sends the project's files. The arguments are that command's
         flags. To deploy exactly what a dry run showed, pass its `index` as `check_index`, and its
-        `image_digests`. No image is built: the CLI does that, and passes the result as `built`.
+        `image_digests`. No image is built: `deploy_stack` does that, and passes `built`.
         `fail_on` also applies to `loaded.findings`, which are not passed to `on_finding`.
 
         Raises as `deploy`.
@@ -78,16 +78,13 @@ class LoadedStackCalls(GitSourceCalls, ImageCalls, StackCalls):
         from swarmpy.core.findings.catalogue import client as codes  # noqa: PLC0415
         from swarmpy.core.stack.builds import BuiltImages, apply_lookups, disable_pinning  # noqa: PLC0415
         from swarmpy.core.stack.selection import merged, selected  # noqa: PLC0415
-        from swarmpy.core.stack.stored_inputs import refuse_stored  # noqa: PLC0415
 
         if resolve_image not in {"always", "changed", "never"}:
             raise InvalidInput(
                 f"invalid resolve_image {resolve_image!r}: expected always, changed or never"
             )
         if not ignore_stored:
-            with suppress(WrongState):  # a leader before 0.4 lacks the call
-                sources = (x for x in await self.git_sources() if x.name == loaded.spec.name)
-                refuse_stored(sources, loaded.implicit_variables, loaded.implicit_paths)
+            await self._refuse_stored(loaded)
         if limit := threshold(fail_on):
             refuse(unsilenced(loaded.findings, loaded.spec.silence), limit)
 
@@ -140,6 +137,33 @@ class LoadedStackCalls(GitSourceCalls, ImageCalls, StackCalls):
             moved = _moved_tags_with_data(spec, response)
             report(codes.TAG_MOVED(name, image=image) for name, image in moved if image not in own)
         return response
+
+    async def _refuse_stored(self, loaded: _LoadedStack) -> None:
+        from swarmpy.core.stack.stored_inputs import refuse_stored  # noqa: PLC0415
+
+        with suppress(WrongState):  # a leader before 0.4 lacks the call
+            sources = (x for x in await self.git_sources() if x.name == loaded.spec.name)
+            refuse_stored(sources, loaded.implicit_variables, loaded.implicit_paths)
+
+    async def _plan_unbuilt(
+        self,
+        loaded: _LoadedStack,
+        services: Sequence[str],
+        check_index: int,
+        allow_empty_secrets: bool,
+        ignore_stored: bool,
+    ) -> DeployStackResponse:
+        """Return a plan without the new images, to find errors before a build."""
+        if loaded.builds and not ignore_stored:  # a build may push its image
+            await self._refuse_stored(loaded)
+        with reported_to(lambda _finding: None):  # the deployment repeats them
+            return await self.plan_stack(
+                loaded.spec,
+                check_index=check_index,
+                bind_sources=loaded.bind_sources,
+                allow_empty_secrets=allow_empty_secrets,
+                services=services,
+            )
 
 
 def _moved_tags_with_data(

@@ -61,7 +61,7 @@ class StackCalls(Calls):
     ) -> DeployStackResponse:
         """Create or update a stack atomically so that it matches `spec`.
 
-        For a Compose file, use `deploy_loaded`, which supplies the digests and the bind sources.
+        For a Compose file, use `deploy_stack`, which supplies the digests and the bind sources.
 
         `reason` is recorded in the revision of each service that changes. If `check_index` is the
         index of a plan, the stack must not have changed since that plan. `image_digests` come from
@@ -77,6 +77,10 @@ class StackCalls(Calls):
         With `fail_on` ("risk" or "warning"), a finding that severe raises StateConflict, and
         nothing changes. `on_finding` receives each finding once, and the risks before the commit.
         Without it, findings are logged as warnings or returned in the response's notes.
+
+        A suspended cron job stays suspended unless its spec has `resume`. Load balancers, network
+        policies, accounts, roles and role bindings are removed only if the previous revision
+        declared them, and never by a spec that has a `source` or secrets and declares none.
 
         With `rollback_on_failure`, all changed services return to their previous version if one of
         them fails. Otherwise each follows its own failure action.
@@ -180,7 +184,10 @@ class StackCalls(Calls):
         fail_on: str | None = None,
         on_finding: Callable[[Finding], None] | None = None,
     ) -> DeployStackResponse:
-        """Return what `deploy` would change and where new tasks would run, without deploying."""
+        """Return what `deploy` would change and where new tasks would run, without deploying.
+
+        For a Compose file, use `deploy_stack` with `dry_run`.
+        """
         request = DeployStackRequest(
             spec=spec,
             dry_run=True,
@@ -207,6 +214,15 @@ class StackCalls(Calls):
         request = ListStackRevisionsRequest(stack=name)
         response = await self._connection.read(lambda c: c.ListStackRevisions, request)
         return list(response.revisions)
+
+    async def _revision(self, name: str, number: int = 0) -> StackRevision:
+        """Return a revision of a stack, by default the latest. Raises NotFound."""
+        for row in reversed(await self.stack_revisions(name)):
+            if number in {0, row.number}:
+                return row
+        what = f"revision {number}" if number else "revisions"
+        command = f"history {name}" if number else "deploy -c FILE"
+        raise NotFound(f"stack {name!r} has no {what}", remedy=f"swarmpy stack {command}")
 
     async def last_good_revision(self, name: str) -> StackRevision:
         """Return the newest revision that succeeded, or whose outcome was not recorded.
@@ -242,11 +258,11 @@ class StackCalls(Calls):
         if not changed:
             return False
         with reported_to(lambda _finding: None):  # the rollback repeats them
-            planned = await self.return_stack(name, revision.number, dry_run=True)
+            planned = await self.rollback_stack(name, revision.number, dry_run=True)
         changes = (one for one in planned.changes if one.kind == "service")
         return any(one.name in changed and one.action != "unchanged" for one in changes)
 
-    async def return_stack(  # noqa: PLR0913  the flags of `stack rollback`
+    async def rollback_stack(  # noqa: PLR0913  the flags of `stack rollback`
         self,
         name: str,
         revision: int = 0,
@@ -262,7 +278,10 @@ class StackCalls(Calls):
 
         `revision` defaults to `last_good_revision`. Raises NotFound if it is no longer retained.
         It waits for a running migration, and treats findings, as `deploy` does.
+        -1 is the latest revision: with `dry_run`, the `changes` then show what was changed by hand.
         """
+        if revision == -1:
+            revision = (await self._revision(name)).number
         revision = revision or (await self.last_good_revision(name)).number
         request = DeployStackRequest(
             spec=StackSpec(name=name),
@@ -274,6 +293,8 @@ class StackCalls(Calls):
         )
         return await self._deploy(request, fail_on, on_finding, migration_timeout_s)
 
+    return_stack = rollback_stack
+
     async def stacks(self) -> list[StackSummary]:
         """List all stacks with their service and task counts."""
         response = await self._connection.read(lambda c: c.ListStacks, ListStacksRequest())
@@ -283,7 +304,13 @@ class StackCalls(Calls):
         """Return one stack with its services and tasks. Raises NotFound."""
         return await self._connection.read(lambda c: c.GetStack, GetStackRequest(stack=name))
 
-    async def remove_stack(self, name: str, *, volumes: bool = False) -> RemoveStackResponse:
+    async def remove_stack(
+        self,
+        name: str,
+        *,
+        volumes: bool = False,
+        on_finding: Callable[[Finding], None] | None = None,
+    ) -> RemoveStackResponse:
         """Remove a stack and all its objects. Volume data is deleted only with `volumes`.
 
         A namespace that has users, or that the caller may not delete, stays with its members,
@@ -298,11 +325,11 @@ class StackCalls(Calls):
             preview = GetStackRequest(stack=name, before_removal=True)
             await self._connection.read(lambda c: c.GetStack, preview)
         for one in before:
-            warn(one)
+            (on_finding or warn)(one)
         with reported_to(after.append):
             request = RemoveStackRequest(stack=name, volumes=volumes)
             response = await self._connection.write(lambda c: c.RemoveStack, request)
         for one in after:
             if one not in before:
-                warn(one)
+                (on_finding or warn)(one)
         return response

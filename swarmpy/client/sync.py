@@ -277,6 +277,11 @@ class SyncClient:
     cancel_volume_move = _blocking(Client.cancel_volume_move)
     remove_volume = _blocking(Client.remove_volume)
 
+    deploy_stack = _blocking(Client.deploy_stack)
+    rollback_stack = _blocking(Client.rollback_stack)
+    export_stack = _blocking(Client.export_stack)
+    restart_services = _blocking(Client.restart_services)
+    stack_logs = _blocking_iterator(Client.stack_logs)
     deploy = _blocking(Client.deploy)
     deploy_loaded = _blocking(Client.deploy_loaded)
     plan_stack = _blocking(Client.plan_stack)
@@ -313,6 +318,7 @@ class SyncClient:
     convert_kubernetes_objects = _blocking(Client.convert_kubernetes_objects)
 
     wait_gone = _blocking(Client.wait_gone)
+    wait_outcome = _blocking(Client.wait_outcome)
     wait_done = _blocking(Client.wait_done)
     wait = _blocking_iterator(Client.wait)
     watch = _blocking_iterator(Client.watch)

@@ -30,6 +30,8 @@ from swarmpy.errors import (
     Unhealthy,
 )
 from swarmpy.pb.control_pb2 import DeployStackResponse, GetStackResponse, SetStoppedResponse
+from swarmpy.pb.findings_pb2 import Finding
+from swarmpy.pb.git_pb2 import GitCommit
 from swarmpy.pb.objects_pb2 import (
     FAILURE_KIND_ROLLED_BACK,
     FAILURE_KIND_UNPLACEABLE,
@@ -75,6 +77,24 @@ class Limits:
     timeout_s: float = WAIT_S
     unplaced_s: float = UNPLACED_S
     steady_s: float = STEADY_S
+
+
+@dataclass(frozen=True, slots=True)
+class Outcome:
+    """The result of `wait_outcome`. It is true only if the change has succeeded.
+
+    `state` is "succeeded", "failed", "superseded", or "in progress" if a stopped service must
+    start first. A commit can also be "held" for an approval, or "rejected".
+    """
+
+    state: str
+    findings: list[Finding]
+    message: str = ""
+    remedy: str = ""
+    commit: GitCommit | None = None
+
+    def __bool__(self) -> bool:
+        return self.state == "succeeded"
 
 
 class WaitCalls(StreamCalls, ServiceCalls, StackCalls):

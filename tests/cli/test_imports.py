@@ -46,8 +46,8 @@ def run_cli(tmp_path: Path, *args: str, **environment: str) -> tuple[str, set[st
     ("command", "expected", "budget"),
     [
         ("service ls", "web", 160),
-        ("service ps web", "NAME", 160),
-        ("stack ls", "NAME", 165),
+        ("service ps web", "NAME", 161),
+        ("stack ls", "NAME", 166),
         ("get deploy", "web", 226),
     ],
 )

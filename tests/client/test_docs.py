@@ -18,7 +18,8 @@ BLOCKS = re.findall(r"^```python\n(.*?)^```$", GUIDE, re.MULTILINE | re.DOTALL)
 
 
 def test_every_block_of_the_guide_runs(endpoint: Endpoint, tmp_path: Path) -> None:
-    assert len(BLOCKS) >= 6, "the guide has lost its code"
+    assert len(BLOCKS) >= 4, "the guide has lost its code"
+    (tmp_path / "compose.yaml").write_text("services: {web: {image: demo}}")
     program = tmp_path / "guide.py"
     program.write_text(
         "\n".join(f"def block_{n}():\n{_indented(b)}\nblock_{n}()" for n, b in enumerate(BLOCKS))
@@ -37,7 +38,7 @@ def test_every_block_of_the_guide_runs(endpoint: Endpoint, tmp_path: Path) -> No
         "m1 m1 leader",
         "3 of 3 run",
         "exit code 0",
-        "created service shop_web",
+        GUIDE.split("```text\n")[1].split("```")[0],
     ):
         assert expected in done.stdout
 

@@ -40,7 +40,10 @@ def push(
     from them. Running services keep their version until they are deployed or updated again.
     """
     with SyncClient.connect() as client, _suggesting_namespace(namespace):
-        render.echo(client.run(push_with_progress(client.client, image, namespace)).content_id)
+        result = client.run(push_with_progress(client.client, image, namespace))
+    for warning in result.warnings:
+        render.warn(warning)
+    render.echo(result.image.content_id)
 
 
 @app.command("ls")

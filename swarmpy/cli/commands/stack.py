@@ -10,7 +10,8 @@ import json
 import shlex
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
-from dataclasses import asdict, dataclass, replace
+from dataclasses import asdict, dataclass
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
@@ -61,8 +62,6 @@ from swarmpy.core.findings.finding import merged, uncoded
 from swarmpy.core.findings.policy import refuse, threshold
 from swarmpy.core.model.service import (
     dependency_wait,
-    is_bare,
-    is_job,
     phase,
     runs_to_completion,
     update_pause_reason,
@@ -72,14 +71,11 @@ from swarmpy.core.stack.masking import mask_revisions
 from swarmpy.errors import (
     CannotBePlaced,
     InvalidInput,
-    NotFound,
     SwarmPyError,
     Unhealthy,
-    WrongState,
 )
 from swarmpy.pb.control_pb2 import DeployStackResponse, StackSummary, TaskForecast
-from swarmpy.pb.objects_pb2 import REVISION_OUTCOME_UNKNOWN, RevisionOutcome, Service, StackRevision
-from swarmpy.pb.specs_pb2 import StackSpec
+from swarmpy.pb.objects_pb2 import REVISION_OUTCOME_UNKNOWN, RevisionOutcome, StackRevision
 from swarmpy.rpc import call_warnings
 
 if TYPE_CHECKING:
@@ -222,12 +218,9 @@ def _load(
     """
     builder = _inspect_builder() if not flags.no_build and may_have_builds(files) else None
     loaded = load_compose_files(files, name, profiles, flags.env_files, printer=printer)
-    if flags.services:
-        from swarmpy.core.container.images import used_builds  # noqa: PLC0415
-        from swarmpy.core.stack.selection import selected  # noqa: PLC0415
+    from swarmpy.client._builds import with_builds_of  # noqa: PLC0415  slow to import
 
-        part = selected(loaded.spec, flags.services)
-        loaded = replace(loaded, builds=used_builds(loaded.builds, part))
+    loaded = with_builds_of(loaded, flags.services or ())
     if flags.no_build or not loaded.builds:
         return loaded, None
     return loaded, builder or _inspect_builder()
@@ -247,32 +240,24 @@ def _submit(
     printer: FindingPrinter,
 ) -> DeployStackResponse:
     """Deploy a stack, or with `flags.dry_run` return what that would change."""
-    from swarmpy.cli.stack_images import prepare_images  # noqa: PLC0415  slow to import
+    from swarmpy.cli.output.push_progress import push_with_progress  # noqa: PLC0415
+    from swarmpy.client._builds import prepare_images  # noqa: PLC0415  slow to import
 
     check_mode(flags.resolve_image)
-    if loaded.builds and not flags.ignore_stored:  # a build may push its image
-        from swarmpy.core.stack.stored_inputs import refuse_stored  # noqa: PLC0415
-
-        with suppress(WrongState):  # a leader before 0.4 lacks the call
-            sources = (x for x in client.git_sources() if x.name == loaded.spec.name)
-            refuse_stored(sources, loaded.implicit_variables, loaded.implicit_paths)
     is_guessed = loaded.is_named_after_directory and not flags.dry_run
     if loaded.builds or is_guessed or not flags.prune:  # find these errors before building
-        with call_warnings.reported_to(lambda _finding: None):  # the second call repeats them
-            planned = client.plan_stack(
-                loaded.spec,
-                check_index=flags.check_index,
-                bind_sources=loaded.bind_sources,
-                allow_empty_secrets=flags.allow_empty_secrets,
-                services=flags.services or (),
-            )
+        checks = flags.check_index, flags.allow_empty_secrets, flags.ignore_stored
+        planned = client.run(client.client._plan_unbuilt(loaded, flags.services or (), *checks))
         if not flags.prune:
             _refuse_to_prune(planned)
         if is_guessed:
             _refuse_to_remove(planned)
             warn_if_renamed(client, loaded.spec.name, planned.changes)
     refuse(printer.shown, threshold(flags.fail_on))
-    built = prepare_images(client, loaded, builder=builder, dry_run=flags.dry_run)
+    push = partial(push_with_progress, client.client)
+    built = client.run(
+        prepare_images(client.client, loaded, builder=builder, dry_run=flags.dry_run, push=push)
+    )
     refuse(printer.shown, threshold(flags.fail_on))  # a build can add warnings
     response = client.deploy_loaded(
         loaded,
@@ -409,26 +394,13 @@ def _split(client: SyncClient, words: list[str] | None) -> tuple[str, list[str]]
     return stack_or_project(names.pop(0) if is_stack else None), names
 
 
-def _selected(client: SyncClient, stack: str, names: list[str]) -> list[Service]:
-    """Return the named services of a stack, or all. A cron job stands for its runs."""
-    from swarmpy.core.stack.selection import full_names  # noqa: PLC0415  slow to import
-
-    found = client.services(stack=stack).services
-    has_runs = names and any(row.cron_job_id for row in found)
-    cron_jobs = client.cron_jobs(stack=stack) if has_runs else []
-    owners = {one.cron_job.id: one.cron_job.spec.name for one in cron_jobs}
-    by_name: dict[str, list[Service]] = {}
-    for row in found:
-        by_name.setdefault(owners.get(row.cron_job_id, row.spec.name), []).append(row)
-    return [row for name in full_names(stack, names, by_name) or by_name for row in by_name[name]]
-
-
 @app.command("logs")
 @with_flags
 def logs(words: ServicesArgument = None, *, flags: LogFlags) -> None:
     """Fetch the logs of a stack's services, merged in time order, all on stdout."""
     with SyncClient.connect() as client:
-        print_merged_logs(client, _selected(client, *_split(client, words)), flags)
+        rows = client.run(client.client._selected(*_split(client, words)))
+        print_merged_logs(client, rows, flags)
 
 
 @app.command("restart")
@@ -437,15 +409,10 @@ def restart(words: ServicesArgument = None, *, flags: WaitFlags) -> None:
     """Restart a stack's services with rolling updates. Stopped ones start; jobs do not run."""
     with SyncClient.connect() as client:
         stack, names = _split(client, words)
-        rows = _selected(client, stack, names)
+        rows = client.run(client.client._selected(stack, names))
         if any(phase(row).is_stopped for row in rows):
             report_and_wait(client, client.start_services(*names, stack=stack), flags)
-        restarted = [
-            client.restart(row.id)
-            for row in rows
-            if not (is_job(row) or is_bare(row) or runs_to_completion(row))
-            if phase(row).is_active
-        ]
+        restarted = client.run(client.client._restart_active(rows))
         for row in restarted:
             render.echo(row.spec.name)
         for row in restarted:
@@ -583,9 +550,7 @@ def diff(
             loaded, builder = _load(name, files, profiles, flags.as_dry_run(), printer)
             response = _submit(client, loaded, flags.as_dry_run(), builder, printer)
         else:
-            response = client.return_stack(
-                name, _latest_revision(client, name).number, dry_run=True, on_finding=printer
-            )
+            response = client.rollback_stack(name, -1, dry_run=True, on_finding=printer)
     _finish_plan(differs=show_changes(response.changes, show_values=flags.show_values))
 
 
@@ -631,16 +596,7 @@ def export(
     """Export a deployed stack as a Compose file. Secret data is not included."""
     stack = stack_or_project(name)
     with SyncClient.connect() as client:
-        rows = {row.number: row for row in client.stack_revisions(stack)}
-        found = rows.get(revision) if revision else _latest_revision(client, stack)
-        if found is None:
-            remedy = f"swarmpy stack history {stack}"
-            raise NotFound(f"stack {stack!r} has no revision {revision}", remedy=remedy)
-        for config, row_id in zip(found.spec.configs, found.config_ids, strict=True):
-            stored = client.config(row_id).spec
-            config.data = stored.data
-            config.entries.update(stored.entries)
-    _print_compose(found.spec)
+        render.echo_document(client.export_stack(stack, revision).rstrip())
 
 
 @app.command("config", cls=unsupported.command_with(unsupported.SKIP_INTERPOLATION))
@@ -652,10 +608,12 @@ def config(
     verbose: VerboseOption = False,
 ) -> None:
     """Print the final Compose file, after merging and interpolation."""
+    from swarmpy.manifest.export.stack import export_with_warnings  # noqa: PLC0415
+
     printer = FindingPrinter(verbose=verbose)
     loaded = load_compose_files(files, name, profiles, env_files, printer=printer)
     printer.show(loaded.findings)
-    _print_compose(loaded.spec)
+    render.echo_document(export_with_warnings(loaded.spec, render.warn).rstrip())
 
 
 @app.command("schema")
@@ -664,20 +622,6 @@ def schema() -> None:
     from swarmpy.manifest.schema import compose_schema  # noqa: PLC0415
 
     render.echo_document(json.dumps(compose_schema(), indent=2))
-
-
-def _print_compose(spec: StackSpec) -> None:
-    from swarmpy.manifest.export.stack import export_stack_file  # noqa: PLC0415
-
-    text, missing = export_stack_file(spec)
-    render.echo_document(text.rstrip())
-    for secret in spec.secrets:
-        render.warn(
-            f"the data of secret {secret.name} is omitted; put it in the file that the "
-            "secret refers to"
-        )
-    for field in missing:
-        render.warn(f"{field} cannot be expressed in a Compose file")
 
 
 @app.command("rollback")
@@ -707,7 +651,7 @@ def rollback(  # noqa: PLR0913  one for each flag
     stack = stack_or_project(name)
     with SyncClient.connect() as client:
         number = to or _last_good(client, stack)
-        response = client.return_stack(
+        response = client.rollback_stack(
             stack,
             number,
             reason=reason or f"back to {number}",
@@ -729,17 +673,6 @@ def _last_good(client: SyncClient, stack: str) -> int:
             "record whether it succeeded"
         )
     return target.number
-
-
-def _latest_revision(client: SyncClient, stack: str) -> StackRevision:
-    """Return the stack's latest revision. Raises NotFound."""
-    revisions = client.stack_revisions(stack)
-    if not revisions:
-        raise NotFound(
-            f"stack {stack!r} has no revisions",
-            remedy="deploy a manifest: swarmpy stack deploy -c FILE",
-        )
-    return revisions[-1]
 
 
 @contextmanager

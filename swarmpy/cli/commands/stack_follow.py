@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import posixpath
 from dataclasses import dataclass
 from itertools import groupby
@@ -22,8 +21,8 @@ from swarmpy.cli.output.findings import FindingPrinter, older_notes
 from swarmpy.cli.output.progress import wait
 from swarmpy.cli.output.serialize import plain
 from swarmpy.cli.output.table import Columns
+from swarmpy.client._commits import until_decided, until_ready
 from swarmpy.core.findings.finding import uncoded
-from swarmpy.core.model.service import phase
 from swarmpy.core.stack.git_source import (
     INTERVAL_MAX_S,
     INTERVAL_S,
@@ -33,7 +32,7 @@ from swarmpy.core.stack.git_source import (
     state_name,
     title,
 )
-from swarmpy.errors import InvalidInput, NotFound, StateConflict, TimedOut, Unhealthy
+from swarmpy.errors import InvalidInput, StateConflict, Unhealthy
 from swarmpy.manifest.sops import read_env_text
 from swarmpy.manifest.text_file import decode_text
 from swarmpy.pb.control_pb2 import FollowStackResponse
@@ -44,24 +43,14 @@ from swarmpy.pb.git_pb2 import (
     COMMIT_STATE_REJECTED,
     COMMIT_STATE_SUCCEEDED,
     COMMIT_STATE_SUPERSEDED,
-    COMMIT_STATE_WAITING,
     GitCommit,
     GitSecrets,
     GitSource,
-    GitSourceSpec,
 )
-from swarmpy.pb.objects_pb2 import REVISION_OUTCOME_IN_PROGRESS
 
 app = group_app("")
 
-WAITING_POLL_S = 10.0
-OUTCOME_POLL_S = 0.5
-SPEC_FIELDS: dict[str, Any] = {
-    "branch": "branch",
-    "tag": "tag",
-    "path": "paths",
-    "profile": "profiles",
-}
+SPEC_FIELDS = {"branch": "branch", "tag": "tag", "path": "paths", "profile": "profiles"}
 SECRET_NAMES = ("token", "username", "ssh-key", "sops-key")
 UNSETTABLE = (*SPEC_FIELDS, *SECRET_NAMES)
 
@@ -193,12 +182,11 @@ def follow(
     for name in (name for name in flags.unset or () if name not in UNSETTABLE):
         remedy = f"name one of {', '.join(UNSETTABLE)}, or use --env-rm KEY or --file PATH="
         raise InvalidInput(f"--unset: unknown setting {name!r}", remedy=remedy)
-    secrets = _secrets(flags)
+    secrets, settings = _secrets(flags), _settings(flags)
     has_others = flags.take_over or flags.env_rm or flags.allow_build is not None
     with SyncClient.connect() as client:
-        spec = _spec(client, stack, url, flags)
-        if not (chosen or spec or secrets or has_others):
-            source = _source(client, stack)
+        if url is None and not (chosen or settings or secrets or has_others):
+            source = client.run(client.client._source(stack))
             if flags.output is Format.TABLE:
                 show_source(source, truncate=False)
             else:
@@ -216,13 +204,14 @@ def follow(
         )
         response = client.follow_stack(
             stack,
-            spec,
+            url,
             secrets,
             action=action,
             approve=flags.approve,
             allow_build=flags.allow_build,
             take_over=flags.take_over,
             unset_variables=flags.env_rm or (),
+            **settings,
         )
         render.echo(
             f"{stack} no longer follows a repository; its services keep running"
@@ -235,38 +224,19 @@ def follow(
             _report(client, _until_ready(client, response, flags), flags)
 
 
-def _source(client: SyncClient, stack: str) -> GitSource:
-    for source in client.git_sources(stack):
-        return source
-    remedy = f"swarmpy stack follow {stack} URL"
-    raise NotFound(f"stack {stack!r} does not follow a repository", remedy=remedy)
-
-
-def _spec(
-    client: SyncClient, stack: str, url: str | None, flags: FollowFlags
-) -> GitSourceSpec | None:
-    """Return the spec that the arguments describe, or None if they change nothing in it."""
-    settings = (url, flags.branch, flags.tag, flags.paths, flags.profiles, flags.every)
-    skips = None if flags.pre_releases is None else not flags.pre_releases
-    switches = GitSourceSpec(
-        watch_images=flags.watch_images, skip_pre_releases=skips, build=flags.build
-    )
-    cleared = [SPEC_FIELDS[name] for name in flags.unset or () if name in SPEC_FIELDS]
-    if all(value is None for value in settings) and not (cleared or switches.ListFields()):
-        return None
-    sources = [_source(client, stack)] if url is None else client.git_sources()
-    spec = next((one.spec for one in sources if one.name == stack), GitSourceSpec())
-    spec.url = spec.url if url is None else url
-    for field in cleared:
-        spec.ClearField(field)
+def _settings(flags: FollowFlags) -> dict[str, Any]:
+    """Return the arguments of `follow_stack` for the settings that the flags change."""
+    given: dict[str, Any] = {"watch_images": flags.watch_images, "build": flags.build}
+    for name, field in SPEC_FIELDS.items():
+        empty = "" if name in {"branch", "tag"} else ()
+        given[field] = getattr(flags, field) or (empty if name in (flags.unset or ()) else None)
     if flags.branch is not None or flags.tag is not None:
-        spec.branch, spec.tag = flags.branch or "", flags.tag or ""
-    spec.MergeFrom(switches)
-    spec.paths[:] = flags.paths or list(spec.paths)
-    spec.profiles[:] = flags.profiles or list(spec.profiles)
+        given |= {"branch": flags.branch or "", "tag": flags.tag or ""}
+    if flags.pre_releases is not None:
+        given["skip_pre_releases"] = not flags.pre_releases
     if flags.every is not None:
-        spec.interval_s = max(1, round(min(flags.every, 1000 * INTERVAL_MAX_S)))
-    return spec
+        given["interval_s"] = max(1, round(min(flags.every, 1000 * INTERVAL_MAX_S)))
+    return {name: value for name, value in given.items() if value is not None}
 
 
 def _secrets(flags: FollowFlags) -> GitSecrets | None:
@@ -301,25 +271,11 @@ def _secrets(flags: FollowFlags) -> GitSecrets | None:
 def _until_ready(
     client: SyncClient, response: FollowStackResponse, flags: FollowFlags
 ) -> FollowStackResponse:
-    """Try a waiting commit again until it no longer waits, unless --detach is set."""
-    name, waited_s, awaited = response.source.name, 0.0, ""
-    while (commit := response.source.commits[-1]).state == COMMIT_STATE_WAITING:
-        if awaited != commit.message:
-            render.note(f"{title(commit)} is waiting: {commit.message}; {commit.remedy}")
-        if flags.detach:
-            break
-        if commit.pending_build and not (response.source.paused or response.source.error):
-            client.run(asyncio.sleep(OUTCOME_POLL_S))  # a build has its own time limit
-            awaited, response = commit.message, FollowStackResponse(source=_source(client, name))
-            if response.source.paused:
-                remedy = f"swarmpy stack follow {name} --resume"
-                raise StateConflict(f"{name} was paused during the build", remedy=remedy)
-            continue
-        if waited_s >= flags.timeout:
-            raise TimedOut(f"{title(commit)} is still waiting", remedy="each poll tries it again")
-        client.run(asyncio.sleep(delay_s := min(WAITING_POLL_S, flags.timeout - waited_s)))
-        awaited, waited_s, response = commit.message, waited_s + delay_s, client.follow_stack(name)
-    return response
+    def show(commit: GitCommit) -> None:
+        render.note(f"{title(commit)} is waiting: {commit.message}; {commit.remedy}")
+
+    timeout_s = None if flags.detach else flags.timeout
+    return client.run(until_ready(client.client, response, timeout_s, show))
 
 
 def _report(client: SyncClient, response: FollowStackResponse, flags: FollowFlags) -> None:
@@ -356,39 +312,18 @@ def _report(client: SyncClient, response: FollowStackResponse, flags: FollowFlag
 
 
 def _await_outcome(client: SyncClient, source: GitSource, timeout_s: float) -> None:
-    commit = source.commits[-1]
-    for _ in range(int(timeout_s / OUTCOME_POLL_S) + 1):
-        # Read first, so that the commit has the summary of a rollback that has ended.
-        revisions = client.stack_revisions(source.name) if commit.revision else ()
-        is_open = any(
-            row.rollback.is_running or row.outcome == REVISION_OUTCOME_IN_PROGRESS
-            for row in revisions
-            if row.number == commit.revision
+    source, commit = client.run(until_decided(client.client, source, timeout_s))
+    if commit.state == COMMIT_STATE_IN_PROGRESS:
+        command = f"swarmpy stack start {source.name}"
+        render.echo(
+            f"{title(commit)} is deployed, but services are stopped; to start them: {command}"
         )
-        source = _source(client, source.name)
-        commit = next(
-            (
-                x
-                for x in source.commits
-                if (x.id, x.deployed_at_ms) == (commit.id, commit.deployed_at_ms)
-            ),
-            commit,
-        )
-        if commit.state != COMMIT_STATE_IN_PROGRESS and not is_open:
-            break
-        rows = client.services(stack=source.name).services
-        if commit.state == COMMIT_STATE_IN_PROGRESS and any(phase(x).is_stopped for x in rows):
-            render.echo(
-                f"{title(commit)} is deployed, but services are stopped; to start them: "
-                f"swarmpy stack start {source.name}"
-            )
-            return
-        client.run(asyncio.sleep(OUTCOME_POLL_S))
+        return
     outcome = ": ".join(filter(None, (title(commit), state_name(commit), commit.message)))
     if commit.state != COMMIT_STATE_SUCCEEDED:
-        errors = {COMMIT_STATE_FAILED: Unhealthy, COMMIT_STATE_IN_PROGRESS: TimedOut}
+        error = Unhealthy if commit.state == COMMIT_STATE_FAILED else StateConflict
         remedy = f"see swarmpy stack ps {source.name}; to deploy it again: {approval(source)}"
-        raise errors.get(commit.state, StateConflict)(outcome, remedy=remedy)
+        raise error(outcome, remedy=remedy)
     render.echo(outcome)
     if source.drift:
         render.warn(_drift(source))

@@ -72,14 +72,9 @@ ReasonOption = Annotated[
 
 def _labels_of_services() -> list[dict[str, str]]:
     """Return the merged service and container labels in the swarm; [] if it is unreachable."""
-    from swarmpy.manifest.traefik.routers import deployed_labels  # noqa: PLC0415  slow to import
-
-    try:
-        with SyncClient.connect() as client:
-            services, stacks = client.services().services, client.stacks()
-    except SwarmPyError:
-        return []
-    return deployed_labels(services, (row.stack for row in stacks))
+    with suppress(SwarmPyError), SyncClient.connect() as client:
+        return client.run(client.client._labels())
+    return []
 
 
 def _split_paths(given: Path) -> list[Path]:

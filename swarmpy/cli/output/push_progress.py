@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from swarmpy import Client
 from swarmpy.cli.output import render
 from swarmpy.cli.output.table import format_size
-from swarmpy.pb.images_pb2 import PushedImage
+from swarmpy.pb.images_pb2 import PushImageResult
 from swarmpy.pb.objects_pb2 import Node
 
 BAR_WIDTH = 30
@@ -50,8 +50,8 @@ async def push_with_progress(
     built: bool = False,
     repository: str = "",
     nodes: Sequence[Node] | None = None,
-) -> PushedImage:
-    """Call `push_image`, and print what was sent and the warnings."""
+) -> PushImageResult:
+    """Call `push_image`, and print what was sent."""
     bar = ProgressBar(f"pushing {repository or image}"[:36])
     try:
         result = await client.push_image(
@@ -64,12 +64,10 @@ async def push_with_progress(
         )
     finally:
         bar.clear()
-    for warning in result.warnings:
-        render.warn(warning)
     copies = len(result.image.node_ids)
     render.write(
         f"pushed {result.image.name}: sent {format_size(result.sent_bytes)} of "
         f"{format_size(result.image.size_bytes)}, {copies} {'copy' if copies == 1 else 'copies'}\n",
         sys.stderr,
     )
-    return result.image
+    return result

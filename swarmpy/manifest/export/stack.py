@@ -5,7 +5,7 @@ Names lose their stack prefix (`shop_web` becomes `web`), and other stacks' obje
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 
 import yaml
@@ -23,6 +23,17 @@ from swarmpy.manifest.sops import is_encrypted
 from swarmpy.pb.backups_pb2 import BackupPolicy
 from swarmpy.pb.specs_pb2 import ConfigSpec, NetworkSpec, SecretSpec, StackSpec, VolumeSpec
 from swarmpy.pb.standby_pb2 import StandbyPolicy
+
+
+def export_with_warnings(stack: StackSpec, warn: Callable[[str], None]) -> str:
+    """Return the text of a Compose file, and warn of each part that it lacks."""
+    text, missing = export_stack_file(stack)
+    remedy = "put it in the file that the secret refers to"
+    for secret in stack.secrets:
+        warn(f"the data of secret {secret.name} is omitted; {remedy}")
+    for field in missing:
+        warn(f"{field} cannot be expressed in a Compose file")
+    return text
 
 
 def export_stack_file(stack: StackSpec) -> tuple[str, list[str]]:

@@ -16,7 +16,7 @@ import re
 import subprocess
 import threading
 from collections.abc import Mapping, Sequence
-from concurrent.futures import Future, ThreadPoolExecutor, wait
+from concurrent.futures import CancelledError, Future, ThreadPoolExecutor, wait
 from pathlib import Path
 from typing import Any
 
@@ -100,18 +100,22 @@ def read_dockerfile(build: ImageBuild) -> str | None:
     return None
 
 
-def build_images(jobs: Sequence[BuildJob], builder: Builder) -> dict[str, str]:
+def build_images(
+    jobs: Sequence[BuildJob], builder: Builder, until: Future[None] | None = None
+) -> dict[str, str]:
     """Run the jobs, and return image -> the reference for containers. Progress goes to stderr.
 
-    The first failure stops all builds.
+    The first failure stops all builds, and so does the end of `until`.
 
     Raises:
         EngineUnavailable: the docker CLI is not installed.
         ImageMissing: a build failed.
     """
-    if builder.name and 1 < len(jobs) <= MAX_BAKED_BUILDS and all(map(_can_bake, jobs)):
-        return _Builds(builder, labels_output=False).run([jobs])
-    return _Builds(builder, labels_output=len(jobs) > 1).run([[job] for job in jobs])
+    is_baked = builder.name and 1 < len(jobs) <= MAX_BAKED_BUILDS and all(map(_can_bake, jobs))
+    builds = _Builds(builder, labels_output=len(jobs) > 1 and not is_baked)
+    if until:
+        until.add_done_callback(lambda _: builds.stop(CancelledError()))
+    return builds.run([jobs] if is_baked else [[job] for job in jobs])
 
 
 def _can_bake(job: BuildJob) -> bool:
@@ -142,12 +146,12 @@ class _Builds:
                     futures.append(pool.submit(self._run, jobs, needed))
                 wait(futures)
             except BaseException as error:  # noqa: BLE001  such as Ctrl-C; raised below
-                self._stop(error)
+                self.stop(error)
         if self._failure is not None:
             raise self._failure
         return self._references
 
-    def _stop(self, error: BaseException) -> None:
+    def stop(self, error: BaseException) -> None:
         with self._lock:
             self._failure = self._failure or error
             for process in self._processes:
@@ -160,7 +164,7 @@ class _Builds:
                 if self._failure is None:
                     self._build(jobs)
             except Exception as error:  # noqa: BLE001  raised again in the caller's thread
-                self._stop(error)
+                self.stop(error)
 
     def _build(self, jobs: Sequence[BuildJob]) -> None:
         build, builds = jobs[0].builds[0], [one for job in jobs for one in job.builds]

@@ -3,7 +3,7 @@
 from swarmpy.core.findings.finding import note, warning
 
 IMAGES_NOT_BUILT = warning(
-    "ImagesNotBuilt", "no image is built", "build and push them first, or use swarmpy stack deploy"
+    "ImagesNotBuilt", "no image is built", "build and push them first, or call deploy_stack"
 )
 TAG_NOT_RESOLVED = warning(
     "TagNotResolved", "cannot resolve {objects}, so services keep their current digest: {detail}"

@@ -5,18 +5,16 @@ Both call `prepare_images`. A plan differs only in that it predicts the result o
 
 from __future__ import annotations
 
+import asyncio
 import shutil
-from collections.abc import Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from concurrent.futures import Future
-from typing import TYPE_CHECKING
+from dataclasses import replace
+from functools import partial
+from typing import Any
 
-from swarmpy import Client, SyncClient
-from swarmpy.cli.output.push_progress import push_with_progress
-from swarmpy.core.container.images import (
-    ImageBuild,
-    has_registry,
-    replace_image,
-)
+from swarmpy.client.images import ImageCalls
+from swarmpy.core.container.images import ImageBuild, has_registry, replace_image, used_builds
 from swarmpy.core.container.pushed_images import validate_name
 from swarmpy.core.stack.builds import (
     Builder,
@@ -25,23 +23,34 @@ from swarmpy.core.stack.builds import (
     platform_warnings,
     registry_platforms,
 )
+from swarmpy.core.stack.selection import selected
 from swarmpy.errors import EngineUnavailable, NotFound, WrongState
-from swarmpy.pb.images_pb2 import PushedImage
+from swarmpy.manifest.load import LoadedStack
+from swarmpy.pb.images_pb2 import PushedImage, PushImageResult
 from swarmpy.pb.objects_pb2 import Node
+from swarmpy.pb.specs_pb2 import StackSpec
 from swarmpy.pb.types_pb2 import Platform
 from swarmpy.rpc.call_warnings import warn
 from swarmpy.task_group import raising_first_error
 
-if TYPE_CHECKING:
-    from swarmpy.manifest.load import LoadedStack
+Push = Callable[..., Awaitable[PushImageResult]]
+"""`push_image`, or a wrapper that shows its progress."""
 
 
-def prepare_images(
-    client: SyncClient,
+def with_builds_of(loaded: LoadedStack, services: Sequence[str]) -> LoadedStack:
+    """Keep only the builds that the named services need, or all if none is named."""
+    if not services:
+        return loaded
+    return replace(loaded, builds=used_builds(loaded.builds, selected(loaded.spec, services)))
+
+
+async def prepare_images(
+    client: ImageCalls,
     loaded: LoadedStack,
     *,
     builder: Future[Builder] | None,
     dry_run: bool,
+    push: Push | None = None,
 ) -> BuiltImages:
     """Build and push the stack's images, and make its spec refer to them.
 
@@ -49,14 +58,17 @@ def prepare_images(
     nothing is sent to the swarm or to a registry.
     """
     spec = loaded.spec
-    nodes = client.visible_nodes() if loaded.builds else []
-    tags, platforms = _build(loaded, nodes, builder.result()) if builder else ({}, {})
-    built = _to_registries(loaded, tags, dry_run=dry_run)
+    nodes = await client.visible_nodes() if loaded.builds else []
+    tags, platforms = await _build(loaded, nodes, builder) if builder else ({}, {})
+    built = await asyncio.to_thread(_to_registries, loaded, tags, dry_run=dry_run) if tags else {}
+
+    builds = [one for one in loaded.builds if not has_registry(one.image)]
+    send = partial(_to_swarm, client, None if dry_run else push or client.push_image, spec, nodes)
+    async with raising_first_error() as group:
+        pushes = [group.create_task(send(one, tags.get(one.image))) for one in builds]
     pushed: dict[str, PushedImage] = {}
     private: set[str] = set()
-    for build, image in client.run(
-        _all_to_swarm(client.client, loaded, tags, nodes, dry_run=dry_run)
-    ):
+    for build, image in zip(builds, (one.result() for one in pushes), strict=True):
         name = tags.get(build.image, build.image) if image is None else image.name
         replace_image(spec, build.image, name)
         if image is not None:
@@ -66,12 +78,13 @@ def prepare_images(
     return BuiltImages(nodes, built, platforms, pushed, private)
 
 
-def _build(
-    loaded: LoadedStack, nodes: Sequence[Node], builder: Builder
+async def _build(
+    loaded: LoadedStack, nodes: Sequence[Node], inspection: Future[Builder]
 ) -> tuple[dict[str, str], dict[str, list[Platform]]]:
     """Build the manifest's images. Return their local tags and `registry_platforms`, by image."""
     from swarmpy.runtime.docker import build as docker  # noqa: PLC0415
 
+    builder, ended = await asyncio.wrap_future(inspection), Future[None]()
     dockerfiles: dict[str, str | None] = {}
     pending = list(loaded.builds)
     for build in pending:
@@ -85,7 +98,10 @@ def _build(
     platforms = registry_platforms(jobs, builder)
     for warning in platform_warnings(platforms, loaded.spec, nodes):
         warn(warning)
-    return docker.build_images(jobs, builder), platforms
+    try:
+        return await asyncio.to_thread(docker.build_images, jobs, builder, ended), platforms
+    finally:
+        ended.cancel()
 
 
 def _to_registries(
@@ -102,54 +118,30 @@ def _to_registries(
     return {build.image: registry_digest(build) for build in builds}
 
 
-async def _all_to_swarm(
-    client: Client,
-    loaded: LoadedStack,
-    tags: Mapping[str, str],
-    nodes: Sequence[Node],
-    *,
-    dry_run: bool,
-) -> list[tuple[ImageBuild, PushedImage | None]]:
-    """Call `_to_swarm` concurrently for the images that name no registry."""
-    namespace = loaded.spec.name
-    builds = [one for one in loaded.builds if not has_registry(one.image)]
-    async with raising_first_error() as group:
-        pushes = [
-            group.create_task(
-                _to_swarm(client, namespace, one, tags.get(one.image, ""), nodes, dry_run=dry_run)
-            )
-            for one in builds
-        ]
-    return [(build, push.result()) for build, push in zip(builds, pushes, strict=True)]
-
-
 async def _to_swarm(
-    client: Client,
-    namespace: str,
-    build: ImageBuild,
-    tag: str,
+    client: ImageCalls,
+    push: Push | None,
+    spec: StackSpec,
     nodes: Sequence[Node],
-    *,
-    dry_run: bool,
+    build: ImageBuild,
+    tag: str | None,
 ) -> PushedImage | None:
-    """Push an image to the swarm, and return it unless that is not possible.
-
-    `tag` is empty if the image was not built. It is then pushed if the local engine has it.
-    """
+    """Push an image if possible, or without `push` predict that. Only a built one has a `tag`."""
     if not (tag or shutil.which("docker")):
         return None
     name, repository = tag or build.image, build.image if tag and not build.is_named else ""
+    target: dict[str, Any] = {"namespace": spec.name, "repository": repository, "nodes": nodes}
     try:
-        if dry_run:
-            return await client.preview_push(
-                name, namespace=namespace, repository=repository, nodes=nodes
-            )
-        return await push_with_progress(
-            client, name, namespace, built=True, repository=repository, nodes=nodes
-        )
+        if push is None:
+            return await client.preview_push(name, **target)
+        result = await push(name, built=True, **target)
     except WrongState as error:
         warn(f"{build.image} exists only on this host's engine: {error.message}")
     except (NotFound, EngineUnavailable):
         if tag:
             raise
+    else:
+        for warning in result.warnings:
+            warn(warning)
+        return result.image
     return None
