@@ -1,8 +1,8 @@
 """Orders the pauses of a node's volumes with each other, and with the starts and stops of tasks.
 
-A volume is in at most one pause, so no pause resumes the containers of another. A container that
-started during a pause would write to the volume, and a paused one could not act on its stop signal,
-so these operations and a pause wait for each other.
+A node holds one pause at a time, because a container may use the volumes of several. A container
+that started during a pause would write to the volume, and a paused one could not act on its stop
+signal, so these operations and a pause wait for each other.
 """
 
 from __future__ import annotations
@@ -38,6 +38,7 @@ class Pauses:
     def __init__(self, hold: Hold, volumes_of: Callable[[str], Awaitable[Collection[str]]]) -> None:
         """`volumes_of` returns the engine names of a task's volumes."""
         self._hold = hold
+        self._holding = asyncio.Lock()
         self._volumes_of = volumes_of
         self._pauses: dict[asyncio.Event, frozenset[str]] = {}
         """The volumes of each pause, by the event that is set when it ends."""
@@ -56,7 +57,7 @@ class Pauses:
             for done, task_id in list(self._changes.items()):
                 if not names.isdisjoint(await self._volumes_of(task_id)):
                     await done.wait()
-            async with self._hold(names, limit_s) as task_ids:
+            async with self._holding, self._hold(names, limit_s) as task_ids:
                 self._counts.update(task_ids)
                 limit = asyncio.timeout(limit_s)
                 try:
