@@ -499,7 +499,7 @@ def _observed_failure(progress: Progress, volumes: Iterable[Volume]) -> SwarmPyE
             )
         if service.undone:
             message = f"the update of {name} failed and was rolled back: {service.rollout_message}"
-            remedy = f"see swarmpy service ps {name} for the cause, then fix it and update again"
+            remedy = f"fix the cause and deploy again; swarmpy service ps {name} lists the tasks"
         elif service.rollout == ROLLOUT_STATE_PAUSED:
             message = f"the update of {name} is paused: {service.rollout_message}"
             remedy = f"swarmpy service resume {name} continues it, and "

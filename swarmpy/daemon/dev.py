@@ -266,7 +266,7 @@ class _NodeProcess:
         except subprocess.TimeoutExpired:
             self._process.kill()
             self._process.wait()
-        wipe.run(self.settings.state_dir)
+        wipe.run(self.settings.state_dir, quiet=True)
 
 
 def _shut_down(nodes: list[_NodeProcess]) -> None:

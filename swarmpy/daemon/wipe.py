@@ -33,7 +33,7 @@ from swarmpy.security.node_identity import StoredIdentity
 from swarmpy.security.node_key import find_seal
 
 
-async def wipe(state_dir: Path) -> None:
+async def wipe(state_dir: Path, *, quiet: bool = False) -> None:
     """Raises SwarmPyError if the engine is unreachable or the kernel rules cannot be removed."""
     await asyncio.to_thread(stop_traffic, state_dir)
     disk = LocalDisk()
@@ -43,7 +43,7 @@ async def wipe(state_dir: Path) -> None:
         return
     runtime = create_runtime(settings, identity.node_id, SystemClock())
     try:
-        await _stop_tasks(runtime, settings, identity)
+        await _stop_tasks(runtime, settings, identity, quiet=quiet)
         await runtime.remove_all()
         await _remove_backup_copies(runtime)
         await _mention_pools(runtime)
@@ -87,12 +87,15 @@ async def _remove_backup_copies(runtime: Runtime) -> None:
         sys.stderr.write(f"warning: the local copy of a backup remains: {error.message}\n")
 
 
-async def _stop_tasks(runtime: Runtime, settings: Settings, identity: StoredIdentity) -> None:
+async def _stop_tasks(
+    runtime: Runtime, settings: Settings, identity: StoredIdentity, *, quiet: bool
+) -> None:
     """Stop all tasks concurrently. One that cannot be stopped is left to the forced removal."""
     tasks = by_task([container for container in await runtime.containers() if container.running])
     if not tasks:
         return
-    sys.stderr.write(f"stopping {len(tasks)} task(s), each within its grace period\n")
+    if not quiet:
+        sys.stderr.write(f"stopping {len(tasks)} task(s), each within its grace period\n")
     specs = await asyncio.to_thread(_stored_specs, settings.state_dir, identity)
 
     async def stop(task_id: str) -> None:
@@ -118,11 +121,11 @@ def _stored_specs(state_dir: Path, identity: StoredIdentity) -> dict[str, TaskSp
     return {task.id: task.spec for task in tasks}
 
 
-def run(state_dir: Path) -> int:
+def run(state_dir: Path, *, quiet: bool = False) -> int:
     """Wipe the node, print any error, and return the exit code."""
     configure(sys.stderr, {LEVEL_VARIABLE: "warning"})
     try:
-        asyncio.run(wipe(state_dir))
+        asyncio.run(wipe(state_dir, quiet=quiet))
     except SwarmPyError as error:
         sys.stderr.write(f"error: {error.message}\nhint: {error.remedy}\n")
         return error.exit_code

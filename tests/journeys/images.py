@@ -39,7 +39,7 @@ def build_engine_data(directory: Path, packages: Path) -> Path:
     archives = {name: directory / f"{name}.tar" for name in ("postgres", "nginx", "python")}
     postgres_image.write_root_filesystem(archives["postgres"])
     _write_nginx(directory / "nginx")
-    _write_python(directory / "python", packages)
+    write_python(directory / "python", packages)
     settings = {
         "postgres:1": postgres_image.IMAGE_SETTINGS,
         "nginx:1": ("STOPSIGNAL SIGQUIT", "EXPOSE 80", 'CMD ["nginx"]'),
@@ -79,7 +79,7 @@ def _write_nginx(root: Path) -> None:
     _pack(root, Path(nginx), [])
 
 
-def _write_python(root: Path, packages: Path) -> None:
+def write_python(root: Path, packages: Path) -> None:
     """Use the tests' own interpreter, for which `packages` was installed."""
     library = Path(sysconfig.get_path("stdlib")).resolve()
     shutil.copytree(library, root / library.relative_to("/"), ignore=UNUSED_MODULES)

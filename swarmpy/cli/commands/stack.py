@@ -523,7 +523,8 @@ def _show_plan(
         selection = (word for one in flags.services or () for word in ("--service", one))
         options = shlex.join((*selection, "--check-index", str(response.index)))
         render.echo(
-            f"index {response.index}: to apply exactly this plan, use stack deploy {options}"
+            f"index {response.index}: to deploy only if nobody has changed the stack since, "
+            f"use stack deploy {options}"
         )
     _finish_plan(differs=differs)
 

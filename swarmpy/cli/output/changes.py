@@ -13,6 +13,7 @@ from swarmpy.core.stack.spec_diff import moved_tag
 from swarmpy.pb.control_pb2 import FieldChange, StackChange
 
 SIGNS = {"created": "+", "updated": "~", "removed": "-"}
+_INTERNAL_PREFIX = r"^((job\.)?task\.(containers\[.*?\]\.)?|replicated\.|endpoint\.(?=ports))"
 
 
 def show_changes(changes: Iterable[StackChange], *, show_values: bool) -> bool:
@@ -45,9 +46,11 @@ def reasons(change: StackChange) -> list[str]:
 def _reason(change: FieldChange) -> str:
     if image := moved_tag(change):
         return f"the tag {image} has moved"
+    if change.field.startswith("digest["):
+        return "image changed"
     if change.field in {"run", "state"}:
         return f"{change.before}, now {change.after}"
-    path = re.sub(r"^(job\.)?task\.(containers\[.*?\]\.)?", "", change.field)
+    path = re.sub(_INTERNAL_PREFIX, "", change.field)
     return f"{path.partition('[')[0]} changed"
 
 

@@ -176,7 +176,7 @@ def name_list(names: Iterable[str]) -> str:
 
 
 def no_backup_text(names: Iterable[str]) -> str:
-    return f"no backup of {name_list(names)}: this data is lost if its node is"
+    return f"no backup of {name_list(names)}: a failed disk loses this data"
 
 
 def quorum_obstacle(sources: Iterable[Node], nodes: Collection[Node]) -> tuple[str, str] | None:

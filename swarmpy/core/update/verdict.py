@@ -369,4 +369,4 @@ def _job(service: Service) -> Assessment:
 
 def paused(service: Service) -> str:
     """Return the message for a revision whose update has failed."""
-    return f"the update of {service.spec.name} was paused: {service.rollout.message}"
+    return f"the update of {service.spec.name} failed: {service.rollout.message}"

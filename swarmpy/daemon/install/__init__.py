@@ -1,1 +1,1 @@
-"""Installs, upgrades and removes SwarmPy on this host. See docs/getting-started/install.md."""
+"""Installs, upgrades and removes SwarmPy on this host. See docs/reference/installation.md."""

@@ -154,7 +154,7 @@ def test_a_rename_warns_of_an_empty_anonymous_volume(ok, swarm):
 
 def test_the_hint_of_a_plan_applies_only_that_plan(ok, swarm):
     plan = ok("stack deploy --service web --service db --dry-run", (":1", ":2"), exit_code=2)
-    ok(plan.partition("to apply exactly this plan, use ")[2].splitlines()[0])
+    ok(plan.partition("the stack since, use ")[2].splitlines()[0])
     assert running(swarm) == ["db:2", "web:2", "worker:1"]
 
 

@@ -1,4 +1,4 @@
-"""The README's path on two cloud hosts, from the installation to a member's deployment.
+"""Two cloud hosts, from the installation to a member's deployment.
 
 Each host has a private /32 address and an MTU of 1450, behind a 1:1 NAT. The laptop is in another
 network, and reaches only their public addresses.
@@ -6,14 +6,12 @@ network, and reaches only their public addresses.
 
 from __future__ import annotations
 
-import re
 import subprocess
 
 import pytest
 
 from tests.e2e import hosts as test_hosts
 from tests.e2e.hosts import FABRIC_FILE, NET, run
-from tests.e2e.paths import REPO_ROOT
 from tests.e2e.remote import ssh_hosts
 from tests.e2e.remote.ssh_hosts import SUDO_USER, wait_for
 from tests.e2e.remote.test_machines import finish
@@ -23,7 +21,16 @@ pytestmark = [pytest.mark.hosts, pytest.mark.timeout(1200)]
 PUBLIC = ("203.0.113.11", "203.0.113.12")
 HOME_NET = "198.51.100"
 NAME = "host2.example"
-# The README's health check runs curl, which BusyBox lacks.
+COMPOSE = """
+services:
+  web:
+    build: .
+    ports: ["8080:80"]
+    healthcheck: {test: [CMD, curl, -f, "http://localhost/"], interval: 5s, start_period: 1m}
+    deploy: {replicas: 3}
+    x-swarmpy: {ingress: shop.example.com}
+"""
+# The health check runs curl, which BusyBox lacks.
 DOCKERFILE = """
 FROM swarmpy/hello:1
 COPY curl /bin/
@@ -93,8 +100,7 @@ def laptop(make_hosts, image_file):
 def test_from_the_installation_to_a_members_deployment(laptop):
     project = laptop.host.root / "shop"
     project.mkdir()
-    compose = re.search(r"(?s)# compose.yaml\n(.*?)```", (REPO_ROOT / "README.md").read_text())[1]
-    for name, text in (("compose.yaml", compose), ("Dockerfile", DOCKERFILE), ("curl", CURL)):
+    for name, text in (("compose.yaml", COMPOSE), ("Dockerfile", DOCKERFILE), ("curl", CURL)):
         (project / name).write_text(text)
     (project / "curl").chmod(0o755)
 

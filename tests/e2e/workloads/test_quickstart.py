@@ -41,6 +41,9 @@ def wait_for_output(process: subprocess.Popen[str], timeout_s: float) -> str:
 
 
 def assert_it_worked(printed: str, runtime: str) -> None:
+    lines = printed.splitlines()
+    assert len(set(lines)) == len(lines), printed
+    assert "warning" not in printed.lower()
     assert f"runtime   {runtime}" in printed
     assert re.search(r"^swarm +3 managers, 2 workers ready after [\d.]+ s$", printed, re.MULTILINE)
     assert re.search(r"^serving +http://\S+ from 3 replicas$", printed, re.MULTILINE)
