@@ -40,7 +40,7 @@ def machines(directory: Path, count: int) -> Iterator[Reader]:
         }
         known = ""
         for name, (box, _) in boxes.items():
-            own = {certifi.where(): outside.roots_pem, "/etc/hostname": name, "/root/.bashrc": ""}
+            own = {certifi.where(): outside.roots_pem, "/etc/hostname": name}
             for path, text in (files | own).items():
                 box.write(path, text)
             box.run("hostname", name)

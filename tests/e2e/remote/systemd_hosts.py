@@ -39,6 +39,7 @@ WantedBy=multi-user.target
 SET_UP = """
 echo "$1" >/etc/hostname; hostname "$1"
 usermod --password '*' root
+: >/root/.bashrc    # the box's copy of this machine's file would run for each SSH command
 ssh-keygen -q -t ed25519 -N '' -C '' -f /etc/ssh/host_key
 systemd-tmpfiles --create loop.conf
 mkdir -p /var/log/journal; journalctl --flush
