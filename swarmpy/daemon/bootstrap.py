@@ -46,7 +46,7 @@ from swarmpy.security.certificates import Authority, new_key_and_csr
 from swarmpy.security.node_identity import NodeIdentity, StoredIdentity
 from swarmpy.security.operator_keys import UNLOCK_KEY
 
-START_TIMEOUT_S = 30.0
+START_TIMEOUT_S = 120.0
 SAFE_PATH = {"PYTHONSAFEPATH": "1"}
 """Keeps `python -m` from running a checkout in the working directory instead of this version."""
 
