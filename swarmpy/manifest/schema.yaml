@@ -228,5 +228,5 @@ x-swarmpy closed - SwarmPy's settings for this stack:
     <<: *backup
     paths: text[] - Other host paths to include. It needs an administrator.
   colocate: boolean - Whether the services prefer one node. The default for a new stack is true.
-  share_paths_with: text[] - The stacks whose host paths this one also writes to on purpose.
+  share_paths_with: text[] - The stacks whose host paths or volumes this one also writes to on purpose.
   silence: text[] - The codes of warnings and notes that are not reported.

@@ -245,11 +245,14 @@ class Delivery(_message.Message):
     EXCLUDED_FIELD_NUMBER: _builtins.int
     HAS_CACHE_FIELD_NUMBER: _builtins.int
     SEED_DIGESTS_FIELD_NUMBER: _builtins.int
+    REQUIRES_SEED_FIELD_NUMBER: _builtins.int
     path: _builtins.str
     restores_original: _builtins.bool
     """deliver the files that it had before its first edit"""
     has_cache: _builtins.bool
     """as in ProjectFiles"""
+    requires_seed: _builtins.bool
+    """a directory to which no file has been delivered is data"""
     @_builtins.property
     def files(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
         """to compare: relative path -> fingerprint"""
@@ -274,10 +277,11 @@ class Delivery(_message.Message):
         excluded: _abc.Iterable[_builtins.str] | None = ...,
         has_cache: _builtins.bool = ...,
         seed_digests: _abc.Iterable[_builtins.str] | None = ...,
+        requires_seed: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["content", b"content"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["content", b"content", "excluded", b"excluded", "files", b"files", "has_cache", b"has_cache", "path", b"path", "restores_original", b"restores_original", "seed_digests", b"seed_digests"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["content", b"content", "excluded", b"excluded", "files", b"files", "has_cache", b"has_cache", "path", b"path", "requires_seed", b"requires_seed", "restores_original", b"restores_original", "seed_digests", b"seed_digests"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -4176,7 +4176,7 @@ class HostPath(_message.Message):
     unverified: _builtins.bool
     """no node has told yet what kind of file system it is on"""
     movable: _builtins.bool
-    """it holds a project's files, and moves with its tasks like a plain volume"""
+    """it is in a stack's own directory, and moves like a plain volume"""
     @_builtins.property
     def users(self) -> _containers.RepeatedCompositeFieldContainer[Global___PathUser]:
         """their paths are this one, or are above or below it"""

@@ -2154,7 +2154,7 @@ class StackSpec(_message.Message):
 
     @_builtins.property
     def share_paths_with(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """the stacks whose host paths it may also write to"""
+        """the stacks whose paths and volumes it may write to"""
 
     @_builtins.property
     def pausing(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:

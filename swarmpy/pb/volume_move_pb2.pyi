@@ -175,6 +175,7 @@ class VolumeMove(_message.Message):
     TARGET_HOSTNAME_FIELD_NUMBER: _builtins.int
     KIND_FIELD_NUMBER: _builtins.int
     SNAPSHOT_AT_MS_FIELD_NUMBER: _builtins.int
+    HAS_HOST_PATHS_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     source_node_id: _builtins.str
     target_node_id: _builtins.str
@@ -206,6 +207,8 @@ class VolumeMove(_message.Message):
     """A failover that does not read the source: what was written after this time is lost.
     0: nothing is lost.
     """
+    has_host_paths: _builtins.bool
+    """keeps managers that cannot move a directory away from this move"""
     @_builtins.property
     def volume_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
@@ -241,10 +244,11 @@ class VolumeMove(_message.Message):
         target_hostname: _builtins.str = ...,
         kind: Global___MoveKind.ValueType = ...,
         snapshot_at_ms: _builtins.int = ...,
+        has_host_paths: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["data_bytes", b"data_bytes", "error", b"error", "error_class", b"error_class", "id", b"id", "interruptions", b"interruptions", "kind", b"kind", "phase", b"phase", "phase_complete", b"phase_complete", "progressed_at_ms", b"progressed_at_ms", "remedy", b"remedy", "sent_bytes", b"sent_bytes", "service_ids", b"service_ids", "snapshot_at_ms", b"snapshot_at_ms", "source_hostname", b"source_hostname", "source_node_id", b"source_node_id", "started_at_ms", b"started_at_ms", "stopped_at_ms", b"stopped_at_ms", "switched_at_ms", b"switched_at_ms", "target_hostname", b"target_hostname", "target_node_id", b"target_node_id", "volume_ids", b"volume_ids", "volume_names", b"volume_names"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["data_bytes", b"data_bytes", "error", b"error", "error_class", b"error_class", "has_host_paths", b"has_host_paths", "id", b"id", "interruptions", b"interruptions", "kind", b"kind", "phase", b"phase", "phase_complete", b"phase_complete", "progressed_at_ms", b"progressed_at_ms", "remedy", b"remedy", "sent_bytes", b"sent_bytes", "service_ids", b"service_ids", "snapshot_at_ms", b"snapshot_at_ms", "source_hostname", b"source_hostname", "source_node_id", b"source_node_id", "started_at_ms", b"started_at_ms", "stopped_at_ms", b"stopped_at_ms", "switched_at_ms", b"switched_at_ms", "target_hostname", b"target_hostname", "target_node_id", b"target_node_id", "volume_ids", b"volume_ids", "volume_names", b"volume_names"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

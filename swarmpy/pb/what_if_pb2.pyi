@@ -216,18 +216,24 @@ class DrainForecast(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     UNPLACEABLE_FIELD_NUMBER: _builtins.int
+    BLOCKED_VOLUMES_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def unplaceable(self) -> _containers.RepeatedCompositeFieldContainer[Global___UnplaceableTasks]:
         """even after the volumes that can move have moved"""
+
+    @_builtins.property
+    def blocked_volumes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """they would move with their tasks, but cannot"""
 
     def __init__(
         self,
         *,
         unplaceable: _abc.Iterable[Global___UnplaceableTasks] | None = ...,
+        blocked_volumes: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["unplaceable", b"unplaceable"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["blocked_volumes", b"blocked_volumes", "unplaceable", b"unplaceable"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

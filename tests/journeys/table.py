@@ -402,6 +402,16 @@ JOURNEYS = [
         other_nodes=["worker"],
     ),
     Journey(
+        "drain-with-data-directory",
+        drain_and_edit,
+        Promise.DATA,
+        swarmpy=Outcome(Availability.RECOVERS, config=2),
+        compose=None,
+        edits=lost_host.EDITS,
+        prepare=lost_host.create_directory,
+        other_nodes=["worker"],
+    ),
+    Journey(
         "drain-with-read-only-config",
         events.drain,
         Promise.DATA,

@@ -45,6 +45,7 @@ SAFE_TO_IGNORE: dict[str, str] = {
     "Stack.colocate": "it spreads the stack's new tasks",
     "Stack.colocate_by_default": "it spreads the stack's new tasks",
     "Stack.data_node_ids": "it spreads the stack's new tasks",
+    "HostPath.movable": "it moves no directory, and a newer leader computes the field again",
     "StackSpec.share_paths_with": "it lets all stacks share host paths",
     "StackSpec.silence": "its warnings have no codes, and are all shown",
     "DeployStackRequest.fail_on": "the client first checks has_findings in a plan",

@@ -178,3 +178,30 @@ async def test_other_sharing_gets_a_note_and_another_node_has_its_own_path(scene
     await deploy(scene, {"db": WRITER | pinned("w1")})
     assert "PathOfOtherStack" in await deploy(scene, {"a": WRITER | {"image": "other:1"}}, "t")
     assert "PathOfOtherStack" not in await deploy(scene, {"db": WRITER | pinned("w2")}, "u")
+
+
+@simulated
+async def test_a_copy_of_a_stack_may_write_to_its_volume_only_on_purpose(scene):
+    services, external = {"db": {"volumes": ["data:/data"]}}, {"name": "s_data", "external": True}
+    await deploy(scene, services)
+    with pytest.raises(WrongState, match=r"t_db would write to s_data, where s_db"):
+        await deploy(scene, services, "t", volume=external)
+    others = {"a": {"volumes": ["data:/data:ro"]}, "b": {"volumes": ["data:/backup"]}}
+    await deploy(scene, others, "u", volume=external)
+    await deploy(scene, services, "t", volume=external, share_paths_with=["s"])
+    await deploy(scene, services, "t", version=2, volume=external)
+    await deploy(scene, services, version=2)
+    assert nodes(scene, "t") == nodes(scene)
+
+
+@for_each(({}, 1), (WRITER, 1), ({"x-swarmpy": {"disruption": {"max_unavailable": 0}}}, 2))
+async def test_rebalance_moves_data_to_reunite_a_stack(scene, case):
+    more, count = case
+    db, web = {"volumes": ["data:/data"]} | more, more | {"volumes": ["uploads:/data"]}
+    await deploy(scene, {"db": db | pinned("w2"), "web": web | pinned("w1")})
+    await deploy(scene, {"db": db, "web": web})
+    planned = await scene.call("Rebalance", api.RebalanceRequest(dry_run=True), 30)
+    assert (len(planned.moves), nodes(scene)) == (2 - count, {"w1", "w2"})
+    await rebalance(scene)
+    assert (len(nodes(scene)), scene.problems()) == (count, {})
+    assert not (await scene.call("Rebalance", api.RebalanceRequest(), 0)).moves

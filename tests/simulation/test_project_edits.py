@@ -10,10 +10,12 @@ from swarmpy.core.findings.finding import is_risk
 from swarmpy.core.model.task import is_running
 from swarmpy.kubernetes.decode.load import load_objects
 from swarmpy.manager.brokers.storage import StorageBroker
+from swarmpy.pb import control_pb2 as api
 from swarmpy.pb.binds_pb2 import PATH_STATE_PRESENT
 from swarmpy.pb.findings_pb2 import FINDING_SEVERITY_NOTE
 from swarmpy.pb.specs_pb2 import StackSpec
 from swarmpy.pb.types_pb2 import AVAILABILITY_ACTIVE, AVAILABILITY_DRAIN
+from swarmpy.pb.what_if_pb2 import NodeWhatIfRequest
 from tests.simulation.test_bind_mounts import BASELINE, simulate
 
 __all__ = ["simulate"]
@@ -314,5 +316,62 @@ def test_a_directory_on_which_another_mount_depends_does_not_move(simulate, othe
     async def scenario(shop):
         await deploy(shop, WEB + f"  other: {{image: app, {other}}}")
         assert {row.host_path.movable for row in shop.swarm.newest_view().volumes} == {False}
+
+    simulate(scenario)
+
+
+@pytest.mark.parametrize("placeholders", [[], [".gitkeep", "logs/.gitkeep"]])
+def test_a_directory_that_was_created_empty_is_data(simulate, tmp_path, placeholders):
+    async def scenario(shop):
+        (tmp_path / "conf/site").unlink()
+        for file in (tmp_path / "conf" / name for name in placeholders):
+            file.parent.mkdir(exist_ok=True)
+            file.touch()
+        await deploy(shop)
+        shop.configure("laptop")
+        for is_new in (True, False):
+            assert await deploy(shop) == ([], {"EditsNotDelivered": is_new})
+        assert "site" not in files(shop)
+        await deploy(shop, web("x-swarmpy: {data: {/c: project}}"))
+        assert files(shop)["site"] == b"laptop"
+
+    simulate(scenario)
+
+
+@pytest.mark.parametrize(
+    ("mode", "remedy"), [("rw", "reattach"), ("ro", "reattach"), ("rw", "constrain")]
+)
+def test_data_that_is_copied_after_a_drain_keeps_its_backups(simulate, mode, remedy):
+    text = WEB.replace("]", f", 'up:/up', '/srv/x:/x:{mode}']") + "volumes: {up: }"
+
+    async def scenario(shop):
+        def backups():
+            rows = shop.swarm.newest_view().volumes
+            return {(x.id, x.spec.name, x.backup.snapshot_id) for x in rows}
+
+        client, hosts = shop.swarm.client(), shop.swarm.hosts
+        hosts["w1"].runtime.paths["/srv/x"] = PATH_STATE_PRESENT
+        await deploy(shop, text)
+        async with shop.swarm.stores()["m1"].update() as tx:
+            for key, *_ in backups():
+                with tx.volumes.edit(key) as row:
+                    row.backup.snapshot_id = "1"
+        before, loss = backups(), await client.NodeWhatIf(NodeWhatIfRequest(node="w1"))
+        assert set(loss.drain.blocked_volumes) == {CONF, "shop_up"}
+        await client.UpdateNode(api.UpdateNodeRequest(node="w1", availability=AVAILABILITY_DRAIN))
+        await shop.swarm.run_for(15)
+        [event] = (one for one in shop.swarm.newest_view().events if one.reason == "DataStays")
+        assert "tasks that use /srv/x wait" in event.message
+        hosts["w2"].runtime.paths["/srv/x"] = PATH_STATE_PRESENT
+        if remedy == "reattach":
+            await client.ReattachVolume(api.ReattachVolumeRequest(volume="/srv/x", node="w2"))
+        else:
+            hosts["w2"].runtime.directories[CONF] = {"site": b"one"}
+            rule = "], deploy: {placement: {constraints: [node.id == w2]}}"
+            await deploy(shop, text.replace("]", rule))
+        await shop.swarm.run_for(40)
+        assert [x.node_id for x in filter(is_running, shop.tasks("shop_web"))] == ["w2"]
+        assert before <= backups()
+        assert remedy == "constrain" or (await deploy(shop, text))[0] == []
 
     simulate(scenario)

@@ -30,7 +30,8 @@ def rebalance(
     """Redistribute tasks across nodes.
 
     Tasks move if that spreads their service more evenly, as fast as disruption budgets allow. Use
-    this after adding nodes: running tasks do not move to a new node on their own.
+    this after adding nodes: running tasks do not move to a new node on their own. A split
+    Compose stack returns to one node; tasks whose data moves stop briefly.
     """
     with SyncClient.connect() as client:
         moves = client.rebalance(dry_run=dry_run, most=most)

@@ -12,6 +12,7 @@ from collections.abc import Iterable
 from swarmpy import SyncClient
 from swarmpy.cli.output import render
 from swarmpy.core.findings.catalogue.nodes import (
+    DRAIN_CANNOT_MOVE,
     DRAIN_LEAVES_PATH,
     DRAIN_LEAVES_UNUSED_VOLUMES,
     DRAIN_LEAVES_VOLUME,
@@ -74,7 +75,7 @@ def _warn_about_volumes(client: SyncClient, node: str) -> bool:
     """Warn about the volumes that stay on a node. Return whether any is bound to it."""
     from swarmpy.cli.output.what_if import paths_only_on, report_loss, volumes_on  # noqa: PLC0415
 
-    report_loss(client, node, is_drain=True)
+    blocked = set(report_loss(client, node, is_drain=True).drain.blocked_volumes)
     found = [one for one in volumes_on(client, node) if not one.volume.removing]
     tasks = client.tasks(node=node)
     for path in paths_only_on(client, client.node(node).id):
@@ -86,7 +87,10 @@ def _warn_about_volumes(client: SyncClient, node: str) -> bool:
     plain = [item for item in found if follows_tasks(item.volume)]
     if unused := sorted(item.volume.spec.name for item in plain if not item.users):
         warn(DRAIN_LEAVES_UNUSED_VOLUMES(*unused, node=node))
-    if moving := sorted(item.volume.spec.name for item in plain if item.users):
+    used = {item.volume.spec.name for item in plain if item.users}
+    if used & blocked:
+        warn(DRAIN_CANNOT_MOVE(*sorted(used & blocked), node=node))
+    if moving := sorted(used - blocked):
         render.note(
             f"these volumes move with their tasks: {', '.join(moving)}; keep {node} running until "
             f"swarmpy volume ls --host-paths --node {node} no longer lists them"

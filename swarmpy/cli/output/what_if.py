@@ -81,13 +81,20 @@ def paths_only_on(client: SyncClient, node_id: str) -> list[str]:
     rows = (item.volume for item in client.volumes(node=node_id, host_paths=True))
     used = (row for row in rows if row.host_path.users)
     found = data_on(node_id, used, (*client.services().services, *jobs))
-    return [one.name for one in found if not (one.row and one.row.host_path.movable)]
+    roots = tuple(f"{one.name}/" for one in found if one.row)
+    return [
+        x.name
+        for x in found
+        if not (x.row.host_path.movable if x.row else x.name.startswith(roots))
+    ]
 
 
-def report_loss(client: SyncClient, node: str, *, is_drain: bool) -> None:
+def report_loss(client: SyncClient, node: str, *, is_drain: bool) -> NodeLoss:
     """Say briefly what depends on a node. If the leader cannot tell, nothing is printed."""
     with suppress(SwarmPyError):
-        _report(client.node_what_if(node), is_drain=is_drain)
+        _report(loss := client.node_what_if(node), is_drain=is_drain)
+        return loss
+    return NodeLoss()
 
 
 def report_local_loss(settings: Settings, *, keeps_vote: bool = True) -> None:

@@ -176,7 +176,7 @@ DELIVERED_FILES: Final = _register_for_tasks(
     "delivered-files",
     "deliver a project's edits to a bind directory",
     lambda spec: any(delivered_mounts(spec)),
-    fields=("Mount.project", "DataPolicy.DATA_POLICY_PROJECT", "HostPath.movable"),
+    fields=("Mount.project", "DataPolicy.DATA_POLICY_PROJECT", "VolumeMove.has_host_paths"),
 )
 DEPLOYMENT_MESSAGES: Final = _register(
     "deployment-messages", "announce deployments", fields=("AddReceiverRequest.deployments",)

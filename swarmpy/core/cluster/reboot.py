@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 
 from swarmpy.core.model.actions import Action, AssignTask, Evict
+from swarmpy.core.model.binds import delivered_mounts
 from swarmpy.core.model.events import task_name
 from swarmpy.core.model.service import has_orphaned_pods, is_bare, is_job
 from swarmpy.core.model.task import is_being_stopped, is_live, is_serving, is_up, should_run
@@ -56,9 +57,11 @@ def _plan(node: Node, state: ClusterState, *, move_volumes: bool) -> _Plan:
     plan, obstacles = _Plan(), dict[str, str]()
     others = [row for row in state.nodes.values() if row.id != node.id]
     carried: set[str] = set()
+    delivered = {x.source for one in state.tasks_on(node.id) for x in delivered_mounts(one.spec)}
+    small = {x.id for x in state.volumes if x.host_path.movable and x.host_path.path in delivered}
     for row in (row for row in state.volumes if is_bound(row) and node.id in row.node_ids):
         is_copied = move_volumes or (
-            row.host_path.movable and all(one.host_path.movable for one in volumes_with(row, state))
+            row.id in small and all(one.id in small for one in volumes_with(row, state))
         )
         targets = [one for one in others if is_copied or one.id == row.standby.node_id]
         if not targets or row.anonymous.optional or any(row in one.volumes for one in plan.moves):

@@ -7,13 +7,14 @@ the next one to move.
 
 These tasks never move: those of binpacked services or services being updated, those with a
 required affinity or with volumes, and those that their service mode ties to a node. The only
-task of a colocated service moves only to the node of its stack.
+task of a colocated service moves only to the node of its stack, and with its data only on request.
 """
 
 from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from itertools import islice
 
@@ -21,12 +22,16 @@ from swarmpy.core.model.actions import AssignTask
 from swarmpy.core.model.node import is_schedulable
 from swarmpy.core.model.service import REPLICATED, SETTLED_ROLLOUT_STATES, mode_of
 from swarmpy.core.model.task import is_live, is_serving, occupies_slot
-from swarmpy.core.scheduler.colocation import Colocation
+from swarmpy.core.model.volumes import volumes_empty_elsewhere
+from swarmpy.core.scheduler.colocation import ColocatedStack, Colocation
 from swarmpy.core.scheduler.constraint import value_of
 from swarmpy.core.scheduler.context import SchedulingContext
 from swarmpy.core.scheduler.node_info import NodeInfo, build_node_infos, host_ports
 from swarmpy.core.scheduler.place import has_required_affinity, place
 from swarmpy.core.storage.model import keeps_data_on_node
+from swarmpy.core.storage.volumes.move_plan import ClusterState, MovePlan, tasks_with
+from swarmpy.core.storage.volumes.relocation import plan_relocation
+from swarmpy.errors import SwarmPyError
 from swarmpy.pb.objects_pb2 import Node, Service, Task
 from swarmpy.pb.types_pb2 import PLACEMENT_STRATEGY_BINPACK, TASK_STATE_PENDING
 
@@ -77,6 +82,40 @@ def plan_rebalance(
         elif not (_is_tied(task) or task.loopback_ports or host_ports(task.ports)):
             for node_id in set(stack.preferred(service_id)[:1]) - {task.node_id}:
                 yield from filter(None, [_move(task, node_infos, context, only_to=node_id)])
+
+
+def plan_data_moves(state: ClusterState) -> Iterator[tuple[MovePlan, Sequence[Task]]]:
+    """Yield the moves that bring all data of each colocated stack to one node, with their tasks."""
+    infos = build_node_infos(state.nodes.values(), state.tasks, state.now_ms)
+    stacks = map(Colocation(state.context.stacks, infos).stack_of, state.services)
+    for stack in filter(None, dict.fromkeys(stacks)):
+        for key in stack.node_ids:
+            with suppress(SwarmPyError):
+                rows = (row for _, row in stack.data if key not in row.node_ids)
+                plans = (plan_relocation(row, [state.nodes[key]], state) for row in rows)
+                unique = {min(row.id for row in one.volumes): one for one in plans}
+                found = [(one, tasks_with(one.volumes, state)) for one in unique.values()]
+                if all(_may_join(x, stack, infos[key], state) for _, own in found for x in own):
+                    yield from (one for one in found if one[1])
+                    break
+
+
+def _may_join(task: Task, stack: ColocatedStack, info: NodeInfo, state: ClusterState) -> bool:
+    """A move stops its tasks whatever their disruption budgets, and leaves per-node volumes."""
+    service = stack.singles.get(task.service_id)
+    if (
+        service is None
+        or service.spec.disruption.ByteSize()
+        or not _is_spread(service, state.context)
+    ):
+        return False
+    is_near_proxy = stack.preferred(service.id)[:1] in ([info.id], stack.node_ids[:1])
+    is_tied = (
+        task.loopback_ports
+        or host_ports(task.ports)
+        or volumes_empty_elsewhere(state.volumes, [task])
+    )
+    return is_near_proxy and stack.accepts(task, info) and not is_tied
 
 
 def _is_being_evicted(task: Task) -> bool:

@@ -60,7 +60,9 @@ def plan_volumes(
         if volume.stack_id != stack_id and not (is_orphaned or volume.implicit):
             raise AlreadyExists(
                 f"volume {spec.name!r} already exists outside this stack",
-                remedy="rename it in the stack, or declare it external",
+                remedy="rename it in this stack, so that the two stacks keep separate data"
+                if volume.stack_id
+                else "rename it in the stack, or declare it external",
             )
         if not _is_first_binding(volume, spec):
             reject_immutable_change(volume.spec, spec)

@@ -18,8 +18,9 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
+from swarmpy.core.cluster.capabilities import DELIVERED_FILES, has_capability
 from swarmpy.core.model.binds import all_constraints, stack_of
 from swarmpy.core.model.events import node_name
 from swarmpy.core.model.node import is_down, is_ready
@@ -52,6 +53,8 @@ from swarmpy.pb.objects_pb2 import (
 )
 from swarmpy.pb.specs_pb2 import VolumeSpec
 from swarmpy.pb.storage_pb2 import DataFacts
+
+_KEPT_BY_COPY: Final = {"id", "version", "created_at_ms", "spec", "backup"}
 
 
 class Workload(NamedTuple):
@@ -157,12 +160,15 @@ class _Locator:
         self._nodes, self._survey = state.nodes, survey
         self._state, self._uses = state, path_uses(state)
         self._rows = [Volume.FromString(row.SerializeToString()) for row in state.rows]
+        self._vacated: dict[str, Volume] = {}
+        self._can_copy = all(has_capability(x, DELIVERED_FILES) for x in state.nodes.values())
 
     def locate(self) -> list[Volume]:
         left = [(row, list(self._update_users(row))) for row in self._rows]
         displaced = {key for _, keys in left for key in keys}
         # A copy whose last user has gone on to another one is outdated.
         self._rows = [row for row, keys in left if row.host_path.users or not keys]
+        self._vacated = {x.host_path.path: x for x, keys in left if keys and not x.host_path.users}
         located = {(one.workload, one.source) for row in self._rows for one in row.host_path.users}
         new = [use for key, use in self._uses.items() if key not in located]
         ran_on = {use.key: [] if use.key in displaced else self._ran_on(use) for use in new}
@@ -182,10 +188,11 @@ class _Locator:
         return self._rows
 
     def _is_movable(self, row: Volume) -> bool:
-        """Return whether it has a project's files, and no other mount or row depends on it."""
+        """Return whether it is in a stack's own directory, and no other mount or row overlaps."""
         path, users = row.host_path.path, {(x.workload, x.source) for x in row.host_path.users}
         has_files = any(self._uses[key].data.mount.project.HasField("secret") for key in users)
-        if not (has_files and is_bound(row)):
+        is_own = stack_of(path) and {source for _, source in users} == {path}
+        if not (is_own and is_bound(row) and (has_files or self._can_copy)):
             return False
         rows = (one.host_path.path for one in self._rows if one is not row)
         return not any(overlaps(path, other) for other in rows) and all(
@@ -294,6 +301,10 @@ class _Locator:
 
     def _add_row(self, use: PathUse, facts: Mapping[str, DataFacts], binding: int) -> Volume:
         row = path_row(use.data.path, (other.spec.name for other in self._rows))
+        if old := self._vacated.pop(use.data.path, None):
+            # The operator has copied the data, so its backups stay with it.
+            kept = {x.name: value for x, value in old.ListFields() if x.name in _KEPT_BY_COPY}
+            row.MergeFrom(Volume(**kept))
         row.binding = binding  # type: ignore[assignment]
         row.host_path.unverified = not (facts or use.data.policy)
         self._rows.append(row)

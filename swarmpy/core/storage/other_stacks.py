@@ -1,4 +1,4 @@
-"""Finds the host paths that a deployment would share with another stack."""
+"""Finds the host paths and volumes that a deployment would share with another stack."""
 
 from __future__ import annotations
 
@@ -9,12 +9,13 @@ from swarmpy.core.container.images import repository_of
 from swarmpy.core.findings.catalogue.storage import PATH_OF_OTHER_STACK
 from swarmpy.core.findings.finding import demoted
 from swarmpy.core.model.pod import all_containers, mount_path
+from swarmpy.core.model.volumes import is_per_node, is_single
 from swarmpy.core.scheduler.constraint import matches
-from swarmpy.core.storage.host_paths import PathState, PathUse, path_uses
-from swarmpy.core.storage.model import overlaps
+from swarmpy.core.storage.host_paths import PathState, PathUse, Workload, path_uses
+from swarmpy.core.storage.model import Location, data_of, overlaps
 from swarmpy.errors import WrongState
 from swarmpy.pb.findings_pb2 import Finding
-from swarmpy.pb.objects_pb2 import VOLUME_BINDING_DISPOSABLE, VOLUME_BINDING_SHARED, Volume
+from swarmpy.pb.objects_pb2 import VOLUME_BINDING_DISPOSABLE, VOLUME_BINDING_SHARED, Node, Volume
 from swarmpy.pb.specs_pb2 import StackSpec
 
 
@@ -42,15 +43,43 @@ def shared_paths(
         if not (overlaps(path, other.data.path) and nodes(use) & nodes(other)):
             continue
         if path == other.data.path and path not in written and _writers(use) & _writers(other):
-            yield WrongState(
-                f"{name} would write to {path}, where {other.key[0]} of stack {stack} keeps its "
-                "data with the same image and mount path",
-                remedy="use another path or a named volume; to share the data on its node, add at "
-                f"the top of the file: x-swarmpy: {{share_paths_with: [{stack}]}}",
-            )
+            yield _second_writer(use, other, "use another path or a named volume")
         elif use.data.is_written or other.data.is_written:
             found = PATH_OF_OTHER_STACK(name, path=path, stack=stack)
             yield demoted(found, unless=use.key not in stored)
+
+
+def shared_volume_errors(
+    spec: StackSpec, row: Volume, users: Iterable[Workload], nodes: Iterable[Node]
+) -> Iterator[WrongState]:
+    """Yield an error for a second copy of a writer, given a volume that is new to the stack."""
+    name, exempt = row.spec.name, {"", spec.name, *spec.share_paths_with}
+    found = (
+        PathUse(one, x) for one in users for x in data_of(one.service.spec.task, {name: row}.get)
+    )
+    uses = [use for use in found if use.data.key == name and use.data.is_written]
+    own = (use for use in uses if use.workload.stack == spec.name)
+    for use, other in product(own, (one for one in uses if one.workload.stack not in exempt)):
+        rules = (*use.entry.constraints, *other.entry.constraints)
+        is_shared = use.data.location is Location.SHARED or row.binding == VOLUME_BINDING_SHARED
+        may_meet = is_per_node(row) and any(matches(rules, node) for node in nodes)
+        is_same = use.data.mount.sub_path == other.data.mount.sub_path
+        if (
+            (is_single(row) or is_shared or may_meet)
+            and is_same
+            and _writers(use) & _writers(other)
+        ):
+            yield _second_writer(use, other, "declare the volume without name and external")
+
+
+def _second_writer(use: PathUse, other: PathUse, remedy: str) -> WrongState:
+    stack = other.workload.stack
+    return WrongState(
+        f"{use.key[0]} would write to {use.data.key}, where {other.key[0]} of stack {stack} keeps "
+        "its data with the same image and mount path",
+        remedy=f"{remedy}; to share the data on its node, add at the top of the file: "
+        f"x-swarmpy: {{share_paths_with: [{stack}]}}",
+    )
 
 
 def _writers(use: PathUse) -> set[tuple[str, str]]:

@@ -42,7 +42,14 @@ from swarmpy.pb.images_pb2 import PushedImage
 from swarmpy.pb.leases_pb2 import WitnessedLease
 from swarmpy.pb.objects_pb2 import Node, Service, Volume
 from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER, NODE_STATE_DOWN
-from swarmpy.pb.what_if_pb2 import DataCopy, LostData, NodeLoss, OnlyCopy, UnplaceableTasks
+from swarmpy.pb.what_if_pb2 import (
+    DataCopy,
+    DrainForecast,
+    LostData,
+    NodeLoss,
+    OnlyCopy,
+    UnplaceableTasks,
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,7 +73,7 @@ def what_if(
     loss = _Recovery(node, state).result()
     loss.drain.SetInParent()
     drained = sorted({one.id for one in (node, *planned)})
-    loss.drain.unplaceable.extend(_unplaceable_on_drain(drained, state, move_volumes=move_volumes))
+    loss.drain.MergeFrom(_forecast_drain(drained, state, move_volumes=move_volumes))
     if planned:
         loss.reboot.CopyFrom(forecast_reboot(node, state.cluster, move_volumes=move_volumes))
     return loss
@@ -395,14 +402,14 @@ class _Recovery:
         return self._after.nodes.keys() & node_ids == {self._node.id}
 
 
-def _unplaceable_on_drain(
+def _forecast_drain(
     node_ids: Sequence[str], state: LossState, *, move_volumes: bool
-) -> list[UnplaceableTasks]:
+) -> DrainForecast:
     """Unlike a loss, a drain keeps the managers, and moves plain volumes with their tasks."""
     cluster = state.cluster
     others = [row for row in cluster.nodes.values() if row.id not in node_ids]
     new_nodes: dict[str, list[str]] = {}
-    moving: set[str] = set()
+    moving, blocked = set[str](), []
     planner = partial(plan_move, force=True) if move_volumes else plan_relocation
     for row in cluster.volumes:
         may_move = is_bound(row) if move_volumes else follows_tasks(row)
@@ -412,12 +419,13 @@ def _unplaceable_on_drain(
             except InUse:  # it moves when its backup has ended, or is moving already
                 new_nodes[row.id] = []
             except SwarmPyError:
-                continue
+                blocked.append(row.spec.name)
             else:
                 new_nodes.update((one.id, [plan.target_id]) for one in plan.volumes)
                 moving.update(task.service_name for task in tasks_with(plan.volumes, cluster))
     found = _unplaceable(node_ids, _with_volumes_on(new_nodes, cluster), others, state)
-    return [one for one in found if one.service not in moving]
+    waiting = [one for one in found if one.service not in moving]
+    return DrainForecast(unplaceable=waiting, blocked_volumes=blocked)
 
 
 def _with_volumes_on(new_nodes: Mapping[str, list[str]], cluster: ClusterState) -> ClusterState:

@@ -12,9 +12,16 @@ from swarmpy.core.model.events import node_display_name
 from swarmpy.core.model.volumes import local_data_warnings
 from swarmpy.core.network.policy import restricted_services
 from swarmpy.core.network.ports import probe_targets
-from swarmpy.core.orchestrator.rebalance import REBALANCE_REASON, first_moves, plan_rebalance
+from swarmpy.core.orchestrator.rebalance import (
+    REBALANCE_REASON,
+    Move,
+    first_moves,
+    plan_data_moves,
+    plan_rebalance,
+)
 from swarmpy.core.scheduler.taint import updated_taints
 from swarmpy.core.storage.volumes.failover import check_not_last_copy
+from swarmpy.core.storage.volumes.move import begin
 from swarmpy.core.validation.stack import validate_node_update
 from swarmpy.errors import WrongState
 from swarmpy.manager.api.lookup import find_node, reject_stale
@@ -27,6 +34,7 @@ from swarmpy.manager.leader import LeaderState
 from swarmpy.manager.queries.selectors import scheduling_context
 from swarmpy.manager.removal import record_node_removal
 from swarmpy.manager.storage.quorum_warnings import warn_of_node_update
+from swarmpy.manager.storage.volumes.controllers import cluster_state
 from swarmpy.pb.control_pb2 import (
     ExplainNetworkRequest,
     ExplainNetworkResponse,
@@ -80,6 +88,12 @@ class Rebalance:
             if not request.dry_run:
                 evictions = [Evict(move.task.id, REBALANCE_REASON) for move in moves]
                 apply_actions(tx, evictions, self._ctx.ids, now_ms)
+            state, ids = cluster_state(view, now_ms), self._ctx.ids
+            for plan, tasks in plan_data_moves(state):
+                if len(moves) + len(tasks) <= (request.most or DEFAULT_MAX_MOVES):
+                    moves += (Move(task, plan.target_id) for task in tasks)
+                    if not request.dry_run:
+                        apply_actions(tx, begin(plan, ids.new_id(), state)[1], ids, now_ms)
             return RebalanceResponse(
                 moves=[TaskMove(task=move.task, to_node_id=move.to_node_id) for move in moves]
             )

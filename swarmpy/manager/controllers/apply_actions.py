@@ -345,7 +345,7 @@ def _edit_other(
         case SetVolumeNodes(volume_id, node_id):
             tx.nodes.check(node_id)
             with tx.volumes.edit(volume_id) as volume:
-                if volume.host_path.movable:
+                if data_kind(volume).is_host_path:
                     redirect_mounts(tx, volume, node_id)
                 _set_volume_nodes(volume, action)
         case SetVerdict(service_id, verdict):

@@ -6,7 +6,9 @@ import posixpath
 
 from swarmpy.core.findings.causes import set_message
 from swarmpy.core.model.actions import SetVolumeNodes
+from swarmpy.core.model.binds import bind_mounts
 from swarmpy.core.model.events import task_name
+from swarmpy.core.model.node import is_drained
 from swarmpy.core.model.task import has_node, is_being_stopped, is_live
 from swarmpy.core.model.volumes import ANY_IDENTITY, data_kind, is_single
 from swarmpy.core.storage.host_paths import path_row
@@ -17,7 +19,7 @@ from swarmpy.errors import InUse, WrongState
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.apply_actions import apply_actions
 from swarmpy.manager.queries.volumes import volume_finder
-from swarmpy.manager.storage.users import redirect_mounts, tasks_of
+from swarmpy.manager.storage.users import all_workloads, redirect_mounts, tasks_of
 from swarmpy.pb.objects_pb2 import VOLUME_BINDING_BOUND, Node, Volume
 from swarmpy.store.transaction import Transaction
 
@@ -36,6 +38,13 @@ def choose_copy(tx: Transaction, reference: str, node: Node, ctx: ManagerContext
         row = path_row(name, ()) if is_path else undeclared_volume(name)
         row.id, row.binding, row.node_ids[:] = ctx.ids.new_id(), VOLUME_BINDING_BOUND, [node.id]
         row.identity = "" if is_path else ANY_IDENTITY
+        drained = {one.id for one in view.nodes if is_drained(one)}
+        for one in all_workloads(view):  # a path that is only read has had no row
+            mounts = (x for x in bind_mounts(one.spec.task) if x.source == name and x.read_only)
+            if any(x.node_ids and drained.issuperset(x.node_ids) for x in mounts):
+                row.host_path.users.add(workload=one.spec.name, source=name)
+        if row.host_path.users:
+            redirect_mounts(tx, row, node.id)
         return tx.volumes.create(row).id
     if row.HasField("hold"):
         check_available(row)

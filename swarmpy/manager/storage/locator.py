@@ -191,7 +191,8 @@ class DataLocator(Controller):
                 has_paths = bool(self.store.view.services.among("has_bind_mount", ["yes"])) or bool(
                     self.store.view.volumes.among("kind", ["host_path", "binds_path"])
                 )
-                states = {row.status.state for row in rows} if change.table == "nodes" else ()
+                nodes = rows if change.table == "nodes" else ()
+                states = {(row.status.state, len(row.description.capabilities)) for row in nodes}
                 return [HOST_PATHS] if has_paths and (len(states) > 1 or len(rows) == 1) else []
 
     def affected_keys_for_tasks(

@@ -27,9 +27,9 @@ from swarmpy.core.storage.affinity import AffinityState, group_of
 from swarmpy.core.storage.anonymous import assign_volumes
 from swarmpy.core.storage.backups.stack_policy import with_stack_policy
 from swarmpy.core.storage.changes import DataChange, data_warnings
-from swarmpy.core.storage.host_paths import locate_paths, path_uses
+from swarmpy.core.storage.host_paths import Workload, locate_paths, path_uses
 from swarmpy.core.storage.model import data_of, written_keys
-from swarmpy.core.storage.other_stacks import shared_paths
+from swarmpy.core.storage.other_stacks import shared_paths, shared_volume_errors
 from swarmpy.core.storage.protection import is_protected, unprotected
 from swarmpy.core.storage.survey import Survey
 from swarmpy.core.storage.volumes import binding
@@ -137,10 +137,14 @@ class Preview:
         self._rows[name] = binding.decided(adopted, users, state)
         return notes.PlannedVolume(volume, self._rows[name], users, state)
 
+    def _workload(self, service: Service) -> Workload:
+        found = workload(self._view, service)
+        return found._replace(stack=self._stack) if service.spec.name in self._after else found
+
     def _locate_paths(self) -> None:
         view, state = self._view, path_state(self._view)
         others = [one for one in state.workloads if not self._is_replaced(one.service)]
-        own = (workload(view, row)._replace(stack=self._stack) for row in self._after.values())
+        own = map(self._workload, self._after.values())
         is_enabled = state.nodes and ties_host_paths(view)
         workloads = [*others, *own] if is_enabled else []
         self._path_state = replace(state, workloads=workloads, find_volume=self.find)
@@ -211,9 +215,12 @@ class Preview:
         written = (written_keys(row.spec.task, self.find) for row in self._after.values())
         keys = set[str]().union(*written)
         yield from notes.outside_writers(keys, self._stack, self._survey, self._view.nodes.by_id())
+        tasks = (row.spec.task for row in self._before.values())
+        before = {key for task in tasks for key in written_keys(task, self._stored)}
+        for one in (x for x in self._volumes if x.after.spec.name not in before):
+            users = map(self._workload, one.users.services)
+            yield from shared_volume_errors(self._spec, one.after, users, self._view.nodes)
         if self._paths and may_use_host_paths(self._view, self._stack):
-            tasks = (row.spec.task for row in self._before.values())
-            before = {key for task in tasks for key in written_keys(task, self._stored)}
             yield from shared_paths(self._spec, self._path_state, self._paths, before)
 
     def findings(self) -> Iterator[Finding]:

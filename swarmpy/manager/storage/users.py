@@ -146,7 +146,7 @@ def redirect_mounts(tx: Transaction, row: Volume, node_id: str) -> None:
             redirect("revisions", view.revisions.by("service_id", service.id), "spec.task")
             redirect("tasks", view.tasks.by("service_id", service.id), "spec")
     for node in filter(None, map(view.nodes.find, set(row.node_ids) - {node_id})):
-        for record in (x for x in node.bind_directories if x.path == row.host_path.path):
+        for record in (x for x in node.bind_directories if is_within(x.path, row.host_path.path)):
             with tx.nodes.edit(node.id) as old, tx.nodes.edit(node_id) as new:
                 if record in old.bind_directories:
                     old.bind_directories.remove(record)

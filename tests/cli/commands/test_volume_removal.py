@@ -76,6 +76,14 @@ def test_a_drain_does_not_ask_about_a_plain_volume(run, swarm, used, expected):
     assert swarm.find("nodes", "w1").spec.availability == AVAILABILITY_DRAIN
 
 
+def test_a_drain_does_not_announce_a_move_that_is_impossible(run, swarm):
+    put_volume(swarm, PLAIN)
+    with swarm.edit("services", "db") as service:
+        service.spec.task.placement.constraints.append("node.id == w1")
+    output = run("node", "drain", "w1").stderr
+    assert ("DrainCannotMove" in output, "move with their tasks" in output) == (True, False)
+
+
 def test_a_drain_and_machine_rm_name_the_bind_directories_of_the_node(run, swarm):
     node_id = swarm.find("nodes", "w1").id
     mount = {"type": MOUNT_TYPE_BIND, "source": "/srv/data", "node_ids": [node_id]}

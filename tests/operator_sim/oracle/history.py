@@ -208,8 +208,9 @@ class History:
         services = file.active
         mounts = [mount for one in services for mount in one.mounts if not mount.read_only]
         is_constrained = any(one.node for earlier in self.files for one in earlier.services)
+        fixed_paths = (".", "/") if is_constrained else "/"  # a drain moves a project's directory
         is_fixed = any(
-            mount.source.startswith((".", "/")) or (volume := file.volume(mount.source)).is_pinned
+            mount.source.startswith(fixed_paths) or (volume := file.volume(mount.source)).is_pinned
             or volume.device
             for mount in mounts
         )  # fmt: skip

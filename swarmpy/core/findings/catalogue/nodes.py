@@ -5,6 +5,13 @@ from swarmpy.core.findings.finding import note, risk, warning
 DRAIN_LEAVES_PATH = risk(
     "DrainLeavesPath",
     "{object} exists only on {node}: its tasks wait until the node is active again",
+    "or copy it to the same path on another node once they have stopped, and run swarmpy volume "
+    "reattach PATH NODE",
+)
+DRAIN_CANNOT_MOVE = warning(
+    "DrainCannotMove",
+    "these volumes stay on {node} until their tasks can run on another node: {objects}",
+    "swarmpy status shows the cause",
 )
 DRAIN_STARTS_EMPTY = risk(
     "DrainStartsEmpty",

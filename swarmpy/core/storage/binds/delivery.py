@@ -54,7 +54,8 @@ def decide(
     for name in written - known.keys():
         if content(found, name) == DIRECTORY and any(is_within(x, [name]) for x in excluded):
             written.remove(name)  # the parent of a mount point
-    is_data = bool(written or delivered is None) and not request.has_cache
+    was_empty = request.requires_seed and all(content(known, x) == DIRECTORY for x in known)
+    is_data = bool(written or was_empty or delivered is None) and not request.has_cache
     changes, blocked, directories = [], [], {""}
     for name in names:
         result = content(found, name)

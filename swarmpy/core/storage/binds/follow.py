@@ -58,6 +58,7 @@ class Follower:
             excluded=self._excluded,
             has_cache=DATA_POLICY_PROJECT in self._policies or bool(is_undoing),
             seed_digests=sorted(self.state.digests_of(source)),
+            requires_seed=source.can_seed and self._deployed_tree is None,
         )
 
     def finish(self, reports: Sequence[DeliveryReport], *, is_described: bool = True) -> None:
@@ -109,6 +110,7 @@ class Follower:
         target = mount_path(source.uses[0].mount.target)
         if report := next((one for one in reports if one.blocked), None):
             reason = f"something else has written to {', '.join(report.written)} on the node"
+            reason = reason if report.written else "it was created empty"
             kind = binds.EDITS_NOT_DELIVERED if report.is_data else binds.EDITS_CONFLICT
             finding = kind(
                 source.name,

@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from typing import TypeAlias
 
 from swarmpy.core.model.actions import AssignTask
-from swarmpy.core.model.binds import bind_mounts
+from swarmpy.core.model.binds import all_constraints, bind_mounts
 from swarmpy.core.model.events import node_name
 from swarmpy.core.model.node import as_recovered, is_ready, is_schedulable
 from swarmpy.core.model.service import (
@@ -51,7 +51,7 @@ from swarmpy.core.storage.model import data_group
 from swarmpy.core.storage.volumes.hold import TaskLookup, check_available
 from swarmpy.core.storage.volumes.reattach import can_be_reattached, owner_id
 from swarmpy.core.storage.volumes.transfers import removal_command
-from swarmpy.errors import AlreadyExists, CannotBePlaced, SwarmPyError, WrongState
+from swarmpy.errors import AlreadyExists, CannotBePlaced, InUse, SwarmPyError, WrongState
 from swarmpy.pb.objects_pb2 import CronJob, Node, Service, Task, Volume
 from swarmpy.pb.types_pb2 import AVAILABILITY_ACTIVE, TASK_STATE_PENDING
 from swarmpy.pb.volume_move_pb2 import MOVE_KIND_COPY, MOVE_KIND_FAILOVER, MoveKind, VolumeMove
@@ -132,6 +132,7 @@ def plan_move(
     for member in group.volumes:
         check_movable(member)
         check_available(member)
+    _check_located(group)
     _check_users(group, state, force=force)
     infos = _node_infos(group, state)
     rank = _ranking(_stack_of(group, infos, state), infos, source.id)
@@ -352,6 +353,14 @@ def _templates(services: Iterable[Service], state: ClusterState) -> Iterator[Tas
             yield new_task(service, slot=1)
     for cron_job in state.cron_jobs:
         yield Task(spec=cron_job.spec.job.task, service_name=cron_job.spec.name, slot=1)
+
+
+def _check_located(group: _Group) -> None:
+    """Raise InUse until `locate_paths` has seen new constraints, which may lead to another copy."""
+    rules = {one.service_name: all_constraints(one.spec) for one in group.templates}
+    for user in (user for row in group.volumes for user in row.host_path.users):
+        if user.workload in rules and rules[user.workload] != user.constraints[:]:
+            raise InUse(f"the placement of {user.workload} has just changed", remedy="try again")
 
 
 def _check_users(group: _Group, state: ClusterState, *, force: bool) -> None:

@@ -58,6 +58,7 @@ def new_move(plan: MovePlan, move_id: str, state: ClusterState) -> VolumeMove:
         id=move_id,
         kind=plan.kind,
         volume_ids=[volume.id for volume in plan.volumes],
+        has_host_paths=any(row.HasField("host_path") for row in plan.volumes),
         volume_names=[volume.spec.name for volume in plan.volumes],
         source_node_id=plan.source_id,
         target_node_id=plan.target_id,
