@@ -12,6 +12,7 @@ import time
 import psutil
 import pytest
 
+from swarmpy.core.routes.url import HEALTH_PATH
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.ingress.http_router import HttpRouter
 from swarmpy.ingress.ports import Port
@@ -105,7 +106,8 @@ async def test_removed_upstream_is_awaited_until_its_requests_finish() -> None:
         server.close()
 
 
-async def test_a_successor_takes_over_the_port_without_closing_a_busy_connection() -> None:
+@pytest.mark.parametrize("path", ["/cart", HEALTH_PATH.decode()])
+async def test_a_successor_takes_over_the_port_without_closing_a_busy_connection(path) -> None:
     port, old_sockets, new_sockets = free_port(), ListeningSockets(), ListeningSockets()
     ports = [Port(port, host="127.0.0.1")]
     old = HttpRouter(ports, SystemClock(), workers=2, sockets=old_sockets)
@@ -113,7 +115,7 @@ async def test_a_successor_takes_over_the_port_without_closing_a_busy_connection
 
     def get(connection: http.client.HTTPConnection) -> bool:
         """Send a request, and return whether the router closes the connection."""
-        connection.request("GET", "/cart", headers={"Host": "shop.example"})
+        connection.request("GET", path, headers={"Host": "shop.example"})
         response = connection.getresponse()
         response.read()
         assert response.status == 200

@@ -123,6 +123,7 @@ class ControlConnection(Connection):
 
     def _drain(self, idle_grace_s: float) -> None:
         self._router.is_draining = True
+        self._router.has_successor = idle_grace_s > 0  # only a handover has a grace period
         self._router.config.end_holds()  # this worker gets no further table
         for listener in self._listeners:
             listener.on_event(0)  # accept connections that are already in the backlog

@@ -164,6 +164,7 @@ class WorkerState:
         "_count",
         "_prefix",
         "config",
+        "has_successor",
         "is_draining",
         "log",
         "loop",
@@ -183,12 +184,13 @@ class WorkerState:
         self._count: int = 0
         self.malformed: int = 0
         """Number of malformed requests."""
+        self.has_successor: bool = False
         self.is_draining: bool = False
         """While draining, connections are closed after their current request."""
 
     def health(self) -> LocalReply:
         """Return the response for the health path, which external load balancers poll."""
-        if self.is_draining or self.config.is_drained:
+        if (self.is_draining and not self.has_successor) or self.config.is_drained:
             return LocalReply(503, text=b"draining\n")
         if not self.config.version:
             return LocalReply(503, text=b"no routing table\n")
