@@ -263,8 +263,9 @@ def _remedy(jobs: Sequence[BuildJob], builder: Builder) -> str:
     needs_buildx = job.bases or len(job.platforms) > 1 or "build-context" in job.builds[0].options
     if needs_buildx and not builder.driver:
         return "install the docker CLI's buildx plugin, which this build needs"
+    known = {builder.native, *builder.platforms} - {""}  # empty if the engine does not respond
     for name in (name for one in jobs for name in one.platforms):
-        if platform_name(parse_platform(name)) not in {builder.native, *builder.platforms}:
+        if known and platform_name(parse_platform(name)) not in known:
             return f"{SEE_OUTPUT}; for an 'exec format error', {emulation_remedy(name)}"
     return SEE_OUTPUT
 
