@@ -49,7 +49,7 @@ def advance(
         step = prepare(node, state, ctx.ids.new_id, move_volumes=request.move_volumes)
     elif phase == pb.REBOOT_PHASE_RETURNING:
         has_vote = node.id not in ctx.consensus.members().keys() - ctx.consensus.reachable()
-        is_back = is_ready(node) and node.id in leader.sessions and record.phase == phase
+        is_back = is_ready(node) and leader.sessions.has_routes(node.id) and record.phase == phase
         is_back = is_back and (has_vote or node.id == ctx.node_id)
         step = restore(node, state) if is_back else Step(["the node to be ready"])
     if phase == pb.REBOOT_PHASE_REBOOTING:

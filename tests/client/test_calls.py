@@ -22,6 +22,7 @@ from swarmpy.pb.access_pb2 import AccessQuestion
 from swarmpy.pb.control_pb2 import DESCRIPTOR, ApplyObjectsRequest, ObjectName, ProxyRequest
 from swarmpy.pb.git_pb2 import GitSecrets, GitSourceSpec
 from swarmpy.pb.objects_pb2 import CANARY_STATE_PROMOTED, PodMetadata
+from swarmpy.pb.reboot_pb2 import REBOOT_PHASE_PREPARING, AdvanceRebootRequest
 from swarmpy.pb.specs_pb2 import (
     VOLUME_SCOPE_PINNED,
     ClusterSpec,
@@ -113,6 +114,15 @@ async def test_join_tokens(client: Client) -> None:
     ]
     await client.revoke_token(token.token.id)
     assert await client.tokens() == []
+
+
+@calls("AdvanceReboot")
+async def test_a_planned_reboot_begins_and_ends(client: Client) -> None:
+    begin = AdvanceRebootRequest(node="w1", phase=REBOOT_PHASE_PREPARING, boot_id="a", timeout_s=60)
+    await client.advance_reboot(begin)
+    assert (await client.node("w1")).reboot.boot_id == "a"
+    await client.advance_reboot(AdvanceRebootRequest(node="w1"))
+    assert not (await client.node("w1")).reboot.phase
 
 
 @calls("ListNodes GetNode UpdateNode Rebalance RemoveNode ExplainNetwork ListEvents NodeWhatIf")

@@ -22,6 +22,7 @@ from swarmpy.pb.monitoring_pb2 import GetHealthRequest
 from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_PINNED, ClusterSpec, StackSpec, VolumeSpec
 from swarmpy.pb.types_pb2 import AVAILABILITY_ACTIVE, AVAILABILITY_PAUSE
 from swarmpy.testing.builders import service_spec, task_spec
+from swarmpy.testing.fake_data_plane import FakeDataPlane
 from swarmpy.testing.memory_transport import MemoryTransport
 from swarmpy.testing.simulation import API_PORT, PEOPLE, Swarm
 from swarmpy.testing.virtual_loop import run
@@ -150,6 +151,23 @@ async def test_replicas_start_elsewhere_first_and_return_and_the_leader_is_last(
     assert site.nodes("web") == sorted(site.rebooted) == ["m1", "m2", "m3"]
     assert site.rebooted[-1] == leader
     assert await site.reasons() == set()
+
+
+@simulated()
+async def test_a_host_is_back_only_once_it_has_opened_its_ports(site):
+    await site.stack(db("node.hostname == w2"))
+    install, installed = FakeDataPlane.install, []
+
+    async def install_slowly(plane, *args, **options):
+        if site.rebooted and plane is site.swarm.hosts["w1"].data_plane and not installed:
+            await asyncio.sleep(20)
+            installed.append(True)
+        return await install(plane, *args, **options)
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(FakeDataPlane, "install", install_slowly)
+        await site.cli("machine reboot w1")
+    assert installed
 
 
 @simulated()

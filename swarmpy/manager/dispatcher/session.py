@@ -67,6 +67,8 @@ class Session:
         self.scope = CancelScope()
         self.inventory: VolumeInventory | None = None
         """The latest one that the agent has sent."""
+        self.routes_index = 0
+        """The store index of the routes that the agent has installed."""
         self._sent_role = role
         self._sent_managers = Managers()
         self._sent_gossip = GossipAccess()

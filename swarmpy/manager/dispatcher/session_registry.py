@@ -82,6 +82,10 @@ class SessionRegistry:
                 del self._sessions[peer.node_id]
                 self._set_traffic(peer.node_id, ())
 
+    def has_routes(self, node_id: str) -> bool:
+        """Return whether a connected node has opened its published ports and its ingress."""
+        return node_id in self._sessions and self._sessions[node_id].routes_index > 0
+
     def inventory_of(self, node_id: str) -> VolumeInventory | None:
         """Return the volumes that a connected node has last reported."""
         return self._sessions[node_id].inventory if node_id in self._sessions else None
@@ -192,6 +196,8 @@ class SessionRegistry:
 
     def acknowledge_routes(self, node_id: str, index: int, traffic: Sequence[TaskTraffic]) -> None:
         """Record the store index of a node's routes, and its traffic to tasks that left them."""
+        if node_id in self._sessions:
+            self._sessions[node_id].routes_index = index
         self._drains.acknowledge(node_id, index)
         self._set_traffic(node_id, traffic)
 
