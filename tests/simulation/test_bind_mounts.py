@@ -22,6 +22,7 @@ services:
   db: {image: app, volumes: ["./data:/data"], deploy: {replicas: 2}}
   web: {image: app, volumes: ["./conf:/etc/web:ro"]}
 """
+FOR_COMPOSE = "for Docker Compose there, use this path as the mount's source"
 BASELINE = """
 apiVersion: v1
 kind: Namespace
@@ -145,7 +146,7 @@ def test_a_removed_stack_names_its_directories_and_another_checkout_finds_them(s
         await shop.deploy()
         host.runtime.paths[data] = PATH_STATE_PRESENT
         await shop.deploy("services: {web: {image: app}}")
-        assert await shop.remove() == [f"bind directory {data} stays on {host.name}"]
+        assert await shop.remove() == [f"bind directory {data} stays on {host.name}; {FOR_COMPOSE}"]
 
         before = shop.created()
         shop.use_checkout(tmp_path / "other")
@@ -163,7 +164,7 @@ def test_the_directories_of_a_stack_that_was_deployed_without_a_plan_are_named(s
         mounts = "'/old/data:/d', '/old/conf:/c:ro', '/run/app.sock:/s'"
         await shop.deploy(f"services: {{db: {{image: app, volumes: [{mounts}]}}}}")
         [node] = shop.db_nodes()
-        assert await shop.remove() == [f"bind directory /old/data stays on {node}"]
+        assert await shop.remove() == [f"bind directory /old/data stays on {node}; {FOR_COMPOSE}"]
         records = shop.swarm.newest_view().nodes.get(node).bind_directories
         assert [(one.stack, one.path) for one in records] == [("shop", "/old/data")]
 

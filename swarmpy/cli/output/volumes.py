@@ -8,6 +8,7 @@ from contextlib import contextmanager, suppress
 from swarmpy import SyncClient
 from swarmpy.cli.output import render
 from swarmpy.core.findings.catalogue.nodes import (
+    MACHINE_KEEPS_PATHS,
     OLD_HOSTS_MUST_STAY_OFF,
     REMOVED_NODE_HAS_ONLY_COPY,
     REMOVED_NODE_KEEPS_COPY,
@@ -56,7 +57,7 @@ def warning_about_holders(client: SyncClient, volume: str) -> Iterator[None]:
 def listed_volumes(client: SyncClient, *, node: str = "", stack: str = "") -> list[Volume]:
     """Return volumes to report on. An account that may not list them gets none."""
     try:
-        return [summary.volume for summary in client.volumes(node=node, stack=stack)]
+        return [one.volume for one in client.volumes(node=node, stack=stack, host_paths=bool(node))]
     except PermissionDenied:
         return []
 
@@ -117,12 +118,15 @@ def report_left_behind(node: str, volumes: Iterable[Volume]) -> None:
     """Warn about the volumes that a removed node has taken with it."""
     for volume in volumes:
         name = volume.spec.name
-        if volume.removing or nonlocal_data_reason(volume.spec) or is_dispensable(volume):
+        is_elsewhere = nonlocal_data_reason(volume.spec) and not data_kind(volume).is_host_path
+        if volume.removing or is_elsewhere or is_dispensable(volume):
             continue
         if volume.standby.snapshot.id:
             warn(REMOVED_NODE_NEEDS_FAILOVER(name, node=node))
         elif is_bound(volume) and volume.backup.snapshot_id:
             warn(REMOVED_NODE_NEEDS_RESTORE(name, node=node))
+        elif is_bound(volume) and data_kind(volume).is_host_path:
+            warn(MACHINE_KEEPS_PATHS(node, paths=name))
         elif is_bound(volume) and not data_kind(volume).is_anonymous:
             warn(REMOVED_NODE_HAS_ONLY_COPY(name, node=node))
         else:

@@ -55,7 +55,9 @@ def kept_notes(view: View, stack: str) -> list[Finding]:
     kept = [row for row in rows if not (row.removing or row.anonymous.disposable)]
     return [
         ANONYMOUS_VOLUME_KEPT(
-            row.spec.name, node=node_name(view.nodes.find(owner_id(row)), owner_id(row))
+            row.spec.name,
+            name=row.engine_name,
+            node=node_name(view.nodes.find(owner_id(row)), owner_id(row)),
         )
         for row in kept
     ]

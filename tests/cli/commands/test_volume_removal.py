@@ -19,6 +19,7 @@ from swarmpy.testing import builders
 
 PLAIN = {"binding": VOLUME_BINDING_BOUND}
 PINNED = {"spec": {"scope": VOLUME_SCOPE_PINNED}}
+DIRECTORY = {**PLAIN, "host_path": {"path": "/d"}, "spec": {"options": {"device": "/d"}}}
 PER_NODE = {}
 NFS = {"spec": {"options": {"type": "nfs", "device": ":/data"}}}
 
@@ -56,6 +57,8 @@ def test_volume_rm_says_where_the_data_is_removed(run, swarm):
     [
         (PLAIN, "the only copy of volume data is on w1"),
         ({**PLAIN, "backup": {"snapshot_id": "1"}}, "its backup: swarmpy volume restore data ["),
+        (DIRECTORY, "[MachineKeepsPaths]"),
+        ({**DIRECTORY, "backup": {"snapshot_id": "1"}}, "[RemovedNodeNeedsRestore]"),
         (PER_NODE, "a copy of volume data stays"),
     ],
 )

@@ -186,7 +186,7 @@ def test_project_files_travel_and_a_data_directory_is_created_on_one_host(site):
     assert f"./data is created at {data} on {holder.name}" in notes
     assert holder.exec("cat", f"{data}/seen") == "750\nsettings\nphoto\n"
     removal = laptop.swarmpy("stack", "rm", "blog").stderr
-    assert f"bind directory {data} stays on {holder.name}\n" in removal
+    assert f"bind directory {data} stays on {holder.name};" in removal
     laptop.swarmpy("volume", "rm", "blog_uploads")
     assert holder.exec("ls", data) == "seen\n"
 

@@ -82,4 +82,8 @@ PROJECT_FILES_KEPT = warning(
     "the client sent no project files, so the deployed content of {objects} is kept",
     "to update it, use swarmpy stack deploy, or pass bind_sources in the SDK",
 )
-DIRECTORY_KEPT = note("DirectoryKept", "bind directory {object} stays on {nodes}")
+DIRECTORY_KEPT = note(
+    "DirectoryKept",
+    "bind directory {object} stays on {nodes}",
+    "for Docker Compose there, use this path as the mount's source",
+)

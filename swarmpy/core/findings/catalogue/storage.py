@@ -162,7 +162,9 @@ VOLUME_KEPT_IN_POOL = note(
     "busybox cp -a /from/. /to",
 )
 ANONYMOUS_VOLUME_KEPT = note(
-    "AnonymousVolumeKept", "anonymous volume {objects} stays on {node}, unless it is empty"
+    "AnonymousVolumeKept",
+    "anonymous volume {objects} stays on {node}, unless it is empty",
+    "for Docker Compose there, mount a volume declared as {{external: true, name: {name}}}",
 )
 DATA_NOT_BOUND = warning(
     "DataNotBound",

@@ -77,8 +77,7 @@ def reject_taken_ports(
                 raise InUse(
                     f"port {name} of service {spec.name!r} is published by service "
                     f"{service.spec.name!r}",
-                    remedy="publish another port, or remove that service: "
-                    f"swarmpy service rm {service.spec.name}",
+                    remedy="publish another port, or first change the port of that service",
                 )
 
 
