@@ -225,9 +225,10 @@ class StackCalls(Calls):
         raise NotFound(f"stack {name!r} has no {what}", remedy=f"swarmpy stack {command}")
 
     async def last_good_revision(self, name: str) -> StackRevision:
-        """Return the newest revision that succeeded, or whose outcome was not recorded.
+        """Return the newest earlier revision that succeeded and that no user has rolled back.
 
-        That is the current revision only if a service has since been updated or removed.
+        If a service was updated or removed by hand after a successful deployment, return that
+        deployment's revision instead. An outcome that was not recorded counts as a success.
 
         Raises NotFound: there is none that differs from the stack.
         """

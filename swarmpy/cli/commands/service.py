@@ -48,7 +48,8 @@ def scale(
 ) -> None:
     """Scale one or more services.
 
-    For a replicated job, REPLICAS is the number of completions.
+    Give the full name, as in shop_web=3. For a replicated job, REPLICAS is the number of
+    completions.
     """
     sizes = [_parse_scale(text) for text in scales]
     with SyncClient.connect() as client:

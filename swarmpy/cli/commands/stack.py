@@ -635,7 +635,7 @@ def rollback(  # noqa: PLR0913  one for each flag
             "--to",
             metavar="REVISION",
             min=0,
-            help="Revision to roll back to. Default: the last successful one.",
+            help="Revision to roll back to. Default: the previous successful one.",
         ),
     ] = 0,
     reason: ReasonOption = "",

@@ -51,7 +51,7 @@ def add(  # noqa: PLR0913, PLR0917
         str,
         typer.Argument(
             metavar="[URL]",
-            help="An Apprise URL, such as ntfys://ntfy.sh/TOPIC.",
+            help="An Apprise URL, such as ntfys://ntfy.sh/TOPIC, or jsons://HOST/PATH (webhook).",
             show_default=False,
         ),
     ] = "",
