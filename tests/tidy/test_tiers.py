@@ -30,7 +30,8 @@ NEUTRAL_OPTIONS = (
 )
 """The options that select no tests."""
 IN_JOURNEYS = {"backups", "compose", "data"}
-EMULATED = {"platforms"}
+TOO_SLOW = {"platforms", "manual"}
+"""Their shortest test takes minutes, for an emulator or for an installation over SSH."""
 TIERS = tiers(first_seed=5000)
 
 
@@ -112,7 +113,7 @@ def test_each_area_has_a_feature_test_that_exists():
         file, name = test.split("::")
         assert f"def {name}(" in (ROOT / file).read_text()
     areas = {path.parent.name for path in ROOT.glob("tests/e2e/*/test_*.py")}
-    assert areas - {test.split("/")[2] for test in FEATURES} <= IN_JOURNEYS | EMULATED
+    assert areas - {test.split("/")[2] for test in FEATURES} <= IN_JOURNEYS | TOO_SLOW
 
 
 @pytest.mark.parametrize("simulation", SIMULATIONS)
