@@ -15,6 +15,7 @@ from swarmpy.core.model.standby import (
     has_standby_on,
     wanted_storage,
 )
+from swarmpy.core.model.volumes import data_kind
 from swarmpy.core.storage.volumes.move_plan import (
     ClusterState,
     MovePlan,
@@ -58,7 +59,7 @@ def new_move(plan: MovePlan, move_id: str, state: ClusterState) -> VolumeMove:
         id=move_id,
         kind=plan.kind,
         volume_ids=[volume.id for volume in plan.volumes],
-        has_host_paths=any(row.HasField("host_path") for row in plan.volumes),
+        has_host_paths=any(data_kind(row).is_host_path for row in plan.volumes),
         volume_names=[volume.spec.name for volume in plan.volumes],
         source_node_id=plan.source_id,
         target_node_id=plan.target_id,
