@@ -40,7 +40,7 @@ class GitSourceCalls(ServiceCalls, StackCalls):
         """Let a stack follow a repository, change that, or poll now. It waits for no rollout.
 
         `spec` is the repository's URL. Each argument changes only its own setting, and an empty
-        value removes it. A `GitSourceSpec` replaces all settings except its unset optional fields.
+        value removes it. A `GitSourceSpec` changes only the settings that it sets.
         `secrets` adds to the stored ones. With `take_over`, commits get the caller's permissions.
 
         "check" and "resume" deploy the newest commit unless that was done, and "deploy" does so in
@@ -63,7 +63,8 @@ class GitSourceCalls(ServiceCalls, StackCalls):
         given: dict[str, Any] = {"branch": branch, "tag": tag, "paths": paths, "profiles": profiles}
         given |= {"interval_s": interval_s, "skip_pre_releases": skip_pre_releases}
         given |= {"watch_images": watch_images, "build": build}
-        if isinstance(spec, str):
+        named = [x.name for x, _ in spec.ListFields()] if isinstance(spec, GitSourceSpec) else []
+        if isinstance(spec, str):  # a leader before 0.5 needs the unchanged settings too
             stored = (one.spec for one in await self.git_sources() if one.name == stack)
             given["url"], spec = spec, next(stored, GitSourceSpec())
         if changed := [field for field, value in given.items() if value is not None]:
@@ -75,6 +76,7 @@ class GitSourceCalls(ServiceCalls, StackCalls):
             stack=stack,
             action=FollowAction.Value(name),
             spec=spec,
+            spec_fields=changed and named + changed,
             secrets=secrets,
             approve=approve,
             allow_build=allow_build,

@@ -125,6 +125,7 @@ class LoadedStackCalls(GitSourceCalls, ImageCalls, StackCalls):
             remove_now=remove_now,
             rollback_on_failure=loaded.rollback_on_failure and not no_rollback,
             services=services,
+            ignore_stored=True,  # checked above
             fail_on=fail_on,
             on_finding=on_finding,
         )

@@ -56,6 +56,7 @@ class StackCalls(Calls):
         rollback_on_failure: bool = False,
         migration_timeout_s: float = MIGRATION_TIMEOUT_S,
         services: Sequence[str] = (),
+        ignore_stored: bool = False,
         fail_on: str | None = None,
         on_finding: Callable[[Finding], None] | None = None,
     ) -> DeployStackResponse:
@@ -72,7 +73,7 @@ class StackCalls(Calls):
         deployment has succeeded, or at once with `remove_now`. A secret may become empty only with
         `allow_empty_secrets`. If a migration of the stack is running, the call first waits for it,
         unless `take_over` is set. With `services`, only those and what they refer to are changed,
-        and nothing is removed.
+        and nothing is removed. `ignore_stored` accepts the risk `StoredValuesUnused`.
 
         With `fail_on` ("risk" or "warning"), a finding that severe raises StateConflict, and
         nothing changes. `on_finding` receives each finding once, and the risks before the commit.
@@ -109,6 +110,7 @@ class StackCalls(Calls):
             take_over=take_over,
             rollback_on_failure=rollback_on_failure,
             services=services,
+            ignore_stored=ignore_stored,
             reads_outcome=True,
         )
         return await self._deploy(request, fail_on, on_finding, migration_timeout_s)
@@ -181,6 +183,7 @@ class StackCalls(Calls):
         rollback_on_failure: bool = False,
         allow_empty_secrets: bool = False,
         services: Sequence[str] = (),
+        ignore_stored: bool = False,
         fail_on: str | None = None,
         on_finding: Callable[[Finding], None] | None = None,
     ) -> DeployStackResponse:
@@ -198,6 +201,7 @@ class StackCalls(Calls):
             rollback_on_failure=rollback_on_failure,
             refuse_emptied_secrets=not allow_empty_secrets,
             services=services,
+            ignore_stored=ignore_stored,
             reads_outcome=True,
         )
         request.keep_content.extend(ObjectName(kind=kind, name=name) for kind, name in keep_content)

@@ -13,7 +13,7 @@ from functools import partial
 from pathlib import Path
 from typing import Final, Protocol, TypeVar
 
-from swarmpy.core.container.images import always_pulled
+from swarmpy.core.container.images import always_pulled, images_of, replace_image, stack_tasks
 from swarmpy.core.findings.catalogue.git import OVERRIDE_NOT_READ
 from swarmpy.core.stack.builds import BuiltImages, apply_lookups, lookup_request
 from swarmpy.core.stack.git_source import content_hash, short_id, title
@@ -116,9 +116,13 @@ class GitDeployer:
             unbuilt = await confined(
                 partial(resolve_builds, source, checkout, loaded, stored, built or {})
             )
-        spec = deepcopy(loaded.spec)
-        spec.ClearField("source")  # it has the comments
-        commit.content_hash = content_hash(spec, *loaded.bind_sources)
+        spec, commit.input_hash = loaded.spec, _hash(loaded)
+        for image in {image for task in stack_tasks(spec) for image in images_of(task)}:
+            if built and (name := built.get(image.rpartition(":")[2])):
+                replace_image(spec, image, name)
+        # Losing a built image does not make the same inputs a new release.
+        same = [x for x in source.commits if unbuilt and x.input_hash == commit.input_hash]
+        commit.content_hash = same[-1].content_hash if same else _hash(loaded)
         commit.images.update({image: "" for one in spec.services for image in always_pulled(one)})
         for image in (*_placeholders(unbuilt), *(built or {}).values()):
             commit.images.pop(image, None)
@@ -180,6 +184,12 @@ def _variables(source: GitSource, commit: GitCommit) -> dict[str, str]:
     return values | fixed
 
 
+def _hash(loaded: LoadedStack) -> bytes:
+    spec = deepcopy(loaded.spec)
+    spec.ClearField("source")  # it has the comments
+    return content_hash(spec, *loaded.bind_sources)
+
+
 def _placeholders(unbuilt: BuildInputs | None) -> list[str]:
     return [one.image for one in unbuilt.builds] if unbuilt else []
 
@@ -230,6 +240,7 @@ class _ComposeCommit:
             reads_outcome=True,
             rollback_on_failure=self.loaded.rollback_on_failure,
             reads_findings=True,
+            ignore_stored=True,
         )
         apply_lookups(request.spec, found, BuiltImages(), mode="changed", dry_run=dry_run)
         response: DeployStackResponse = await self.calls.call("DeployStack", request)

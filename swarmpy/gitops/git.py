@@ -82,9 +82,10 @@ class GitProgram:
     async def head(self, source: GitSource, managers: Collection[str] | None) -> GitCommit:
         for head in await self._refs(source, managers):
             return head
+        flag = "--tag PATTERN" if source.spec.tag else "--branch NAME"
         raise WrongState(
             f"{source.spec.url} has no commit on {followed_ref(source.spec)}",
-            remedy=f"push one, or: {how_to_set(source)} --branch NAME",
+            remedy=f"push one, or: {how_to_set(source)} {flag}",
         )
 
     async def earlier(self, source: GitSource, managers: Collection[str] | None) -> list[GitCommit]:
@@ -336,9 +337,10 @@ class _Session:
         except (InvalidInput, ValueError):
             return False
         if target[:3] != parse_url(own)[:3]:
+            token = " --token-file FILE" if self._source.secrets.token else ""
             raise WrongState(
                 f"{own} redirects to another origin, which must not get its credentials",
-                remedy=f"if you trust it: {how_to_set(self._source)} {url}",
+                remedy=f"if you trust it: {how_to_set(self._source)} {url}{token}",
             )
         self.url = self.url.removesuffix(parse_url(self.url).path) + target.path
         self._redirects += 1

@@ -2425,6 +2425,7 @@ class FollowStackRequest(_message.Message):
     ALLOW_BUILD_FIELD_NUMBER: _builtins.int
     TAKE_OVER_FIELD_NUMBER: _builtins.int
     UNSET_VARIABLES_FIELD_NUMBER: _builtins.int
+    SPEC_FIELDS_FIELD_NUMBER: _builtins.int
     stack: _builtins.str
     action: Global___FollowAction.ValueType
     approve: _builtins.str
@@ -2445,6 +2446,12 @@ class FollowStackRequest(_message.Message):
     def unset_variables(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """stored variables to remove"""
 
+    @_builtins.property
+    def spec_fields(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The fields of spec to change, also to an empty value. Default: those that are set. A leader
+        before 0.5 replaces the whole spec.
+        """
+
     def __init__(
         self,
         *,
@@ -2456,10 +2463,11 @@ class FollowStackRequest(_message.Message):
         allow_build: _builtins.bool | None = ...,
         take_over: _builtins.bool = ...,
         unset_variables: _abc.Iterable[_builtins.str] | None = ...,
+        spec_fields: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_allow_build", b"_allow_build", "allow_build", b"allow_build", "secrets", b"secrets", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_allow_build", b"_allow_build", "action", b"action", "allow_build", b"allow_build", "approve", b"approve", "secrets", b"secrets", "spec", b"spec", "stack", b"stack", "take_over", b"take_over", "unset_variables", b"unset_variables"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_allow_build", b"_allow_build", "action", b"action", "allow_build", b"allow_build", "approve", b"approve", "secrets", b"secrets", "spec", b"spec", "spec_fields", b"spec_fields", "stack", b"stack", "take_over", b"take_over", "unset_variables", b"unset_variables"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__allow_build: _TypeAlias = _typing.Literal["allow_build"]  # noqa: Y015
     _WhichOneofArgType__allow_build: _TypeAlias = _typing.Literal["_allow_build", b"_allow_build"]  # noqa: Y015
@@ -2546,6 +2554,7 @@ class DeployStackRequest(_message.Message):
     ROLLBACK_ON_FAILURE_FIELD_NUMBER: _builtins.int
     READS_FINDINGS_FIELD_NUMBER: _builtins.int
     FAIL_ON_FIELD_NUMBER: _builtins.int
+    IGNORE_STORED_FIELD_NUMBER: _builtins.int
     reason: _builtins.str
     """recorded with each revision"""
     revision: _builtins.int
@@ -2572,6 +2581,8 @@ class DeployStackRequest(_message.Message):
     """The client shows the response's findings, so it gets no trailers for them."""
     fail_on: _findings_pb2.FindingSeverity.ValueType
     """change nothing if a finding is at least this severe"""
+    ignore_stored: _builtins.bool
+    """The client has checked, or its user has accepted, that spec lacks the values stored for Git."""
     @_builtins.property
     def spec(self) -> _specs_pb2.StackSpec: ...
     @_builtins.property
@@ -2612,10 +2623,11 @@ class DeployStackRequest(_message.Message):
         rollback_on_failure: _builtins.bool = ...,
         reads_findings: _builtins.bool = ...,
         fail_on: _findings_pb2.FindingSeverity.ValueType = ...,
+        ignore_stored: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["bind_sources", b"bind_sources", "check_index", b"check_index", "dry_run", b"dry_run", "fail_on", b"fail_on", "image_digests", b"image_digests", "keep_content", b"keep_content", "reads_findings", b"reads_findings", "reads_outcome", b"reads_outcome", "reason", b"reason", "refuse_emptied_secrets", b"refuse_emptied_secrets", "remove_now", b"remove_now", "revision", b"revision", "rollback_on_failure", b"rollback_on_failure", "services", b"services", "spec", b"spec", "take_over", b"take_over", "waiting_since_ms", b"waiting_since_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bind_sources", b"bind_sources", "check_index", b"check_index", "dry_run", b"dry_run", "fail_on", b"fail_on", "ignore_stored", b"ignore_stored", "image_digests", b"image_digests", "keep_content", b"keep_content", "reads_findings", b"reads_findings", "reads_outcome", b"reads_outcome", "reason", b"reason", "refuse_emptied_secrets", b"refuse_emptied_secrets", "remove_now", b"remove_now", "revision", b"revision", "rollback_on_failure", b"rollback_on_failure", "services", b"services", "spec", b"spec", "take_over", b"take_over", "waiting_since_ms", b"waiting_since_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

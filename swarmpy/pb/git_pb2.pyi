@@ -79,7 +79,7 @@ class GitSourceSpec(_message.Message):
     interval_s: _builtins.int
     """0: one minute"""
     watch_images: _builtins.bool
-    """In a request, these keep their value if unset. A new source watches images and builds.
+    """A new source watches images and builds.
     deploy a moved tag of a service with pull_policy: always
     """
     skip_pre_releases: _builtins.bool
@@ -280,6 +280,7 @@ class GitCommit(_message.Message):
     PENDING_BUILD_FIELD_NUMBER: _builtins.int
     AUTHOR_FIELD_NUMBER: _builtins.int
     CONTENT_HASH_FIELD_NUMBER: _builtins.int
+    INPUT_HASH_FIELD_NUMBER: _builtins.int
     UNCHANGED_FIELD_NUMBER: _builtins.int
     IMAGES_FIELD_NUMBER: _builtins.int
     MOVED_IMAGES_FIELD_NUMBER: _builtins.int
@@ -306,6 +307,8 @@ class GitCommit(_message.Message):
     author: _builtins.str
     content_hash: _builtins.bytes
     """of the loaded stack; no response has it, because it covers secrets"""
+    input_hash: _builtins.bytes
+    """the same, with the inputs of each build in place of its image"""
     unchanged: _builtins.bool
     """it deployed nothing, and has its predecessor's revision and deployed_at_ms"""
     new_digest: _builtins.str
@@ -362,6 +365,7 @@ class GitCommit(_message.Message):
         pending_build: _builtins.str = ...,
         author: _builtins.str = ...,
         content_hash: _builtins.bytes = ...,
+        input_hash: _builtins.bytes = ...,
         unchanged: _builtins.bool = ...,
         images: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         moved_images: _abc.Iterable[_builtins.str] | None = ...,
@@ -370,7 +374,7 @@ class GitCommit(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["author", b"author", "build_log", b"build_log", "content_hash", b"content_hash", "deployed_at_ms", b"deployed_at_ms", "findings", b"findings", "holds", b"holds", "id", b"id", "images", b"images", "is_earlier", b"is_earlier", "message", b"message", "moved_images", b"moved_images", "new_digest", b"new_digest", "pending_build", b"pending_build", "plan", b"plan", "ref", b"ref", "remedy", b"remedy", "revision", b"revision", "risks", b"risks", "seen_at_ms", b"seen_at_ms", "spec_versions", b"spec_versions", "state", b"state", "subject", b"subject", "unchanged", b"unchanged", "waits_for_image", b"waits_for_image"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["author", b"author", "build_log", b"build_log", "content_hash", b"content_hash", "deployed_at_ms", b"deployed_at_ms", "findings", b"findings", "holds", b"holds", "id", b"id", "images", b"images", "input_hash", b"input_hash", "is_earlier", b"is_earlier", "message", b"message", "moved_images", b"moved_images", "new_digest", b"new_digest", "pending_build", b"pending_build", "plan", b"plan", "ref", b"ref", "remedy", b"remedy", "revision", b"revision", "risks", b"risks", "seen_at_ms", b"seen_at_ms", "spec_versions", b"spec_versions", "state", b"state", "subject", b"subject", "unchanged", b"unchanged", "waits_for_image", b"waits_for_image"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -4,6 +4,7 @@ import asyncio
 import functools
 import shlex
 
+from swarmpy import Client
 from swarmpy.core.model.task import is_live
 from swarmpy.testing import virtual_loop
 from swarmpy.testing.fake_sender import Inbox
@@ -32,6 +33,9 @@ class Team:
         output = "\n".join(one.text for one in command.lines)
         assert command.exit_code == exit_code, output
         return output
+
+    def client(self):
+        return Client(self.swarm._connect(""))
 
     async def json(self, line):
         return (await self.swarm.swarmpy([*line.split(), "--format", "json"])).json()

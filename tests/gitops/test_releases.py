@@ -66,7 +66,10 @@ async def test_an_unchanged_commit_does_not_undo_a_rollback(team):
         commit = team.push("Comment", comment + WEB % 2, README_md=comment)
         assert f"--approve {commit}" in await team.run(NOW)
         assert (team.images(), (await team.states())[-1]) == (["web:1"], "superseded")
-    assert not any(x.get("content_hash") for x in (await team.json("stack follow shop"))["commits"])
+    assert not any(
+        x.get("content_hash") or x.get("input_hash")
+        for x in (await team.json("stack follow shop"))["commits"]
+    )
     await team.run(f"stack follow shop --approve {commit}")
     assert team.images() == ["web:2"]
 

@@ -1,5 +1,6 @@
 """Settings belong to the stack: who may change them, and what a manual deployment may replace."""
 
+import asyncio
 import re
 
 import pytest
@@ -11,7 +12,8 @@ from swarmpy.manifest.dotenv import load_dotenv, merge_dotenv
 from swarmpy.manifest.limits import ExpansionBudget
 from swarmpy.manifest.load import load_stack, load_stack_text
 from swarmpy.manifest.problems import Problems
-from swarmpy.pb.git_pb2 import GitSource
+from swarmpy.pb.git_pb2 import GitSource, GitSourceSpec
+from swarmpy.rpc.call_warnings import handled_by
 from tests.gitops.team import FOLLOW, URL, simulated
 from tests.gitops.test_follow import WEB
 
@@ -225,3 +227,38 @@ async def test_a_receiver_can_ask_for_one_message_for_each_successful_deployment
     assert (first, second[:10]) == (f"commit {good} (Release 2) by Ada", "revision 3")
     [source], revisions = team.view.git_sources, list(team.view.stack_revisions)
     assert live_commit(source, revisions).subject == "Before the receiver"
+
+
+@simulated()
+async def test_the_leader_changes_only_the_settings_that_a_request_names(team):
+    team.push("Add web", WEB % "debug", prod_yaml=WEB % "live")
+    await team.run(f"{FOLLOW} --branch release --path prod.yaml --profile a --detach")
+    before, follow, warnings = settings(team), team.client().follow_stack, []
+    with handled_by(warnings.append):  # the request of a 0.4 CLI
+        await follow("shop", GitSourceSpec(url=URL), action="deploy")
+    assert settings(team) == before
+    assert "branch, paths, profiles" in str(warnings)
+    await asyncio.gather(
+        follow("shop", GitSourceSpec(tag="v*")),
+        follow("shop", profiles=[]),
+        follow("shop", build=False),
+        follow("shop", URL, interval_s=30),
+    )
+    assert settings(team)[0] == GitSourceSpec(
+        url=URL, tag="v*", paths=["prod.yaml"], interval_s=30, build=False, watch_images=True
+    )
+
+
+@simulated()
+async def test_a_client_that_does_not_check_stored_values_gets_a_risk(team):
+    team.push("Add web", WEB % "$TAG")
+    await team.run(f"{FOLLOW} --env-file {(path := file(team, 'TAG=live'))} --file key={path}")
+    loaded = load_stack_text(WEB % "fix", name="shop", deployed={})
+    client, warnings = team.client(), []
+    assert (await client.deploy_loaded(loaded, dry_run=True)).findings == []
+    with handled_by(warnings.append):
+        [risk] = (await client.deploy(loaded.spec)).findings
+    assert (risk.code, risk.facts["names"]) == ("StoredValuesUnused", "TAG, key")
+    assert (await client.deploy(loaded.spec)).findings == []
+    await team.run(remedy(str(warnings)))
+    assert team.images() == ["web:live"]

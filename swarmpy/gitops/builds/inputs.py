@@ -48,7 +48,7 @@ def resolve_builds(
     stored_values: Iterable[str],
     built: Mapping[str, str],
 ) -> BuildInputs | None:
-    """Make `loaded.spec` refer to the `built` images, and return the inputs of the others.
+    """Name each image in `loaded.spec` after its inputs. Return those that are not `built`.
 
     Raises:
         InvalidManifest: a build has a key that is not allowed, or reads outside the checkout.
@@ -63,9 +63,8 @@ def resolve_builds(
     reader, missing = _Reader(source, checkout, loaded.builds), []
     for build in loaded.builds:
         hashed = reader.read(build, ())
-        name = built.get(hashed.image.rpartition(":")[2])
-        replace_image(loaded.spec, build.image, name or hashed.image)
-        missing += [] if name else [hashed]
+        replace_image(loaded.spec, build.image, hashed.image)
+        missing += [] if hashed.image.rpartition(":")[2] in built else [hashed]
     if not missing:
         return None
     # Hiding a value that the build does not get would confirm a guess of it.

@@ -39,7 +39,8 @@ async def follow_stack(
         await ctx.write(lambda tx: _pause_or_stop(tx, request))
     elif request.action in {FOLLOW_ACTION_CHECK, FOLLOW_ACTION_DEPLOY, FOLLOW_ACTION_RESUME}:
         async with poller.turn(request.stack) as stored:
-            if not (stored.version or request.HasField("spec")):
+            names = request.spec_fields or ["url"]
+            if not (stored.version or (request.HasField("spec") and "url" in names)):
                 raise _not_followed(request.stack)
             source = with_settings(ctx, stored, request)
             source.paused &= request.action != FOLLOW_ACTION_RESUME

@@ -83,7 +83,10 @@ class Poller:
     async def head(self, source: GitSource) -> GitCommit:
         """Return the commit to deploy, and clear the copy's error. Raises as `GitBackend.head`."""
         hosts = OwnerCalls(self._ctx, source).excluded_hosts()
-        head = await self._ctx.git_backend().head(source, hosts)
+        stored, tried = self.stored(source.name), deepcopy(source)
+        if (stored.spec, stored.secrets) != (source.spec, source.secrets):
+            tried.version = 0  # for `how_to_set`: a failure stores none of the new settings
+        head = await self._ctx.git_backend().head(tried, hosts)
         head.seen_at_ms = self._ctx.now_ms
         source.error, source.remedy, source.failing_since_ms = "", "", 0
         return head

@@ -6,7 +6,7 @@ from copy import deepcopy
 
 from swarmpy.core.auth.rbac import EVERYTHING
 from swarmpy.core.cluster.capabilities import GIT_SETTINGS
-from swarmpy.core.findings.catalogue.git import BUILDS_ALLOWED, OWNER_CHANGED
+from swarmpy.core.findings.catalogue.git import BUILDS_ALLOWED, OWNER_CHANGED, SETTINGS_KEPT
 from swarmpy.core.stack.git_source import CREDENTIALS, FORMAT, approval, parse_url, validate
 from swarmpy.errors import InvalidInput, PermissionDenied
 from swarmpy.manager.api.lookup import caller_may
@@ -14,7 +14,7 @@ from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.git.owner import OwnerCalls, calling_user
 from swarmpy.manager.version_gate import managers_lacking
 from swarmpy.pb.control_pb2 import FollowStackRequest
-from swarmpy.pb.git_pb2 import COMMIT_STATE_REJECTED, GitCommit, GitSource
+from swarmpy.pb.git_pb2 import COMMIT_STATE_REJECTED, GitCommit, GitSource, GitSourceSpec
 from swarmpy.rpc.call_warnings import warn
 
 
@@ -34,9 +34,7 @@ def with_settings(ctx: ManagerContext, stored: GitSource, request: FollowStackRe
             raise PermissionDenied("only a cluster administrator may allow or forbid builds")
         source.build_allowed = request.allow_build
     if request.HasField("spec"):
-        for name in ("url", "branch", "tag", "paths", "profiles", "interval_s"):
-            source.spec.ClearField(name)
-        source.spec.MergeFrom(request.spec)
+        _merge_spec(source, request)
     if stored.version and OwnerCalls(ctx, stored).exceeds_caller():
         _require_no_escalation(stored, source, request)
     elif request.approve and any(x.startswith(request.approve) for x in stored.rejected_ids):
@@ -53,6 +51,22 @@ def with_settings(ctx: ManagerContext, stored: GitSource, request: FollowStackRe
         source.rejected_ids[:] = sorted({*stored.rejected_ids, *rejected})
     _merge_secrets(ctx, stored, source, request)
     return source
+
+
+def _merge_spec(source: GitSource, request: FollowStackRequest) -> None:
+    """Change only the settings that the request names. A branch and a tag replace each other."""
+    given = {field.name: value for field, value in request.spec.ListFields()}
+    names = set(request.spec_fields or given)
+    if unknown := sorted(names.difference(GitSourceSpec.DESCRIPTOR.fields_by_name)):
+        raise InvalidInput(f"unknown setting {unknown[0]!r}", remedy="upgrade the managers")
+    given = {name: value for name, value in given.items() if name in names}
+    if given.keys() & {"branch", "tag"}:
+        names |= {"branch", "tag"}
+    kept = {x.name: value for x, value in source.spec.ListFields() if x.name not in names}
+    omitted = sorted(kept.keys() & {"branch", "tag", "paths", "profiles"})
+    if omitted and not request.spec_fields:  # in 0.4, this request removed them
+        warn(SETTINGS_KEPT(source.name, names=", ".join(omitted)))
+    source.spec.CopyFrom(GitSourceSpec(**kept, **given))
 
 
 def _merge_secrets(

@@ -162,7 +162,7 @@ def for_response(view: View, stored: GitSource, now_ms: int) -> GitSource:
     source = with_outcomes(view, stored, now_ms)
     source.ClearField("secrets")
     for commit in source.commits:
-        commit.ClearField("content_hash")
+        commit.content_hash = commit.input_hash = b""
     source.drift = drift(view, source)
     return source
 

@@ -12,6 +12,7 @@ from swarmpy.pb.images_pb2 import ImageSweep, ImageSweepReport
 from swarmpy.rpc.transfer_stream import receive_file, send_file
 from swarmpy.testing.fake_runtime import FakeRuntime
 from tests.gitops.team import FOLLOW, simulated
+from tests.gitops.test_settings import remedy as printed_remedy
 from tests.images import SampleImage
 
 WEB = "services: {web: {build: {context: app, args: [TOKEN]}}}"
@@ -188,3 +189,49 @@ async def test_a_build_starts_again_after_the_loss_of_the_leader_or_its_node(tea
         assert (len(builders.started), len(builders.running)) == (count, 1)
     await team.sleep(300)
     assert await team.states() == ["succeeded"] * 2
+
+
+async def assert_that_a_readme_deploys_nothing(team, builders):
+    """Check it with the image of release 2, and after the swarm has lost that image."""
+
+    def prune(tx):
+        for row in [x for x in tx.view.pushed_images if x.name == image("2")]:
+            tx.pushed_images.delete(row.id)
+
+    tasks = team.tasks()
+    for text in ("with the image", "without it", "still without it"):
+        team.push("Edit the README", README_md=text)
+        await team.sleep(30)
+        assert (len(builders.started), team.tasks(), team.images()) == (2, tasks, [image("1")])
+        await team.cluster.leader().daemon.manager._ctx.write(prune)
+
+
+@simulated()
+async def test_a_rollback_outlasts_the_built_image_until_an_approval(team):
+    builders = await follow(team)
+    team.push("Release 2", app__Dockerfile="2")
+    await team.run("stack follow shop --now")
+    await team.run("stack rollback shop")
+    await assert_that_a_readme_deploys_nothing(team, builders)
+    await team.run(printed_remedy(await team.run("stack follow shop")))
+    assert (len(builders.started), team.images()) == (3, [image("2")])
+
+
+@simulated()
+async def test_a_failed_release_is_not_built_or_tried_again(team):
+    builders, crash = await follow(team), {"exit_after_s": "1", "exit_code": "1"}
+    team.cluster.leader().runtime.settings_of = lambda x: crash if x.user == "bad" else {}
+    team.push("Release 2", WEB.replace("build", "user: bad, build"), app__Dockerfile="2")
+    await team.sleep(90)
+    await assert_that_a_readme_deploys_nothing(team, builders)
+    assert await team.states() == ["succeeded", *["failed"] * 4]
+
+
+@simulated()
+async def test_the_remedies_that_turn_builds_off_and_on_work(team):
+    await follow(team)
+    with_ssh = "services: {web: {image: 'r.example/web:1', build: {context: app, ssh: [default]}}}"
+    for compose, expected in ((with_ssh, "r.example/web:1"), (WEB, image("1"))):
+        team.push("Edit the build", compose)
+        await team.run(printed_remedy(await team.run("stack follow shop --now", 2)))
+        assert team.images() == [expected]

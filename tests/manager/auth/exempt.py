@@ -39,7 +39,7 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
     },
     "Checked in gitops/; each commit is admitted like a direct write of this account.": {
         "FollowStackRequest": "stack action spec secrets approve allow_build take_over "
-        "unset_variables",
+        "unset_variables spec_fields",
         "GitSourceSpec": "url branch tag paths profiles interval_s watch_images "
         "skip_pre_releases build",
         "GitSecrets": "token username ssh_key host_keys variables sops_key files",
@@ -295,7 +295,7 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
         "DeleteObjectsRequest": "dry_run",
         "DeployStackRequest": "reason check_index dry_run refuse_emptied_secrets "
         "remove_now take_over waiting_since_ms services reads_outcome reads_findings fail_on "
-        "rollback_on_failure",
+        "ignore_stored rollback_on_failure",
         "UpdateSecretRequest": "refuse_emptied_secrets",
         "CreateServiceRequest": "dry_run",
         "UpdateCronJobRequest": "version",

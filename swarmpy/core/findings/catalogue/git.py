@@ -12,6 +12,16 @@ BUILDS_ALLOWED = warning(
     "with the build node",
     "to undo it: swarmpy stack follow {object} --no-allow-build",
 )
+SETTINGS_KEPT = warning(
+    "SettingsKept",
+    "{object} keeps the stored settings that the request leaves empty: {names}",
+    "to remove one, use a client of 0.5 or later: swarmpy stack follow {object} --unset NAME",
+)
+STORED_VALUES_UNUSED = risk(
+    "StoredValuesUnused",
+    "{object} follows Git, and this deployment does not get its stored values: {names}",
+    "set them yourself, or return to Git: swarmpy stack follow {object} --approve {commit}",
+)
 DELETED_TAG = warning(
     "DeletedTag", "the deployed tag {object} was deleted, so this may be a downgrade"
 )

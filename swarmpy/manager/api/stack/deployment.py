@@ -51,6 +51,7 @@ from swarmpy.manager.api.workloads.stop import keep_stopped, start_deployed
 from swarmpy.manager.brokers.storage import StorageBroker
 from swarmpy.manager.context import ManagerContext, WriteGuard
 from swarmpy.manager.queries import stack_revisions
+from swarmpy.manager.queries.git_sources import warn_of_stored_values
 from swarmpy.manager.queries.service_revisions import verdict_of
 from swarmpy.manager.queries.stack_ownership import (
     declared_objects,
@@ -167,6 +168,9 @@ def plan(ctx: ManagerContext, intent: Intent, tx: Transaction) -> DeployStackRes
     index = stack_revisions.index(tx.view, stack.id)
     _check_index(spec.name, index, intent.check_index)
     planned = _apply(changes, stack, spec, digests, intent)
+    is_changed = any(one.action != "unchanged" for one in planned.changes)
+    if is_changed and not (request.ignore_stored or request.revision):
+        warn_of_stored_values(tx.view, spec.name, ctx.git_backend)
     recorded = spec if binds is None else without_node_ids(spec)
     number = stack_revisions.record(ctx, tx, stack, recorded, planned, request)
     record_directories(tx, spec.name, binds, planned.remove_services)
