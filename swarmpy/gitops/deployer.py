@@ -18,7 +18,7 @@ from swarmpy.core.findings.catalogue.git import OVERRIDE_NOT_READ
 from swarmpy.core.stack.builds import BuiltImages, apply_lookups, lookup_request
 from swarmpy.core.stack.git_source import content_hash, short_id, title
 from swarmpy.errors import InvalidInput, InvalidManifest, NotFound
-from swarmpy.gitops.builds.inputs import resolve_builds
+from swarmpy.gitops.builds.inputs import resolve_builds, without_documents
 from swarmpy.gitops.manifests import LeaderObjects, load_manifests, reject_kustomization
 from swarmpy.kubernetes.update.resource import fetch_kinds
 from swarmpy.manager.context import Executor
@@ -42,6 +42,7 @@ from swarmpy.pb.control_pb2 import (
 )
 from swarmpy.pb.findings_pb2 import Finding
 from swarmpy.pb.git_pb2 import GitCommit, GitSource
+from swarmpy.pb.specs_pb2 import StackSpec
 
 T = TypeVar("T")
 
@@ -116,13 +117,11 @@ class GitDeployer:
             unbuilt = await confined(
                 partial(resolve_builds, source, checkout, loaded, stored, built or {})
             )
-        spec, commit.input_hash = loaded.spec, _hash(loaded)
+        spec, inputs = loaded.spec, deepcopy(loaded.spec)
         for image in {image for task in stack_tasks(spec) for image in images_of(task)}:
-            if built and (name := built.get(image.rpartition(":")[2])):
-                replace_image(spec, image, name)
-        # Losing a built image does not make the same inputs a new release.
-        same = [x for x in source.commits if unbuilt and x.input_hash == commit.input_hash]
-        commit.content_hash = same[-1].content_hash if same else _hash(loaded)
+            replace_image(inputs, image, without_documents(image))
+            replace_image(spec, image, (built or {}).get(image.rpartition(":")[2], image))
+        commit.content_hash, commit.input_hash = _hash(spec, loaded), _hash(inputs, loaded)
         commit.images.update({image: "" for one in spec.services for image in always_pulled(one)})
         for image in (*_placeholders(unbuilt), *(built or {}).values()):
             commit.images.pop(image, None)
@@ -184,8 +183,8 @@ def _variables(source: GitSource, commit: GitCommit) -> dict[str, str]:
     return values | fixed
 
 
-def _hash(loaded: LoadedStack) -> bytes:
-    spec = deepcopy(loaded.spec)
+def _hash(spec: StackSpec, loaded: LoadedStack) -> bytes:
+    spec = deepcopy(spec)
     spec.ClearField("source")  # it has the comments
     return content_hash(spec, *loaded.bind_sources)
 

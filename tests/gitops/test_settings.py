@@ -76,14 +76,14 @@ async def test_a_member_cannot_change_what_an_administrators_stack_reads(team):
     for change in (
         "--allow-build", f"{URL}2", "--branch c", "--tag v1", "--path a", "--profile a",
         "--no-build", f"--env-file {path}", "--env-rm A", f"--file a={path}", "--unset branch",
-        f"--sops-key {path}", f"--host-key {path}", "--take-over",
+        f"--sops-key {path}", f"--host-key {path}", "--take-over", "--stop",
     ):  # fmt: skip
         refusal = await team.run(f"{SET} {change}", 1, "bob")
         assert ("administrator" in refusal or "permissions" in refusal, settings(team)) == (
             True,
             before,
         )
-    await team.run(remedy(refusal), 0, "bob")
+    await team.run(f"{SET} --stop")
     await team.run(FOLLOW, 0, "bob")
     warning = await team.run(f"{SET} --allow-build")
     assert ("build node" in warning, settings(team)[2].name.endswith("bob")) == (True, True)

@@ -39,6 +39,15 @@ TEXT_MAX_BYTES: Final = 1 << 20
 HASH_LENGTH: Final = 32
 _NAME: Final = re.compile(r"[\w./:@-]+")
 """Of a secret or a context. With "," or "=", it could add a path to the option that has it."""
+_DOCUMENT: Final = re.compile(
+    r"(README|CHANGELOG|CONTRIBUTING|LICEN[CS]E)|"
+    r"(?i:(readme|changelog|contributing|licen[cs]e)([._-].*)?\.(md|rst|txt|adoc))"
+)
+
+
+def without_documents(image: str) -> str:
+    """Return the part of an unbuilt image's name that files such as README.md do not affect."""
+    return re.sub(rf"(:[0-9a-f]{{{HASH_LENGTH}}})-[0-9a-f]{{{HASH_LENGTH}}}$", r"\1", image)
 
 
 def resolve_builds(
@@ -85,7 +94,7 @@ class _Reader:
         self._builds = builds
         self._stored = {(checkout.root / system_path(x)).resolve() for x in source.secrets.files}
         self._results: dict[str, ImageBuild] = {}
-        self._contexts: dict[tuple[Path, str], tuple[list[Path], str]] = {}
+        self._contexts: dict[tuple[Path, str], tuple[list[Path], tuple[str, str]]] = {}
         self._files: dict[str, set[Path]] = {}
         """By image, including those of its bases."""
         self._ignore_files: set[Path] = set()
@@ -95,7 +104,7 @@ class _Reader:
         self.secrets: set[str] = set()
 
     def read(self, build: ImageBuild, dependents: tuple[str, ...]) -> ImageBuild:
-        """Return the build with relative paths, named STACK-SERVICE:HASH."""
+        """Return the build with relative paths, named STACK-SERVICE:HASH-DOCUMENTS_HASH."""
         if build.image not in self._results:
             self._check_keys(build)
             self._results[build.image] = self._read(build, (*dependents, build.image))
@@ -140,11 +149,12 @@ class _Reader:
             options.pop("pull", None)  # no registry has them
         repository = f"{self._source.name}-{build.service}".lower()
         validate_name(self._source.name, repository)
-        identity = (
-            repository, text, hashes, sorted(options.items()), build.platform, build.platforms,
-            sorted(build.secrets), sorted((name, one.image) for name, one in bases.items()),
+        named = sorted((name, one.image) for name, one in bases.items())
+        identity = _hash(
+            repository, text, [code for code, _ in hashes], sorted(options.items()), build.platform,
+            build.platforms, sorted(build.secrets), [(x, without_documents(y)) for x, y in named],
         )  # fmt: skip
-        image = f"{repository}:{hashlib.sha256(ascii(identity).encode()).hexdigest()[:HASH_LENGTH]}"
+        image = f"{repository}:{identity}-{_hash(hashes, named)}"
         self._files[image] = files.union(*(self._files[one.image] for one in bases.values()))
         self.dockerfiles[image] = text
         return replace(
@@ -163,8 +173,8 @@ class _Reader:
 
     def _add_context(
         self, build: ImageBuild, directory: Path, ignore_files: list[Path], files: set[Path]
-    ) -> str:
-        """Add a context to `files`, and return its hash. The last ignore file applies."""
+    ) -> tuple[str, str]:
+        """Add a context to `files`. Hash its code and its documents, by the last ignore file."""
         if not directory.is_dir():
             raise _unreadable(build, name_of(directory), "is not a directory")
         ignore_files = list(filter(os.path.lexists, ignore_files))
@@ -174,7 +184,9 @@ class _Reader:
             for path in paths:
                 if not path.is_symlink() and (refusal := self._checkout.refusal(path)):
                     raise _unreadable(build, name_of(path), refusal, "list it in .dockerignore")
-            self._contexts[directory, rules] = paths, hash_files(directory, paths) + rules
+            code = hash_files(directory, (x for x in paths if not _DOCUMENT.fullmatch(x.name)))
+            documents = hash_files(directory, (x for x in paths if _DOCUMENT.fullmatch(x.name)))
+            self._contexts[directory, rules] = paths, (code + rules, documents)
         paths, digest = self._contexts[directory, rules]
         files.update(paths, ignore_files, [directory])
         self._ignore_files.update(ignore_files)
@@ -200,6 +212,10 @@ class _Reader:
             for path in sorted({path for one in builds for path in self._files[one.image]}):
                 actual = path.resolve() if path in self._ignore_files else path
                 tar.add(actual, self._relative(path), recursive=False)
+
+
+def _hash(*parts: object) -> str:
+    return hashlib.sha256(ascii(parts).encode()).hexdigest()[:HASH_LENGTH]
 
 
 def _text(path: Path) -> str:

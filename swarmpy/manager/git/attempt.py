@@ -57,6 +57,7 @@ from swarmpy.pb.control_pb2 import (
 )
 from swarmpy.pb.findings_pb2 import Finding
 from swarmpy.pb.git_pb2 import (
+    COMMIT_STATE_FAILED,
     COMMIT_STATE_HELD,
     COMMIT_STATE_IN_PROGRESS,
     COMMIT_STATE_REJECTED,
@@ -176,6 +177,7 @@ class Attempt:
         self._approvals = approved and [self._lasting, Approval(approved.holds, approved.risks)]
         self._file_findings = loaded.findings
         self.findings, self.silence = [*loaded.findings], loaded.silence
+        self._match_stopped_release()
         try:
             keep_rejected(self._source, commit)
             if not await self._is_new_release():
@@ -200,6 +202,16 @@ class Attempt:
             self._refuse(error)
             if commit.state == COMMIT_STATE_WAITING and approved:
                 commit.MergeFrom(GitCommit(holds=approved.holds, risks=approved.risks))
+
+    def _match_stopped_release(self) -> None:
+        """A README in a build context, or a lost image, must not repeat a stopped release."""
+        commit, source, last = self._commit, self._source, last_deployed(self._source)
+        stopped = [x for x in source.commits[-1:] if x.state == COMMIT_STATE_REJECTED]
+        if last and last.input_hash == commit.input_hash:
+            is_failed = last.state == COMMIT_STATE_FAILED
+            stopped = [last] if is_failed or withdrawal(self._ctx.store.view, source) else []
+        for one in (x for x in stopped if x.input_hash == commit.input_hash != b""):
+            commit.content_hash = one.content_hash
 
     async def _waits(self, loaded: LoadedCommit, *, needs_images: bool) -> bool:
         """Return whether the commit waits for a build or a registry. If so, set its state."""

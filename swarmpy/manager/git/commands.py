@@ -9,8 +9,14 @@ from swarmpy.core.validation.stack import validate_stack
 from swarmpy.errors import InvalidInput, NotFound, StateConflict, WrongState
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.git.attempt import Attempt, Retries, SourceChanged, save
+from swarmpy.manager.git.owner import OwnerCalls
 from swarmpy.manager.git.poller import Poller, earlier_approval
-from swarmpy.manager.git.settings import has_settings, warn_of_new_rights, with_settings
+from swarmpy.manager.git.settings import (
+    has_settings,
+    require_no_escalation,
+    warn_of_new_rights,
+    with_settings,
+)
 from swarmpy.manager.git.status import for_response
 from swarmpy.pb.control_pb2 import (
     FOLLOW_ACTION_CHECK,
@@ -36,7 +42,7 @@ async def follow_stack(
     if request.action in {FOLLOW_ACTION_PAUSE, FOLLOW_ACTION_STOP}:
         if has_settings(request):
             raise InvalidInput("settings were given with pause or stop", remedy="use two commands")
-        await ctx.write(lambda tx: _pause_or_stop(tx, request))
+        await ctx.write(lambda tx: _pause_or_stop(ctx, tx, request))
     elif request.action in {FOLLOW_ACTION_CHECK, FOLLOW_ACTION_DEPLOY, FOLLOW_ACTION_RESUME}:
         async with poller.turn(request.stack) as stored:
             names = request.spec_fields or ["url"]
@@ -66,10 +72,12 @@ def _not_followed(name: str) -> NotFound:
     return NotFound(f"stack {name!r} does not follow a repository", remedy=remedy)
 
 
-def _pause_or_stop(tx: Transaction, request: FollowStackRequest) -> None:
+def _pause_or_stop(ctx: ManagerContext, tx: Transaction, request: FollowStackRequest) -> None:
     if not (rows := tx.view.git_sources.by("name", request.stack)):
         raise _not_followed(request.stack)
     if request.action == FOLLOW_ACTION_STOP:
+        if OwnerCalls(ctx, rows[0]).exceeds_caller():
+            require_no_escalation(rows[0], rows[0], request)
         tx.git_sources.delete(rows[0].id)
         return
     with tx.git_sources.edit(rows[0].id) as edited:

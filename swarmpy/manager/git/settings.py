@@ -13,7 +13,7 @@ from swarmpy.manager.api.lookup import caller_may
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.git.owner import OwnerCalls, calling_user
 from swarmpy.manager.version_gate import managers_lacking
-from swarmpy.pb.control_pb2 import FollowStackRequest
+from swarmpy.pb.control_pb2 import FOLLOW_ACTION_STOP, FollowStackRequest
 from swarmpy.pb.git_pb2 import COMMIT_STATE_REJECTED, GitCommit, GitSource, GitSourceSpec
 from swarmpy.rpc.call_warnings import warn
 
@@ -36,7 +36,7 @@ def with_settings(ctx: ManagerContext, stored: GitSource, request: FollowStackRe
     if request.HasField("spec"):
         _merge_spec(source, request)
     if stored.version and OwnerCalls(ctx, stored).exceeds_caller():
-        _require_no_escalation(stored, source, request)
+        require_no_escalation(stored, source, request)
     elif request.approve and any(x.startswith(request.approve) for x in stored.rejected_ids):
         del source.rejected_ids[:]
     if (request.take_over or not stored.version) and (owner := calling_user()) != stored.owner:
@@ -105,7 +105,7 @@ def warn_of_new_rights(old: GitSource, new: GitSource) -> None:
         warn(BUILDS_ALLOWED(new.name, owner=new.owner.name))
 
 
-def _require_no_escalation(
+def require_no_escalation(
     stored: GitSource, source: GitSource, request: FollowStackRequest
 ) -> None:
     """A caller with fewer rights than the owner may change only the interval and the login."""
@@ -114,15 +114,14 @@ def _require_no_escalation(
     given -= {"host_keys"} if request.secrets.host_keys == stored.secrets.host_keys else set()
     changes_input = spec != stored.spec or given - {"token", "username", "ssh_key"}
     has_secrets = any(value for _, value in stored.secrets.ListFields())
-    if has_secrets if request.take_over else changes_input or request.unset_variables:
+    is_stop = request.action == FOLLOW_ACTION_STOP
+    if has_secrets if request.take_over or is_stop else changes_input or request.unset_variables:
         what = "taking over its stored values" if request.take_over else "changing what it reads"
-        restart = (
-            f"start again with your own values after: swarmpy stack follow {stored.name} --stop"
-        )
+        what = "deleting its stored values" if is_stop else what
         raise PermissionDenied(
             f"{stored.name} is deployed as {stored.owner.name}, and {what} needs all of that "
             "user's permissions",
-            remedy=f"ask that user, or {restart if has_secrets else 'add --take-over'}",
+            remedy="ask that user" + ("" if has_secrets else ", or add --take-over"),
         )
 
 

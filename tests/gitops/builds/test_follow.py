@@ -98,7 +98,7 @@ async def test_only_a_changed_context_builds_and_only_a_changed_image_deploys(te
 async def test_a_failed_build_changes_nothing_and_shows_its_log(team):
     (file := team.directory / "env").write_text("TOKEN=s3cret")
     builders, tasks = await follow(team, f"--env-file {file}"), team.tasks()
-    for files in ({"app__Dockerfile": "broken"}, {"README_md": "text"}):
+    for files in ({"app__Dockerfile": "broken"}, {"app__README_md": "text"}):
         team.push("Break it", **files)
         await team.sleep(60)
         commit = (await team.json("stack follow shop"))["commits"][-1]
@@ -200,7 +200,7 @@ async def assert_that_a_readme_deploys_nothing(team, builders):
 
     tasks = team.tasks()
     for text in ("with the image", "without it", "still without it"):
-        team.push("Edit the README", README_md=text)
+        team.push("Edit the README", app__README_md=text)
         await team.sleep(30)
         assert (len(builders.started), team.tasks(), team.images()) == (2, tasks, [image("1")])
         await team.cluster.leader().daemon.manager._ctx.write(prune)
@@ -215,6 +215,9 @@ async def test_a_rollback_outlasts_the_built_image_until_an_approval(team):
     await assert_that_a_readme_deploys_nothing(team, builders)
     await team.run(printed_remedy(await team.run("stack follow shop")))
     assert (len(builders.started), team.images()) == (3, [image("2")])
+    team.push("The image may serve this file", app__README_md="new")
+    await team.run("stack follow shop --now")
+    assert len(builders.started) == 4
 
 
 @simulated()
