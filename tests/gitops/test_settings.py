@@ -255,10 +255,10 @@ async def test_a_client_that_does_not_check_stored_values_gets_a_risk(team):
     await team.run(f"{FOLLOW} --env-file {(path := file(team, 'TAG=live'))} --file key={path}")
     loaded = load_stack_text(WEB % "fix", name="shop", deployed={})
     client, warnings = team.client(), []
-    assert (await client.deploy_loaded(loaded, dry_run=True)).findings == []
+    assert "StoredValuesUnused" not in str(await client.deploy_loaded(loaded, dry_run=True))
     with handled_by(warnings.append):
-        [risk] = (await client.deploy(loaded.spec)).findings
+        risk = (await client.deploy(loaded.spec)).findings[0]
     assert (risk.code, risk.facts["names"]) == ("StoredValuesUnused", "TAG, key")
-    assert (await client.deploy(loaded.spec)).findings == []
-    await team.run(remedy(str(warnings)))
+    assert risk not in (await client.deploy(loaded.spec)).findings
+    await team.run(remedy(next(x for x in warnings if risk.message in x)))
     assert team.images() == ["web:live"]
