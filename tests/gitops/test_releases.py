@@ -50,6 +50,7 @@ async def store_as_0_4(team):
             source.spec.ClearField("watch_images")
             for commit in source.commits:
                 commit.ClearField("content_hash")
+                commit.ClearField("input_hash")
                 commit.ClearField("images")
 
     await team.cluster.leader().daemon.manager._ctx.write(edit)
