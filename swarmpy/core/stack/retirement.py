@@ -167,6 +167,13 @@ class Handover:
         """Including history."""
         return [task for task in self.others if self.contested(task)]
 
+    @property
+    def blocked(self) -> list[Task]:
+        """The successors that wait for the next deployment, because theirs has failed."""
+        state = self.service.retirement
+        stays = state.obstacle and _NO_NODE not in state.obstacle and not state.stopped
+        return self.successors if stays else []
+
     @cached_property
     def admitted(self) -> list[Task]:
         """The successors that the allocator has let pass, and that may still run."""

@@ -47,6 +47,7 @@ from swarmpy.core.scheduler.filters.pipeline import FILTERS, NODE_FILTERS, appli
 from swarmpy.core.scheduler.node_info import NodeInfo, build_node_infos
 from swarmpy.core.scheduler.place import place
 from swarmpy.core.scheduler.topology import TopologyIndex
+from swarmpy.core.stack.retirement import Handover
 from swarmpy.core.storage.model import data_group
 from swarmpy.core.storage.volumes.hold import TaskLookup, check_available
 from swarmpy.core.storage.volumes.reattach import can_be_reattached, owner_id
@@ -312,10 +313,9 @@ def _group_of(
     for template in (one for one in templates if one.service_name in owners):
         own = (row for row in needed if row.anonymous.workload == template.service_name)
         template.anonymous_volumes.update({row.anonymous.target: row.engine_name for row in own})
-    tasks = (task for service in state.services for task in state.tasks_of(service))
     rows = {row.id: row for row in (volume, *also)}
     users: dict[str, list[tuple[str, _User]]] = {}
-    for number, task in enumerate((*filter(_is_wanted, tasks), *templates)):
+    for number, task in enumerate((*_wanted_tasks(state), *templates)):
         on_source = [
             row
             for row in _volumes_of(task, state)
@@ -336,9 +336,16 @@ def _group_of(
     )
 
 
-def _is_wanted(task: Task) -> bool:
-    """Return whether a task runs or will run, and may have a bound volume."""
-    return should_run(task) and (bool(task.volumes) or (is_live(task) and not has_node(task)))
+def _wanted_tasks(state: ClusterState) -> Iterator[Task]:
+    """Yield the tasks that run or will run, and may have a bound volume."""
+    rows, handovers = state.services.values(), []
+    for old in (row for row in rows if row.HasField("retirement")):
+        stack = {row.id: row for row in rows if row.stack_id == old.stack_id}
+        handovers.append(Handover(old, stack, state.tasks_of, state.find_volume, state.nodes.get))
+    blocked = {task.id for one in handovers for task in one.blocked}
+    for task in filter(should_run, (one for key in state.services for one in state.tasks_of(key))):
+        if task.volumes or (is_live(task) and not has_node(task) and task.id not in blocked):
+            yield task
 
 
 def _templates(services: Iterable[Service], state: ClusterState) -> Iterator[Task]:
@@ -465,7 +472,7 @@ def _placeable(group: _Group, state: ClusterState) -> tuple[list[Task], dict[str
     """Return the templates and the new tasks that a failover has to provide for.
 
     A task keeps its version if the next one fits on no node, even once all have recovered. One that
-    has no node and fits nowhere is left out, because it waits in any case.
+    has no node and fits nowhere beside the others is left out, because it waits in any case.
     """
     repaired = _node_infos(group, state, map(_as_available, state.nodes.values()))
 
@@ -476,13 +483,16 @@ def _placeable(group: _Group, state: ClusterState) -> tuple[list[Task], dict[str
                 return True
         return False
 
-    probes = {}
-    for task in group.tasks:
-        if fits_somewhere((), {task.id: _next_version(task, state)}):
-            probes[task.id] = _next_version(task, state)
-        elif has_node(task) or fits_somewhere((), {task.id: successor(task)}):
-            probes[task.id] = successor(task)
-    return [one for one in group.templates if fits_somewhere([one], {})], probes
+    templates = [one for one in group.templates if fits_somewhere([one], {})]
+    probes = {task.id: _next_version(task, state) for task in group.tasks}
+    if fits_somewhere((), probes):
+        return templates, probes
+    probes = {task.id: successor(task) for task in group.tasks if has_node(task)}
+    proven = {row.id for row in state.services.values() if row.proven_version}
+    for task in sorted(group.tasks, key=lambda one: (one.service_id not in proven, one.slot)):
+        options = (probes | {task.id: x} for x in (_next_version(task, state), successor(task)))
+        probes = next((one for one in options if fits_somewhere((), one)), probes)
+    return templates, probes
 
 
 def _as_available(node: Node) -> Node:
@@ -492,15 +502,15 @@ def _as_available(node: Node) -> Node:
 
 
 def _check_tasks(
-    templates: Iterable[Task],
+    templates: Sequence[Task],
     probes: Mapping[str, Task],
     info: NodeInfo,
     infos: Mapping[str, NodeInfo],
     state: ClusterState,
 ) -> None:
     """`probes` are new tasks, by the id of the task that each replaces."""
-    for template in (*(_as_relocated(one, state) for one in templates), Task()):
-        _require(NODE_FILTERS, template, TaskRequirements.of(template), info)
+    for template in templates or list(probes.values()) or [Task()]:
+        _require(NODE_FILTERS, template, TaskRequirements.of(_as_relocated(template, state)), info)
     probes = {key: _as_relocated(probe, state) for key, probe in probes.items()}
     for task_id, probe in probes.items():
         probe.id, probe.node_id, probe.status.state = task_id, info.id, TASK_STATE_PENDING
