@@ -178,7 +178,9 @@ async def test_a_manual_change_holds_until_the_next_commit(team):
     await team.sleep(60)
     assert team.tasks() == []
     team.push("Rename", WEB.replace("{web", "{site") % 3)
-    assert "swarmpy stack start shop" in await team.run("stack follow shop --now")
+    output = await team.run("stack follow shop --now")
+    assert "swarmpy stack start shop" in output
+    assert any("shop_site" in x and "[StackStaysStopped]" in x for x in output.splitlines())
     await team.run("stack start shop")
     await team.sleep(30)
     assert (team.images(), len(team.tasks())) == (["web:3"], 2)

@@ -258,6 +258,8 @@ class History:
             deployed = file if step.action == "deploy" else state.deployed
             is_certain = step.client != "sdk" or command.exit_code == 0
             stopped = state.stopped if step.action == "rollback" or step.commit else frozenset()
+            if stopped and state.file and stopped >= {one.name for one in state.file.active}:
+                stopped |= _announced_as_stopped(result, file)
             state = replace(state, is_certain=is_certain, scaled={}, stopped=stopped)
             return replace(state, file=file, deployed=deployed)
         if step.action == "stack-start":  # also if it fails; dependencies start too
@@ -270,6 +272,13 @@ class History:
             return replace(state, is_certain=False, drained=drained)
         is_refused = command.exit_code in {1, 2, 6}
         return state if is_refused else _after_command(state, step, result.node)
+
+
+def _announced_as_stopped(result: StepResult, file: File) -> set[str]:
+    """A stopped stack may get further services without starting them, if it says so."""
+    lines = [*result.command.lines, *(result.commit.findings if result.commit else ())]
+    text = " ".join(line.text for line in lines if "[StackStaysStopped]" in line.text)
+    return {one.name for one in file.active if mentions(text, f"{STACK}_{one.name}")}
 
 
 def _with_service(base: File, file: File, name: str) -> File:

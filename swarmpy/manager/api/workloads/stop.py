@@ -181,8 +181,11 @@ def start_deployed(tx: Transaction, planned: StackPlan, stack_id: str, now_ms: i
 def keep_stopped(tx: Transaction, stack_id: str) -> None:
     """Let a rollback or a commit start nothing. What it creates is stopped if all the rest is."""
     rows = workloads_in(tx.view, stack_id)
-    if names := sorted(row.spec.name for row in rows if row.stopped):
-        warn(rollout.STACK_STAYS_STOPPED(*names))
+    names = {row.spec.name for row in rows if row.stopped}
     for table in ("services", "cron_jobs") if 0 < len(names) == len(rows) else ():
         for old, new in tx.table(table).written():
-            new.stopped |= old is None
+            if old is None:
+                new.stopped = True
+                names.add(new.spec.name)
+    if names:
+        warn(rollout.STACK_STAYS_STOPPED(*sorted(names)))
