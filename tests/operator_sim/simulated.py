@@ -42,17 +42,17 @@ UNBATCHED = ManagerSettings(diff_delay_s=0, diff_delay_per_session_s=0)
 """Nodes see each commit by itself, as they do if the leader is slow. In virtual time, a batch hides
 the states between the commits of the controllers.
 """
-LIMIT_S = 3600
-"""No scenario takes this long, unless a command never returns."""
+STEP_LIMIT_S = 600
+"""Steps take less on average, even without a manager, unless a command never returns."""
 
 
 def simulate(scenario: Scenario) -> Run:
     run = Run(scenario)
 
     async def main(_rng) -> None:
-        swarm = SimulatedSwarm(scenario)
+        swarm, limit_s = SimulatedSwarm(scenario), STEP_LIMIT_S * (len(scenario.steps) + 1)
         with virtual_clients():
-            async with swarm.cluster, asyncio.timeout(LIMIT_S), asyncio.TaskGroup() as group:
+            async with swarm.cluster, asyncio.timeout(limit_s), asyncio.TaskGroup() as group:
                 await swarm.remove_taint()
                 background = group.create_task(swarm.run_tasks())
                 await Driver(swarm, run, Path(directory)).run()
