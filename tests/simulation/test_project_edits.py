@@ -375,3 +375,12 @@ def test_data_that_is_copied_after_a_drain_keeps_its_backups(simulate, mode, rem
         assert remedy == "constrain" or (await deploy(shop, text))[0] == []
 
     simulate(scenario)
+
+
+def test_a_reader_that_is_deployed_alone_keeps_the_directory_of_its_writer(simulate):
+    async def scenario(shop):
+        await deploy(shop, WEB + API)
+        files(shop)["upload"] = b"task"
+        assert await deploy(shop, WEB + API, services=["api"]) == ([], {})
+
+    simulate(scenario)

@@ -79,10 +79,12 @@ async def inspect_and_plan(
     spec: StackSpec,
     described: Sequence[BindSource],
     find_volume: VolumeLookup,
+    *,
+    file: StackSpec | None,
 ) -> BindPlan:
     """Return the plan for the bind mounts of a valid spec. Raises as `plan_binds`.
 
-    `find_volume` knows where the stack's existing data is.
+    `find_volume` knows where the stack's existing data is. `file` is as in `BindState`.
     """
     view, at_ms = ctx.store.view, ctx.now_ms
     allows_host_paths = may_use_host_paths(view, spec.name)
@@ -112,6 +114,7 @@ async def inspect_and_plan(
         can_store_device_nodes=not managers_lacking(view, ctx.node_id, DEVICE_NODES),
         host_paths=view.volumes.by("kind", "host_path"),
         delivering_nodes={node.id for node in able if has_capability(node, DELIVERED_FILES)},
+        file=file,
     )
     cluster = ClusterSnapshot(
         list(view.nodes),

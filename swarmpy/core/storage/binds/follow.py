@@ -136,7 +136,8 @@ class Follower:
 
     @cached_property
     def _policies(self) -> set[int | None]:
-        return {use.container.data.get(mount_path(use.mount.target)) for use in self.source.uses}
+        uses = (*self.source.uses, *self.source.declared)
+        return {use.container.data.get(mount_path(use.mount.target)) for use in uses}
 
     @property
     def _is_data(self) -> bool:

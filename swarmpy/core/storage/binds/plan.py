@@ -83,7 +83,7 @@ def plan_binds(
     """
     plan = BindPlan(StackSpec(), directories=recorded(state.nodes.values(), spec.name))
     plan.spec.CopyFrom(spec)
-    workloads, sources = workloads_of(plan.spec), sources_of(plan.spec, described)
+    workloads, sources = workloads_of(plan.spec), sources_of(plan.spec, described, state.file)
     on_nodes: list[tuple[Source, OnNodes]] = []
     errors: dict[str, SwarmPyError] = {}
     for source in sources:

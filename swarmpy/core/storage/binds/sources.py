@@ -6,7 +6,7 @@ import hashlib
 import posixpath
 import re
 import shlex
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Final, NamedTuple
@@ -49,6 +49,8 @@ class Source:
     stack: str
     project: BindSource
     uses: list[Use] = field(default_factory=list)
+    declared: Sequence[Use] = ()
+    """Its mounts in the whole file, if only some services are deployed."""
 
     @property
     def path(self) -> str:
@@ -65,7 +67,7 @@ class Source:
 
     @property
     def is_writable(self) -> bool:
-        return not all(use.mount.read_only for use in self.uses)
+        return not all(use.mount.read_only for use in (*self.uses, *self.declared))
 
     @property
     def is_local(self) -> bool:
@@ -168,16 +170,19 @@ def workloads_of(spec: StackSpec) -> dict[str, ServiceSpec]:
     return {one.name: one for one in spec.services} | {one.name: one.job for one in spec.cron_jobs}
 
 
-def sources_of(spec: StackSpec, described: Iterable[BindSource]) -> list[Source]:
+def sources_of(
+    spec: StackSpec, described: Iterable[BindSource], file: StackSpec | None = None
+) -> list[Source]:
     """Return the sources of a stack's bind mounts, parents first.
 
     Those that the node resolves itself are omitted: templates, sub-paths, the engine's socket, and
-    absolute paths that the engine creates.
+    absolute paths that the engine creates. `file` is as in `BindState`.
 
     Raises:
         InvalidInput: a description is malformed.
     """
     projects = {project.path: project for project in described}
+    declared = {one.path: one.uses for one in sources_of(file, projects.values())} if file else {}
     found: dict[str, Source] = {}
     for name, workload in workloads_of(spec).items():
         for container, mount in _bind_mounts(workload.task):
@@ -187,7 +192,7 @@ def sources_of(spec: StackSpec, described: Iterable[BindSource]) -> list[Source]
                 continue
             if mount.source not in found:
                 _check(project)
-                found[mount.source] = Source(spec.name, project)
+                found[mount.source] = Source(spec.name, project, [], declared.get(mount.source, ()))
             found[mount.source].uses.append(Use(name, container, mount))
     return [found[path] for path in sorted(found)]
 

@@ -21,7 +21,7 @@ from swarmpy.pb.binds_pb2 import (
     PathState,
 )
 from swarmpy.pb.objects_pb2 import Node, Volume
-from swarmpy.pb.specs_pb2 import ServiceSpec, TaskSpec
+from swarmpy.pb.specs_pb2 import ServiceSpec, StackSpec, TaskSpec
 from swarmpy.pb.types_pb2 import Mount
 
 NAMES_MAX = 5
@@ -47,6 +47,8 @@ class BindState:
     """The rows that record where the data at host paths is."""
     delivering_nodes: set[str] = field(default_factory=set)
     """Those with the capability `DELIVERED_FILES`, if all managers have it."""
+    file: StackSpec | None = None
+    """The whole file, if only some of its services are deployed."""
     _eligible: dict[tuple[str, ...], set[str]] = field(default_factory=dict, init=False)
 
     def eligible(self, workload: ServiceSpec) -> set[str]:

@@ -152,7 +152,8 @@ async def resolve(
     own = partial_deployment.narrowed(request) if request.services else request
     survey, binds, check_index = Survey(), None, request.check_index
     if broker is not None:
-        binds, check_index = await plan_storage(ctx, broker, own, survey)
+        file = request.spec if request.services else None
+        binds, check_index = await plan_storage(ctx, broker, own, survey, file)
         if not (own.revision or own.services):
             await note_disk_space(ctx.store.view, broker, binds or BindPlan(own.spec))
     expiring = await expiring_snapshots(ctx, own.spec)

@@ -67,7 +67,11 @@ def requested(view: View, request: DeployStackRequest) -> tuple[StackSpec, dict[
 
 
 async def plan_storage(
-    ctx: ManagerContext, broker: StorageBroker, request: DeployStackRequest, survey: Survey
+    ctx: ManagerContext,
+    broker: StorageBroker,
+    request: DeployStackRequest,
+    survey: Survey,
+    file: StackSpec | None,
 ) -> tuple[BindPlan | None, int]:
     """Fill `survey`. Return the plan for the bind mounts, if any, and the index to check."""
     is_whole = not (request.revision or request.services)
@@ -101,7 +105,7 @@ async def plan_storage(
     stack = next(iter(view.stacks.by("name", spec.name)), Stack())
     index = stack_revisions.index(view, stack.id)
     preview = preview or Preview(view, spec, survey)
-    binds = await inspect_and_plan(ctx, broker, spec, described, preview.find)
+    binds = await inspect_and_plan(ctx, broker, spec, described, preview.find, file=file)
     if binds.spec != spec:
         await ask_nodes(binds.spec)
     # A concurrent deployment may have created the same directories on another node.
