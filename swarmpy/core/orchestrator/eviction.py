@@ -34,13 +34,14 @@ from swarmpy.core.model.actions import (
     batch_steps,
 )
 from swarmpy.core.model.node import is_down, is_drained, is_rebooting, is_schedulable
-from swarmpy.core.model.service import desired_replicas
+from swarmpy.core.model.service import desired_replicas, is_current_version
 from swarmpy.core.model.slots import Slot
 from swarmpy.core.model.task import (
     has_node,
     is_being_stopped,
     is_live,
     is_serving,
+    is_unschedulable,
     last_node_id,
     occupies_slot,
     should_run,
@@ -53,6 +54,7 @@ from swarmpy.core.model.volumes import (
     no_volume,
 )
 from swarmpy.core.orchestrator.disruption import RemainingBudget
+from swarmpy.core.orchestrator.reaper import removal_steps
 from swarmpy.core.orchestrator.stop_first import hold_for_predecessors, is_at_most_one
 from swarmpy.core.orchestrator.task_factory import successor
 from swarmpy.core.scheduler.constraint import matches
@@ -183,6 +185,7 @@ def eviction_steps(
     """Yield a step for each task to evict now. `slots` must be all the desired slots."""
     kept = list(slots)
     due = list(_pending_evictions(kept, nodes, now_ms, find_volume))
+    yield from removal_steps(_unneeded_replacements(service, kept, {x.id for _, x, _ in due}))
     if not due:
         return
     budget = RemainingBudget.of(service, kept)
@@ -200,6 +203,16 @@ def eviction_steps(
             reported.add(task.node_id)
             name = events.node_name(nodes.get(task.node_id), task.node_id)
             yield (*step, _event(service, task, name, cause))
+
+
+def _unneeded_replacements(
+    service: Service, slots: Iterable[Slot], evicted: set[str]
+) -> Iterator[Task]:
+    """Yield the surge replacements without a node whose eviction was cancelled."""
+    for slot in slots:
+        for task in slot.holders[:-1]:
+            if task.id not in evicted and is_serving(task) and is_current_version(service, task):
+                yield from filter(is_unschedulable, surge_replacements(slot, task))
 
 
 def _evict_within_budget(

@@ -6,14 +6,20 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from swarmpy.core.model.task import is_live
+from swarmpy.core.orchestrator.reaper import removal_steps
+from swarmpy.core.orchestrator.replicated import reconcile
 from swarmpy.core.update.strategies import budgets
 from swarmpy.pb.types_pb2 import (
+    AVAILABILITY_ACTIVE,
     AVAILABILITY_DRAIN,
+    TASK_STATE_PENDING,
+    TASK_STATE_RUNNING,
     UPDATE_ORDER_START_FIRST,
     UPDATE_ORDER_STOP_FIRST,
     Budget,
     UpdateConfig,
 )
+from swarmpy.testing import builders
 from swarmpy.testing.builders import service_spec
 from tests.core.toy_cluster import ToyCluster
 from tests.examples import examples
@@ -61,3 +67,15 @@ def test_a_drain_respects_the_update_budget_and_finishes(
     cluster.settle()
     assert not [task for task in cluster.tasks() if task.node_id in drained and is_live(task)]
     assert len(cluster.running()) == replicas
+
+
+def test_a_cancelled_drain_removes_the_replacement_that_found_no_node() -> None:
+    service, node = builders.service(), builders.node("n1")
+    service.spec.update.order = UPDATE_ORDER_START_FIRST
+    old = builders.task("t1", of=service, on="n1", state=TASK_STATE_RUNNING)
+    new = builders.task("t2", of=service, state=TASK_STATE_PENDING)
+    old.status.ready, new.pending_reason = True, "no suitable node"
+    [removal] = removal_steps([new])
+    for availability, actions in ((AVAILABILITY_DRAIN, ()), (AVAILABILITY_ACTIVE, removal)):
+        node.spec.availability = availability
+        assert reconcile(service, [old, new], {"n1": node}, 0).actions == actions
