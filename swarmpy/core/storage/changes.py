@@ -262,6 +262,13 @@ def _anonymous_left(
     own = (x.anonymous for x in change.kept if _is_needed(x))
     returning = {x.workload for x in own if path_of(x.target) == path}
     heirs = [name for name in heirs if name not in returning]
+    if old is not None and old.HasField("retirement"):  # an earlier deployment began the rename
+        heirs += (
+            name
+            for name, other in change.before.items()
+            if other.id in old.retirement.successors or not other.proven_version
+            if name in change.after and path in _targets(change.after[name])
+        )
     if heirs:
         yield storage.SUCCESSOR_STARTS_EMPTY(
             *heirs,
