@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from tests.operator_sim.observations import LEFTOVER, Records, Task, record_file
 from tests.operator_sim.oracle.history import Data, History, last_result, volume_row
 from tests.operator_sim.oracle.violation import Excuse, Violation, circumstances
-from tests.operator_sim.scenario import STACK, Mount, Service
+from tests.operator_sim.scenario import STACK, File, Mount, Service
 
 OTHER_DATA = (
     "StartsEmpty DataHidden AnonymousDataLeft SuccessorStartsEmpty EarlierDataUnused "
@@ -200,9 +200,12 @@ def _not_inherited(history: History, uses: list[Use], losses: list[Loss]) -> Ite
         files = (one.after.file for one in history.between(earlier.task.started_s, at_s))
         services = filter(None, (file and file.service(reader.service.key) for file in files))
         has_new_ports = len({(one.target_port, one.entries) for one in services}) > 1
-        if (
-            earlier.task.version != reader.task.version or has_new_ports
-        ) and "start-first" in facts:
+        # A version that has taken over without writing passes its own volume on to a rollback.
+        heirs = [
+            x for x in uses[:index] if x.task.started_s < earlier.task.ended_s < x.task.ended_s
+        ]
+        is_updated = any(one.task.version != earlier.task.version for one in (reader, *heirs))
+        if (is_updated or has_new_ports) and "start-first" in facts:
             codes.append("UpdateStartsEmpty")
         if reader.service.role == "cron" and any(_overlaps(one, uses) for one in (earlier, reader)):
             codes.append("OverlappingRunStartsEmpty")
@@ -362,7 +365,7 @@ def _other_data(history: History, uses: list[Use]) -> Iterator[Violation]:
             yield Violation(
                 1,
                 "other-data",
-                use.task.started_s,
+                _changed_at_s(history, earlier, use),
                 f"at {use.mount.target}, {use} lacks the records of its predecessor, {earlier}",
                 circumstances(
                     earlier.data.kind,
@@ -370,6 +373,19 @@ def _other_data(history: History, uses: list[Use]) -> Iterator[Violation]:
                 ),
                 Excuse((*earlier.names, *use.names), OTHER_DATA),
             )
+
+
+def _changed_at_s(history: History, earlier: Use, use: Use) -> float:
+    """A cron job's first run with an edited mount may come after further revisions."""
+
+    def has_mount(file: File | None) -> bool:
+        service = file and file.service(use.service.key)
+        return bool(service) and use.mount in service.mounts
+
+    at_s = use.task.started_s
+    periods = history.between(earlier.task.started_s, at_s) if use.service.role == "cron" else ()
+    edits = [x for x in periods if has_mount(x.after.file) and not has_mount(x.before.file)]
+    return min(at_s, edits[-1].ended_s) if edits else at_s
 
 
 def _leftover_ignored(history: History, data: Data, uses: list[Use]) -> Iterator[Violation]:

@@ -220,4 +220,9 @@ def _needs_a_person(history: History, at_s: float, problem: dict) -> bool:
     if reason in STANDBY_PROBLEMS and state.drained:
         return True
     codes = NO_FAILOVER if reason in STANDBY_PROBLEMS else NO_BACKUP * reason.startswith("Backup")
-    return bool(history.excusing_code(Excuse((problem["name"],), codes), at_s))
+    times_s = [at_s]
+    if reason == "BackupFailed":  # it stays true after the revision that has announced it
+        backups = (x.command for x in history.between(0, at_s) if x.step.action == "backup")
+        own = [one for one in backups if one and problem["name"] in one.argv]
+        times_s += [one.started_s for one in own[-1:] if one.exit_code]
+    return any(history.excusing_code(Excuse((problem["name"],), codes), x) for x in times_s)
