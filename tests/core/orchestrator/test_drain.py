@@ -74,7 +74,7 @@ def test_a_cancelled_drain_removes_the_replacement_that_found_no_node() -> None:
     service.spec.update.order = UPDATE_ORDER_START_FIRST
     old = builders.task("t1", of=service, on="n1", state=TASK_STATE_RUNNING)
     new = builders.task("t2", of=service, state=TASK_STATE_PENDING)
-    old.status.ready, new.pending_reason = True, "no suitable node"
+    new.pending_reason = "no suitable node"
     [removal] = removal_steps([new])
     for availability, actions in ((AVAILABILITY_DRAIN, ()), (AVAILABILITY_ACTIVE, removal)):
         node.spec.availability = availability

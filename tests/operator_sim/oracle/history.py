@@ -258,8 +258,10 @@ class History:
             deployed = file if step.action == "deploy" else state.deployed
             is_certain = step.client != "sdk" or command.exit_code == 0
             stopped = state.stopped if step.action == "rollback" or step.commit else frozenset()
-            if stopped and state.file and stopped >= {one.name for one in state.file.active}:
-                stopped |= _announced_as_stopped(result, file)
+            if stopped and state.file:  # a service that was removed returns as a new one
+                names = {one.name for one in state.file.active}
+                named = _announced_as_stopped(result, file)
+                stopped = (stopped & names) | (named if stopped >= names else named & stopped)
             state = replace(state, is_certain=is_certain, scaled={}, stopped=stopped)
             return replace(state, file=file, deployed=deployed)
         if step.action == "stack-start":  # also if it fails; dependencies start too
