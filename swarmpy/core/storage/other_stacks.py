@@ -60,6 +60,9 @@ def shared_volume_errors(
     uses = [use for use in found if use.data.key == name and use.data.is_written]
     own = (use for use in uses if use.workload.stack == spec.name)
     for use, other in product(own, (one for one in uses if one.workload.stack not in exempt)):
+        stacks = (x for x in (spec.name, other.workload.stack) if name.startswith(f"{x}_"))
+        if max(stacks, key=len, default="") == spec.name:
+            continue  # its own volume, which the other stack has chosen to share
         rules = (*use.entry.constraints, *other.entry.constraints)
         is_shared = use.data.location is Location.SHARED or row.binding == VOLUME_BINDING_SHARED
         may_meet = is_per_node(row) and any(matches(rules, node) for node in nodes)
