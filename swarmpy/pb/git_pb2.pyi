@@ -308,7 +308,7 @@ class GitCommit(_message.Message):
     content_hash: _builtins.bytes
     """of the loaded stack; no response has it, because it covers secrets"""
     input_hash: _builtins.bytes
-    """the same, with the inputs of each build in place of its image"""
+    """the same, with each build's inputs except READMEs for its image"""
     unchanged: _builtins.bool
     """it deployed nothing, and has its predecessor's revision and deployed_at_ms"""
     new_digest: _builtins.str
