@@ -27,6 +27,7 @@ def test_the_shown_files_and_edits_fit_the_example(paths):
     ("shown", "output", "result"),
     [
         ("884f3e72  2m  0B\n", "df771823 8s 1.5MB\n", "884f3e72  2m  0B\n"),
+        ("sha256:30319fa1c\n", "sha256:ab8d4ff95\n", "sha256:30319fa1c\n"),
         ("Orders: 1\n", "Orders: 2\n", "Orders: 2\n"),
         ("done\n", "warning: new\ndone\n", "warning: new\ndone\n"),
         ("...\ndone\n", "a\nb\ndone\n", "...\ndone\n"),

@@ -25,7 +25,7 @@ OMITTED = "..."
 RECOVERY_KEY = r"SWMBAK-1-\S+"
 VARIABLE = {
     "KEY": RECOVERY_KEY,
-    "TIME": r"(\d{4}-\d\d-\d\d[ T])?\d\d:\d\d(:\d\d)?Z?",
+    "TIME": r"\b(\d{4}-\d\d-\d\d[ T])?\d\d:\d\d(:\d\d)?Z?",
     "VERSION": r"(?<![\d.])0\.\d+\.\d+(\.dev\d+)?(\+\w+)?",
     "ENGINE": r"docker \d\S+",
     "ADDRESS": r"\b\d+(\.\d+){3}\b",
