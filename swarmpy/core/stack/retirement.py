@@ -140,13 +140,13 @@ class Handover:
     service: Service
     stack: Mapping[str, Service]
     """The stack's services by id."""
-    tasks_of: Callable[[str], Sequence[Task]]
+    tasks_of: Callable[[str], Iterable[Task]]
     find: VolumeLookup
     find_node: Callable[[str], Node | None]
 
     @cached_property
     def tasks(self) -> Sequence[Task]:
-        return self.tasks_of(self.service.id)
+        return list(self.tasks_of(self.service.id))
 
     @cached_property
     def has_stopped(self) -> bool:
