@@ -58,6 +58,7 @@ CONTENT = {"content:": "eA=="}
 EXPECTED_ACTIONS = {
     **rows("edit", "plan_stack deploy_stack", name="NS", text=TEXT, index="1"),
     **rows("edit", "roll_back_stack remove_stack", name="NS", revision=1),
+    **rows("edit", "approve_commit pause_git stop_stack", name="NS", commit="abcdef0"),
     **rows(
         "edit",
         """scale_service restart_service roll_back_service pause_service resume_service

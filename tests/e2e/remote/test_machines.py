@@ -173,7 +173,7 @@ def test_project_files_travel_and_a_data_directory_is_created_on_one_host(site):
     for name, text in BLOG.items():
         ssh_hosts.write(laptop.host, f"/var/tmp/blog/{name}", text)
     laptop.host.exec("chmod", "750", "/var/tmp/blog/bin/run")
-    laptop.host.exec("truncate", "-s", "2M", "/var/tmp/blog/uploads/.video")  # too large to seed
+    laptop.host.exec("truncate", "-s", "17M", "/var/tmp/blog/uploads/.video")  # too large to seed
     deploy = ("stack", "deploy", "-c", "/var/tmp/blog/compose.yaml", "blog")
 
     refused = laptop.swarmpy(*deploy, code=2, UPLOADS="./uploads").stderr

@@ -143,7 +143,9 @@ async def test_acls_in_text_form_are_restored(everything, target):
 
 
 @pytest.mark.usefixtures("_root")
-@pytest.mark.parametrize("golden", sorted(GOLDEN.glob("*.tar.gz")), ids=lambda path: path.name)
+@pytest.mark.parametrize(
+    "golden", sorted(GOLDEN.glob("archive-*.tar.gz")), ids=lambda path: path.name
+)
 @pytest.mark.system
 async def test_archives_of_every_format_version_can_be_restored(target, golden):
     assert (await restore(*target.side, golden.read_bytes())).warnings == ()
