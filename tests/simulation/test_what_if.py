@@ -379,13 +379,15 @@ def test_an_edit_of_a_claim_changes_only_what_was_edited(simulate):
     simulate(scenario)
 
 
-def test_a_backup_command_that_several_services_could_run_is_a_warning(simulate):
+def test_a_backup_command_that_several_services_or_none_could_run_is_a_warning(simulate):
     async def scenario(site):
         await site.add_repository()
         services = {"db": service("db"), "web": service("db:ro")}
         assert "set backup.service" in await site.deploy(services, "plan", 2, db=DUMP)
         named = {"backup": {**DUMP["backup"], "service": "db"}}
         assert "backup.service" not in await site.deploy(services, "plan", 2, db=named)
+        job = {"seed": service("db") | {"deploy": {"mode": "replicated-job"}}}
+        assert "BackupServiceMissing" in await site.deploy(job, "plan", 2, db=DUMP)
 
     simulate(scenario)
 

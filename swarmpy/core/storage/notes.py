@@ -349,14 +349,14 @@ def policy_notes(
 
 
 def command_notes(volume: Volume, stack: Collection[Service]) -> Iterator[Finding]:
-    """Warn if a backup command could run in several of a stack's services, and names none."""
+    """Warn if a backup command names no service, and several or none of a stack could run it."""
     command, specs = volume.spec.backup.command, [one.spec for one in stack]
-    names = sorted(
-        one.spec.name
-        for one in (stack if command.args and not command.service else ())
-        if volume.spec.name in mount_sources(one.spec.task) and concurrency(one) != 0
-        if not (is_job(one) or is_awaited_to_completion(one, specs))
-    )
+    candidates = stack if command.args and not command.service else ()
+    users = [one for one in candidates if volume.spec.name in mount_sources(one.spec.task)]
+    lasting = [one for one in users if not (is_job(one) or is_awaited_to_completion(one, specs))]
+    names = sorted(one.spec.name for one in lasting if concurrency(one) != 0)
+    if users and not lasting:
+        yield protection.BACKUP_SERVICE_MISSING(volume.spec.name)
     if len(names) > 1:
         yield protection.BACKUP_SERVICE_AMBIGUOUS(volume.spec.name, services=" and ".join(names))
 

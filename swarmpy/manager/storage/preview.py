@@ -62,6 +62,7 @@ _CONDITIONS = {
         storage.PATH_NOT_SHARED, storage.PATH_NOT_BOUND, storage.ANONYMOUS_VOLUME,
         protection.PER_NODE_UNPROTECTED, protection.FAILOVER_NEEDS_OTHER_DATA,
         protection.BACKUP_SERVICE_AMBIGUOUS, protection.STANDBY_CONSTRAINED,
+        protection.BACKUP_SERVICE_MISSING,
         protection.BACKUP_NEEDS_REPOSITORY, protection.BACKUP_PLANNED, protection.STANDBY_PLANNED,
     )
 }  # fmt: skip

@@ -18,7 +18,7 @@ WITHIN_S = 60
 SLICE_S = 10
 """Requests keep failing if some fail in every period of this length."""
 STANDBY_PROBLEMS = {"StandbyMissing", "StandbyStale", "FailoverUnavailable"}
-NO_BACKUP = "BackupServiceAmbiguous PerNodeUnprotected BackupStopped"
+NO_BACKUP = "BackupServiceAmbiguous BackupServiceMissing PerNodeUnprotected BackupStopped"
 DOWN = {"NodeDown", "ManagerUnreachable", "QuorumAtRisk", "NodesUnconfirmed"}
 OUTAGES = {
     **dict.fromkeys(("power-cut", "stop", "unplug", "lose"), DOWN),

@@ -30,6 +30,11 @@ FAILOVER_NEEDS_QUORUM = warning(
     "{remedy_text}",
     meaning="A standby could not take over, because the quorum needs the volume's node.",
 )
+BACKUP_SERVICE_MISSING = risk(
+    "BackupServiceMissing",
+    "volume {object} is not backed up, because only jobs mount it and none can run its command",
+    "remove backup.command to back up its files, or set backup.service",
+)
 BACKUP_SERVICE_AMBIGUOUS = risk(
     "BackupServiceAmbiguous",
     "volume {object} is not backed up while {services} mount it",
