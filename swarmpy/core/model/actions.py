@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterable
+from collections.abc import Container, Iterable, Iterator
 from dataclasses import dataclass, field
 from typing import TypeAlias
 
@@ -26,7 +26,7 @@ from swarmpy.pb.objects_pb2 import (
 )
 from swarmpy.pb.specs_pb2 import BalancedPort
 from swarmpy.pb.standby_pb2 import StandbyStatus, VolumeStorage
-from swarmpy.pb.types_pb2 import PortConfig, TaskState
+from swarmpy.pb.types_pb2 import TASK_STATE_REMOVE, PortConfig, TaskState
 from swarmpy.pb.volume_move_pb2 import VolumeCopy, VolumeHold, VolumeMove
 
 
@@ -503,3 +503,10 @@ def batch_steps(steps: Iterable[tuple[Action, ...]], requeue_at_ms: int | None =
         actions.extend(step)
         split_points.add(len(actions))
     return Decision(tuple(actions), requeue_at_ms, split_points)
+
+
+def removal_steps(tasks: Iterable[Task]) -> Iterator[tuple[Action, ...]]:
+    """Yield the steps that stop these tasks and mark them for deletion."""
+    for task in tasks:
+        if task.desired_state != TASK_STATE_REMOVE:
+            yield (SetDesiredState(task.id, TASK_STATE_REMOVE),)

@@ -32,6 +32,7 @@ from swarmpy.core.model.actions import (
     EndTask,
     SetDesiredState,
     batch_steps,
+    removal_steps,
 )
 from swarmpy.core.model.node import is_down, is_drained, is_rebooting, is_schedulable
 from swarmpy.core.model.service import desired_replicas, is_current_version
@@ -54,7 +55,6 @@ from swarmpy.core.model.volumes import (
     no_volume,
 )
 from swarmpy.core.orchestrator.disruption import RemainingBudget
-from swarmpy.core.orchestrator.reaper import removal_steps
 from swarmpy.core.orchestrator.stop_first import hold_for_predecessors, is_at_most_one
 from swarmpy.core.orchestrator.task_factory import successor
 from swarmpy.core.scheduler.constraint import matches

@@ -9,7 +9,14 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from itertools import chain
 
-from swarmpy.core.model.actions import Action, CreateTask, Decision, SetDesiredState, batch_steps
+from swarmpy.core.model.actions import (
+    Action,
+    CreateTask,
+    Decision,
+    SetDesiredState,
+    batch_steps,
+    removal_steps,
+)
 from swarmpy.core.model.node import is_down
 from swarmpy.core.model.service import is_job
 from swarmpy.core.model.slots import Slot, slots_of
@@ -19,7 +26,6 @@ from swarmpy.core.orchestrator.eviction import (
     is_eligible_node,
     next_taint_eviction_ms,
 )
-from swarmpy.core.orchestrator.reaper import removal_steps
 from swarmpy.core.orchestrator.stop_first import stop_deadline_ms
 from swarmpy.core.orchestrator.task_factory import can_create_tasks, new_task
 from swarmpy.pb.objects_pb2 import Node, Service, Task

@@ -22,6 +22,7 @@ from swarmpy.core.model.actions import (
     SetDesiredState,
     SetJobStatus,
     batch_steps,
+    removal_steps,
 )
 from swarmpy.core.model.job_status import (
     active_deadline_ms,
@@ -42,7 +43,6 @@ from swarmpy.core.model.task import is_live, should_run
 from swarmpy.core.model.volumes import VolumeById, no_volume
 from swarmpy.core.orchestrator.eviction import eviction_steps, next_taint_eviction_ms
 from swarmpy.core.orchestrator.global_mode import fill_node_slots, tasks_to_stop
-from swarmpy.core.orchestrator.reaper import removal_steps
 from swarmpy.core.orchestrator.stop_first import start_steps
 from swarmpy.core.orchestrator.task_factory import can_create_tasks, new_task
 from swarmpy.pb.objects_pb2 import (

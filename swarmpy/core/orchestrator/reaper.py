@@ -14,19 +14,18 @@ A volume is only removed on request, or if its retention policy says so:
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import TypeAlias
 
 from swarmpy.core.model.actions import (
     NO_ACTION,
-    Action,
     Decision,
     DeleteRow,
     DeleteTask,
     ReleaseVolume,
     RemoveVolume,
-    SetDesiredState,
     batch_steps,
+    removal_steps,
 )
 from swarmpy.core.model.file_versions import config_references, family_of, secret_references
 from swarmpy.core.model.job_status import failures_to_retain
@@ -149,13 +148,6 @@ def _names(obj: StackOwnedObject) -> set[str]:
 
 DEFAULT_HISTORY = 5
 """Terminated tasks kept per slot for inspection, unless the cluster spec sets another limit."""
-
-
-def removal_steps(tasks: Iterable[Task]) -> Iterator[tuple[Action, ...]]:
-    """Yield the steps that stop these tasks and mark them for deletion."""
-    for task in tasks:
-        if task.desired_state != TASK_STATE_REMOVE:
-            yield (SetDesiredState(task.id, TASK_STATE_REMOVE),)
 
 
 def reap(

@@ -12,7 +12,14 @@ from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from itertools import chain, count, islice
 
-from swarmpy.core.model.actions import Action, CreateTask, Decision, SetDesiredState, batch_steps
+from swarmpy.core.model.actions import (
+    Action,
+    CreateTask,
+    Decision,
+    SetDesiredState,
+    batch_steps,
+    removal_steps,
+)
 from swarmpy.core.model.pod import follows_kubernetes_rules
 from swarmpy.core.model.slots import Slot, SlotKey, occupied_slots, slots_of
 from swarmpy.core.model.volumes import VolumeById, no_volume
@@ -21,7 +28,6 @@ from swarmpy.core.orchestrator.eviction import (
     next_surge_deadline_ms,
     next_taint_eviction_ms,
 )
-from swarmpy.core.orchestrator.reaper import removal_steps
 from swarmpy.core.orchestrator.task_factory import can_create_tasks, near_data_of, new_tasks
 from swarmpy.pb.objects_pb2 import Node, Service, Task
 from swarmpy.pb.types_pb2 import TASK_STATE_SHUTDOWN

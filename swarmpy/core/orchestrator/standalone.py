@@ -21,12 +21,12 @@ from swarmpy.core.model.actions import (
     RemoveService,
     SetDesiredState,
     batch_steps,
+    removal_steps,
 )
 from swarmpy.core.model.service import is_current_version, is_job
 from swarmpy.core.model.slots import slots_of
 from swarmpy.core.model.task import has_node, is_live, occupies_slot
 from swarmpy.core.orchestrator.eviction import eviction_reason, next_taint_eviction_ms
-from swarmpy.core.orchestrator.reaper import removal_steps
 from swarmpy.core.orchestrator.stop_first import hold_for_predecessors, start_steps
 from swarmpy.core.orchestrator.task_factory import can_create_tasks, new_task
 from swarmpy.pb.objects_pb2 import Node, Service, Task

@@ -18,7 +18,14 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
 
-from swarmpy.core.model.actions import Action, CreateTask, Decision, SetDesiredState, batch_steps
+from swarmpy.core.model.actions import (
+    Action,
+    CreateTask,
+    Decision,
+    SetDesiredState,
+    batch_steps,
+    removal_steps,
+)
 from swarmpy.core.model.service import (
     desired_slots,
     is_below_partition,
@@ -30,7 +37,6 @@ from swarmpy.core.model.slots import Slot, slots_of
 from swarmpy.core.model.task import has_completed, is_live, occupies_slot
 from swarmpy.core.model.volumes import VolumeById, no_volume
 from swarmpy.core.orchestrator.eviction import eviction_steps, next_taint_eviction_ms
-from swarmpy.core.orchestrator.reaper import removal_steps
 from swarmpy.core.orchestrator.stop_first import hold_for_predecessors
 from swarmpy.core.orchestrator.task_factory import can_create_tasks, is_current, new_task, successor
 from swarmpy.pb.objects_pb2 import Node, Service, Task

@@ -11,7 +11,7 @@ from swarmpy.core.findings.catalogue import storage
 from swarmpy.core.model.events import node_name
 from swarmpy.core.model.file_versions import secret_references
 from swarmpy.core.model.pod import all_containers, mount_path
-from swarmpy.core.model.service import rules_of
+from swarmpy.core.model.service import phase, rules_of
 from swarmpy.core.model.volumes import VolumeLookup, data_kind, is_derived, is_dispensable, path_key
 from swarmpy.core.storage.anonymous import is_disposable, may_mount, path_of
 from swarmpy.core.storage.directories import changed_paths, names_data
@@ -262,7 +262,7 @@ def _anonymous_left(
     own = (x.anonymous for x in change.kept if _is_needed(x))
     returning = {x.workload for x in own if path_of(x.target) == path}
     heirs = [name for name in heirs if name not in returning]
-    if old is not None and old.HasField("retirement"):  # an earlier deployment began the rename
+    if old is not None and phase(old).is_retiring:  # an earlier deployment began the rename
         heirs += (
             name
             for name, other in change.before.items()

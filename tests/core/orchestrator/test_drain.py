@@ -5,8 +5,8 @@ from __future__ import annotations
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from swarmpy.core.model.actions import removal_steps
 from swarmpy.core.model.task import is_live
-from swarmpy.core.orchestrator.reaper import removal_steps
 from swarmpy.core.orchestrator.replicated import reconcile
 from swarmpy.core.update.strategies import budgets
 from swarmpy.pb.types_pb2 import (

@@ -339,7 +339,7 @@ def _group_of(
 def _wanted_tasks(state: ClusterState) -> Iterator[Task]:
     """Yield the tasks that run or will run, and may have a bound volume."""
     rows, handovers = state.services.values(), []
-    for old in (row for row in rows if row.HasField("retirement")):
+    for old in (row for row in rows if phase(row).is_retiring):
         stack = {row.id: row for row in rows if row.stack_id == old.stack_id}
         handovers.append(Handover(old, stack, state.tasks_of, state.find_volume, state.nodes.get))
     blocked = {task.id for one in handovers for task in one.blocked}
