@@ -277,7 +277,7 @@ async def test_a_redirect_is_followed_only_within_its_origin(git, repository, ma
             await git.head(source_of(url + "4", secrets), managers)
         with pytest.raises(WrongState, match="another origin") as raised:
             await git.head(source_of(url + "3", secrets), managers)
-        assert raised.value.remedy.endswith(away)
+        assert raised.value.remedy.endswith(f"{away} --token-file FILE")
         other.setblocking(False)
         with pytest.raises(BlockingIOError):
             other.accept()

@@ -270,7 +270,7 @@ async def test_a_retiring_service_keeps_its_network_port_and_data_from_other_sta
     assert scene.view.networks.by("name", "s_net")
     rival = user("s_data")
     rival.name = "x_db"
-    await apply("x", rival)
+    await apply("x", rival, share_paths_with=["s"])
     [task] = (one for one in scene.view.tasks if one.service_name == "x_db" and is_live(one))
     assert "swarmpy service rm s_db" in task.pending_reason
     with pytest.raises(InUse, match="8080"):
