@@ -245,7 +245,6 @@ def test_the_terminal_runs_a_shell_in_the_chosen_container_and_resizes(page, cli
     page.keyboard.type(r"ls /; printf 'version \033[38;2;0;255;0m=%s=\033[0m\n' $VERSION" + "\n")
     expect(screen.get_by_text("=2=", exact=True)).to_have_css("color", "rgb(0, 255, 0)")
     expect(screen).to_have_css("font-size", "13px")  # from a style sheet that xterm.js generates
-    check_page(page, "terminal")
 
     def reported_rows() -> int:
         rows = screen.locator("> div").count()
@@ -257,6 +256,7 @@ def test_the_terminal_runs_a_shell_in_the_chosen_container_and_resizes(page, cli
     page.set_viewport_size({"width": 1000, "height": 1100})
     expect(screen.locator("> div")).not_to_have_count(before)
     assert reported_rows() > before
+    check_page(page, "terminal")  # it changes the viewport, so it must follow the row counts
     page.keyboard.press("Shift+Tab")
     expect(page.get_by_role("button", name="Disconnect")).to_be_focused()
     page.locator(".xterm").click()

@@ -342,7 +342,9 @@ def test_a_failing_canary_is_rolled_back_and_a_good_one_is_promoted(routed: Loop
     assert shares.keys() == {"1", "3"}
     assert abs(shares["3"] - 40) <= 4
     routed.swarmpy(1, "service", "promote", "trial_web")
-    assert versions(20) == {"3": 20}
+    # The old task serves until the last router has removed it, which can follow the command's end.
+    assert versions(20).keys() <= {"1", "3"}
+    until(lambda: versions(20) == {"3": 20}, 5, "only the new version serves")
     routed.swarmpy(1, "stack", "rm", "trial")
 
 
