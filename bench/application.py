@@ -26,7 +26,7 @@ from bench.report import row, title
 from tests.buildx import buildx_config
 from tests.e2e import hosts
 from tests.journeys import events
-from tests.journeys.client import ERRORS
+from tests.journeys.client import ERRORS, Client
 from tests.journeys.images import build_engine_data
 from tests.journeys.journey import Edit, Journey, Promise, create_sites
 from tests.journeys.sites import STACK, WAIT_S, ComposeSite, Site, SwarmSite
@@ -34,6 +34,8 @@ from tests.journeys.table import RECOVERS
 from tests.tiers.stage import ROOT, TOOLS
 
 POLL_S = 0.05
+POLL_TIMEOUT_S = 0.15
+"""A request that is sent during an outage can hang for seconds after its end."""
 PAGES = 200
 HOST_BYTES = 10**9
 NAMED_IMAGE: Edit = ("compose.yaml", "  build: ./app\n", "  build: ./app\n  image: shop-app\n")
@@ -175,9 +177,10 @@ def _compose_up(site: ComposeSite) -> None:
 def _answered_at_s(site: Site, release: int) -> float:
     """Wait until this release answers, and return the time."""
     deadline_s = time.monotonic() + WAIT_S
+    client = Client(site.client.address, site.client._port, POLL_TIMEOUT_S)
     while time.monotonic() < deadline_s:
         with contextlib.suppress(*ERRORS):
-            if site.client.call("GET", "/")["release"] == release:
+            if client.call("GET", "/")["release"] == release:
                 return time.time()
         time.sleep(POLL_S)
     raise TimeoutError(f"release {release} does not answer\n{site.timeline()}\n{site.logs()}")
