@@ -474,11 +474,12 @@ class TaskRunner:
 
         The engine runs it only after a whole interval. A database may pass its check while it
         initializes an empty volume, so a task with a writable mount first gets time for that,
-        unless traffic is held for it, which shows that it has run before.
+        unless it has run before: it is restarted on its node, or traffic is held for it.
         """
-        has_mount = any(not x.read_only for one in self._task.spec.containers for x in one.mounts)
-        context, delay_s = self._context, EARLY_CHECK_MIN_S
-        initialized_s = context.clock.monotonic() + INITIALIZATION_S
+        context, task, delay_s = self._context, self._task, EARLY_CHECK_MIN_S
+        has_mount = any(not x.read_only for one in task.spec.containers for x in one.mounts)
+        is_restart = task.previous.restarts and task.last_node_id == task.node_id
+        initialized_s = context.clock.monotonic() + (0 if is_restart else INITIALIZATION_S)
         while True:
             await context.clock.sleep(delay_s)
             delay_s = min(delay_s * EARLY_CHECK_GROWTH, EARLY_CHECK_MAX_S)

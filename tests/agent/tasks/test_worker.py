@@ -66,13 +66,16 @@ async def test_a_task_is_checked_early_unless_it_may_initialize_a_volume(harness
         return container and replace(container, health_probe=probe)
 
     harness.runtime.inspect = with_probe
-    web, db = (
-        task(one, health=True, ready_after_s="2", healthy_after_s="600") for one in ("t1", "t2")
+    web, db, restarted = (
+        task(f"t{n}", health=True, ready_after_s="2", healthy_after_s="600") for n in (1, 2, 3)
     )
-    db.slot = 2
-    db.spec.containers[0].mounts.add(type=MOUNT_TYPE_TMPFS, target="/data")
+    for slot, one in enumerate((db, restarted), 2):
+        one.slot, one.previous.restarts = slot, 1
+        one.spec.containers[0].mounts.add(type=MOUNT_TYPE_TMPFS, target="/data")
+    db.last_node_id, restarted.last_node_id = "another", restarted.node_id
     began = harness.clock.monotonic()
-    await running(harness, web, db)
+    await running(harness, web, db, restarted)
+    await harness.until_state("t3", TASK_STATE_RUNNING)
     assert 2 <= harness.clock.monotonic() - began < 3
     await harness.until_state("t2", TASK_STATE_RUNNING)
     assert 30 <= harness.clock.monotonic() - began < 33
