@@ -17,6 +17,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 
 from swarmpy.core.model.binds import sources_only_on
+from swarmpy.core.model.pod import all_containers
 from swarmpy.core.model.service import is_bare, is_job, runs_to_completion
 from swarmpy.core.model.volumes import (
     bound_path,
@@ -58,10 +59,11 @@ def offline_restart_ban(task: Task, service: Service, volumes: Iterable[Volume])
     """
     if runs_once(service):
         return "it runs to completion"
-    mounted = list(volumes)
+    mounted, is_unique = list(volumes), is_at_most_one(task)
+    if not (mounted or is_unique or any(one.mounts for one in all_containers(task.spec))):
+        return ""
     if any(map(_may_be_shared, mounted)) or _has_unknown_volume(task):
         return "other nodes may share its volume"
-    is_unique = is_at_most_one(task)
     if not (is_unique or _may_share_host_path(task, mounted)) or not may_fail_over(task, mounted):
         return ""
     if is_unique:

@@ -17,7 +17,9 @@ PACKAGE_PREFIX = "swarmpy.v1."
 class _Step(NamedTuple):
     """A field that is wanted, or whose values may be or contain something wanted."""
 
-    field: Any
+    name: str
+    has_presence: bool
+    is_repeated: bool
     is_wanted: bool
     is_map: bool
     enum_numbers: frozenset[int]
@@ -25,13 +27,14 @@ class _Step(NamedTuple):
 
 def has_any(message: Message, names: tuple[str, ...]) -> bool:
     """Return whether one of `names`, each "Message.field" or "Enum.VALUE", is set in a message."""
-    for field, is_wanted, is_map, enum_numbers in _steps(message.DESCRIPTOR, names):
-        value = getattr(message, field.name)
-        if not (message.HasField(field.name) if field.has_presence else value):
+    steps = _steps(message.DESCRIPTOR, names)
+    for name, has_presence, is_repeated, is_wanted, is_map, enum_numbers in steps:
+        if not (message.HasField(name) if has_presence else getattr(message, name)):
             continue
         if is_wanted:
             return True
-        for item in value.values() if is_map else value if field.is_repeated else (value,):
+        value = getattr(message, name)
+        for item in value.values() if is_map else value[:] if is_repeated else (value,):
             if item in enum_numbers if enum_numbers else has_any(item, names):
                 return True
     return False
@@ -68,7 +71,8 @@ def _steps(descriptor: Any, names: tuple[str, ...]) -> tuple[_Step, ...]:
         numbers = frozenset(number for name, number in _enum_values(item).items() if name in names)
         is_wanted = _short(field.full_name) in names
         if is_wanted or numbers or (item.message_type and names_in(item.message_type) & {*names}):
-            steps.append(_Step(field, is_wanted, is_map, numbers))
+            kind = field.has_presence, field.is_repeated
+            steps.append(_Step(field.name, *kind, is_wanted, is_map, numbers))
     return tuple(steps)
 
 

@@ -68,8 +68,7 @@ def _needs_pod(container: ContainerSpec) -> bool:
 
 def all_containers(spec: TaskSpec) -> Iterator[ContainerSpec]:
     """Yield every container of a task, init containers first."""
-    yield from spec.init_containers
-    yield from spec.containers
+    return iter(spec.init_containers[:] + spec.containers[:])  # faster than the fields' iterators
 
 
 def mount_path(target: str) -> str:

@@ -189,6 +189,8 @@ def _assess_service(  # noqa: PLR0911  one for each state of the service
     if phase(service).is_stopped:  # a version that has not worked yet is judged after its start
         is_open = verdict.outcome in {REVISION_OUTCOME_IN_PROGRESS, REVISION_OUTCOME_FAILED}
         return Assessment(verdict.outcome, f"{name} was stopped") if is_open else SUCCEEDED
+    if verdict.outcome == REVISION_OUTCOME_IN_PROGRESS and not is_final:
+        return Assessment(REVISION_OUTCOME_IN_PROGRESS)
     replicas = Replicas(service, state.tasks[service.id], state.nodes)
     at_ms = now_ms + STEADY_MS if is_final else now_ms
     has_failed = revision.outcome == REVISION_OUTCOME_FAILED
@@ -196,8 +198,7 @@ def _assess_service(  # noqa: PLR0911  one for each state of the service
         replicas, revision.created_at_ms, at_ms, state.services.get, has_failed=has_failed
     ).assess()
     is_placed = verdict.is_unplaceable and not found.is_unplaceable
-    is_watched = (verdict.outcome == REVISION_OUTCOME_IN_PROGRESS or is_placed) and not is_final
-    if is_watched and found.outcome != REVISION_OUTCOME_IN_PROGRESS:
+    if is_placed and not is_final and found.outcome != REVISION_OUTCOME_IN_PROGRESS:
         return Assessment(REVISION_OUTCOME_IN_PROGRESS)
     return found
 

@@ -74,8 +74,7 @@ from swarmpy.core.storage.recovery.rewinds import record_rewind
 from swarmpy.core.storage.volumes.hold import replacement_of
 from swarmpy.ids import IdSource
 from swarmpy.manager.controllers.task_preparation import (
-    TaskIds,
-    create_task,
+    TaskCreator,
     set_file_versions,
     set_service_variables,
 )
@@ -104,14 +103,13 @@ def apply_actions(  # noqa: C901, PLR0912  # one case per group of actions
     tx: Transaction, actions: Iterable[Action], ids: IdSource, now_ms: int
 ) -> None:
     """Write every action to `tx`, which takes ownership of the objects that the actions carry."""
-    task_ids = TaskIds(tx.view, ids)
-    inherited: dict[str, Task] = {}
+    creator = TaskCreator(tx, ids, now_ms)
     for action in actions:
         match action:
             case AssignTask():
                 _assign(tx, action.task_id, action.node_id, ids, now_ms)
             case CreateTask():
-                create_task(tx, action.task, task_ids, inherited, now_ms)
+                creator.create(action.task)
             case CreateRun() | RecordEvent() | BindVolume():
                 _create(tx, action, ids)
             case RecordSchedule():
@@ -502,7 +500,7 @@ def _replace_if_held(tx: Transaction, task: Task, ids: IdSource, now_ms: int) ->
     if any(map(must_wait, used)):
         siblings = tx.view.tasks.by("service_id", task.service_id)
         node_id = "" if task.bound_by else task.node_id
-        create_task(tx, replacement_of(task, siblings, node_id), TaskIds(tx.view, ids), {}, now_ms)
+        TaskCreator(tx, ids, now_ms).create(replacement_of(task, siblings, node_id))
 
 
 def _set_state(task: Task, state: TaskState.ValueType, now_ms: int) -> None:

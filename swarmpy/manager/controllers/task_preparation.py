@@ -51,20 +51,38 @@ class TaskIds:
         return task_id
 
 
-def create_task(
-    tx: Transaction, task: Task, ids: TaskIds, inherited: dict[str, Task], now_ms: int
-) -> None:
-    task.id, task.sequence = ids.new_id(task.service_id), tx.view.index
-    _copy_stack_name(tx, task)
-    _mark_one_off(tx, task)
-    _copy_service_labels(tx, task)
-    _set_pod_identity(tx, task)
-    _name_data(tx, task)
-    watch_data(tx.view, task, now_ms)
-    _set_awaited_ports(tx, task, inherited, now_ms)
-    tx.tasks.create(task)
-    if task.service_id:
-        tx.services.check(task.service_id)
+class TaskCreator:
+    """Completes new tasks and adds them to one transaction."""
+
+    def __init__(self, tx: Transaction, ids: IdSource, now_ms: int) -> None:
+        self._tx, self._ids, self._now_ms = tx, TaskIds(tx.view, ids), now_ms
+        self._readiness: dict[str, Task] = {}
+        self._last = b"", b""
+        """The latest task without its slot, before and after `_set_common_fields`."""
+
+    def create(self, task: Task) -> None:
+        tx = self._tx
+        slot, task.slot = task.slot, 0
+        self._set_common_fields(task)
+        task.id, task.slot, task.sequence = self._ids.new_id(task.service_id), slot, tx.view.index
+        _set_pod_identity(tx, task)
+        _name_data(tx, task)
+        tx.tasks.create(task)
+        if task.service_id:
+            tx.services.check(task.service_id)
+
+    def _set_common_fields(self, task: Task) -> None:
+        """Set what does not depend on the slot. It is computed once for a series of replicas."""
+        tx, given = self._tx, task.SerializeToString()
+        if given == self._last[0]:
+            task.ParseFromString(self._last[1])
+            return
+        _copy_stack_name(tx, task)
+        _mark_one_off(tx, task)
+        _copy_service_labels(tx, task)
+        watch_data(tx.view, task, self._now_ms)
+        _set_awaited_ports(tx, task, self._readiness, self._now_ms)
+        self._last = given, task.SerializeToString()
 
 
 def _copy_stack_name(tx: Transaction, task: Task) -> None:

@@ -28,6 +28,8 @@ def claim_volumes(tx: Transaction, task: Task, node_id: str, ids: IdSource) -> b
     `task` is the object being written, and the ids of its volumes are recorded in it.
     """
     used = volume_uses(task, volume_finder(tx.view)) if tx.view.volumes else []
+    if not (used or task.anonymous_volumes):
+        return True
     used = [use for use in used if not _starts_without(tx, task, use, node_id)]
     if any(map(must_wait, used)):
         return False
