@@ -12,6 +12,7 @@ from __future__ import annotations
 import argparse
 import contextlib
 import os
+import re
 import subprocess
 import tempfile
 import time
@@ -67,15 +68,18 @@ class Benchmark:
             self._compare(sites, self._reboot, "from the engine's start until the site answers")
 
     def queries(self) -> None:
-        def measure(site: Site, _round: int) -> list[float]:
+        def page_ms(client: Client) -> float:
             began_s = time.monotonic()
-            for _ in range(PAGES):
-                site.client.call("GET", "/queries")
-            return [time.monotonic() - began_s]
+            client.call("GET", "/queries")
+            return (time.monotonic() - began_s) * 1000
 
         title("A page with 20 queries, on a swarm of three hosts")
-        with self._sites(QUERIES, other_nodes=["manager", "manager"]) as sites:
-            self._compare(sites, measure, f"{PAGES} pages in sequence")
+        with self._sites(QUERIES, other_nodes=["manager", "manager"]) as (site, compose):
+            for host in (site.host, *site.other_hosts):
+                clients = Client(host.address, site.client._port, WAIT_S), compose.client
+                pairs = [list(map(page_ms, clients)) for _ in range(PAGES * self._rounds)]
+                count = len(host.docker("ps", "--quiet", f"--filter=name={STACK}_").split())
+                _report(f"through a host with {count} of its containers", pairs, "ms")
 
     def memory(self) -> None:
         title("A deployment, a backup and a restore on a host with 1 GB and no swap")
@@ -125,13 +129,12 @@ class Benchmark:
     ) -> None:
         rounds = [[measure(site, number) for site in sites] for number in range(self._rounds)]
         for index, name in enumerate(names):
-            ours, theirs = (median(one[side][index] for one in rounds) for side in (0, 1))
-            row(name, f"{ours:.2f} s; Compose {theirs:.2f} s; ratio {ours / theirs:.2f}")
+            _report(name, [[side[index] for side in one] for one in rounds], "s")
 
     def _releases(self, *edits: Edit) -> None:
         with self._sites(*edits) as sites:
-            names = ("until the new release answers", "until the command returns")
-            self._compare(sites, self._release, *names)
+            ends = ("the web container starts", "the new release answers", "the command returns")
+            self._compare(sites, self._release, *(f"until {end}" for end in ends))
 
     def _release(self, site: Site, number: int) -> list[float]:
         site.edit("app/settings.py", f"RELEASE = {number + 1}", f"RELEASE = {number + 2}")
@@ -145,7 +148,9 @@ class Benchmark:
                 steps = timeline.cli_steps(arguments, site._environment)
             returned_s = time.time()
         self._show(site, number, began_s, [*steps, (answered.result(), "the site answers")])
-        return [answered.result() - began_s, returned_s - began_s]
+        engine = timeline.engine_steps(began_s, site._environment)
+        started_s = next(at_s for at_s, what in engine if re.search(f" start {STACK}.web", what))
+        return [at_s - began_s for at_s in (started_s, answered.result(), returned_s)]
 
     def _reboot(self, site: Site, number: int) -> list[float]:
         site.stop_daemon()
@@ -166,6 +171,11 @@ class Benchmark:
             if isinstance(site, SwarmSite):
                 steps += timeline.node_steps(site.cluster.state_dir(site.host) / "daemon.log")
             timeline.show([*steps, *timeline.engine_steps(since_s, site._environment)], since_s)
+
+
+def _report(name: str, pairs: Sequence[Sequence[float]], unit: str) -> None:
+    ours, theirs = map(median, zip(*pairs, strict=True))
+    row(name, f"{ours:.2f} {unit}; Compose {theirs:.2f} {unit}; ratio {ours / theirs:.2f}")
 
 
 def _compose_up(site: ComposeSite) -> None:
