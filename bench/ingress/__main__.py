@@ -6,6 +6,7 @@ import argparse
 import asyncio
 import contextlib
 import itertools
+import math
 import os
 import signal
 import statistics
@@ -20,6 +21,7 @@ from bench.ingress.load import CASES, Case, Measurement, measure
 from bench.ingress.ours import running
 from bench.ingress.peers import CORE, TASKS, Peer, haproxy, nginx, tasks
 from bench.ingress.tunnel import TUNNEL_PORT
+from swarmpy import watchdog
 from swarmpy.core.routes.table import IngressTable
 from swarmpy.ingress.http_router import HttpRouter
 from swarmpy.ingress.ports import Port
@@ -87,6 +89,7 @@ async def main() -> None:
         if PROGRAM is not None:
             peers.append(stack.enter_context(envoy(work)))
         if args.baseline:
+            watchdog.BLOCKED_LIMIT_S = watchdog.CPU_LIMIT_S = math.inf  # 0.4 sends no heartbeats
             with workers_from(args.baseline):
                 _, old = await stack.enter_async_context(ours(server_cert, "baseline", 19031))
             peers.append(old)

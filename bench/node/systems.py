@@ -41,7 +41,11 @@ class System:
 
     def cpu_s(self) -> float:
         """Return the CPU time that the daemon's processes have used so far."""
-        return sum(map(cpu_s, self.pids()))
+        total_s = 0.0
+        for pid in self.pids():
+            with contextlib.suppress(OSError):  # a short-lived child has ended
+                total_s += cpu_s(pid)
+        return total_s
 
 
 def until(condition: Callable[[], bool], pause_s: float = 0.02) -> None:
