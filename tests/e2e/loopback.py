@@ -125,17 +125,14 @@ class LoopbackSwarm:
 
     def run_expecting_failure(self, number: int) -> str:
         """Start a daemon that is expected to fail, and return its stderr."""
-        result = subprocess.run(
-            [sys.executable, "-m", "swarmpy.daemon", str(self.dir(number))],
-            capture_output=True,
-            text=True,
-            check=False,
-            timeout=30,
-            env=self._environment(),
-        )
-        assert result.returncode in {1, 2}, result.stderr
-        assert "Traceback" not in result.stderr, result.stderr
-        return result.stderr
+        argv = [sys.executable, "-m", "swarmpy.daemon", str(self.dir(number))]
+        with tempfile.TemporaryFile("a+") as log:  # the traffic process would keep a pipe open
+            code = subprocess.call(argv, stderr=log, timeout=30, env=self._environment())
+            log.seek(0)
+            output = log.read()
+        assert code in {1, 2}, output
+        assert "Traceback" not in output, output
+        return output
 
     def kill(self, *numbers: int) -> None:
         """Send SIGKILL to all given nodes at once."""
