@@ -132,7 +132,7 @@ async def _run_on(
         await shielded(done)
     except asyncio.CancelledError:
         loop.call_soon_threadsafe(cancel)
-        await done
+        await shielded(done)  # a second cancellation must not cancel the future
         if not tasks[0].cancelled():
             tasks[0].exception()  # mark it as retrieved; the cancellation takes precedence
         raise

@@ -11,6 +11,7 @@ from collections.abc import AsyncIterator
 import pytest
 
 from swarmpy.daemon.roles.threads import POSTS_PER_ITERATION, LoopThread
+from swarmpy.task_group import TaskGroup
 
 
 @pytest.fixture
@@ -147,3 +148,21 @@ async def test_cancellation_during_startup_leaves_no_thread() -> None:
         living.cancel()
         await asyncio.wait([living])
     assert "short-lived" not in {thread.name for thread in threading.enumerate()}
+
+
+async def test_a_second_cancellation_does_not_fail_the_thread():
+    thread, started, may_end = LoopThread("test"), threading.Event(), threading.Event()
+
+    async def work():
+        started.set()
+        may_end.wait(30)
+
+    async with thread.running(), TaskGroup() as group:
+        failure = group.create_task(thread.wait_for_failure())
+        caller = group.create_task(thread.run(work()))
+        await asyncio.to_thread(started.wait)
+        while caller.cancel():
+            await asyncio.sleep(0)
+        may_end.set()
+        await thread.run(asyncio.sleep(0))
+        assert failure.cancel(), "it still waits"
