@@ -14,7 +14,7 @@ from functools import cached_property
 from swarmpy.core.findings.causes import coded
 from swarmpy.core.model.events import task_name
 from swarmpy.core.model.node import is_down
-from swarmpy.core.model.service import phase
+from swarmpy.core.model.service import phase, rules_of
 from swarmpy.core.model.task import has_node, is_live, should_run, since_ms
 from swarmpy.core.model.volumes import GENERATED_NAME, VolumeLookup, has_separate_copies
 from swarmpy.core.storage.model import data_keys, overlaps, written_keys
@@ -66,6 +66,8 @@ class DepartingWriters:
 
     def wait_reason(self, task: Task, node_id: str) -> str:
         """Return why a task has to wait, or "". `node_id` is the node that it is bound to."""
+        if key := self._ceded(task):
+            return f"its version may not start, because {key} now belongs to another service"
         mounted = data_keys(task.spec, self._find) if self._writers else set()
         for other, written, given_up in self._writers if mounted else ():
             node = self._nodes.get(other.node_id)
@@ -85,6 +87,19 @@ class DepartingWriters:
                 reason = f"waiting for {task_name(other)} to stop, because it still writes to {key}"
                 return coded(CAUSE_HANDOVER, reason)
         return ""
+
+    def _ceded(self, task: Task) -> str:
+        """Return data that a replaced, failed version writes and only other services now mount."""
+        services = self._services or {}
+        own = services.get(task.service_id)
+        if own is None or task.spec_version in {own.spec_version, own.proven_version}:
+            return ""
+        if task.workload or not rules_of(own.spec).reverts_failures:
+            return ""
+        kept = data_keys(own.spec.task, self._find)
+        given_up = [x for x in written_keys(task.spec, self._find) if not shared_source([x], kept)]
+        others = (row.spec.task for row in services.values()) if given_up else ()
+        return shared_source(given_up, {x for spec in others for x in data_keys(spec, self._find)})
 
     def _has_shared(self, task: Task, other: Task, key: str) -> bool:
         """Return whether a task's workload has used the data beside the other task all along."""

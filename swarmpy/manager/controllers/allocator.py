@@ -175,8 +175,12 @@ class Allocator(Controller):
 
 
 def _allocatable_tasks(view: View, now_ms: int) -> list[Task]:
-    """Return the new tasks, except those whose data is about to be located."""
-    return list(filterfalse(awaits_location(view, now_ms), view.tasks.by("to_allocate", "yes")))
+    """Return the new tasks, except those whose data is about to be located.
+
+    The tasks of a removed service are left out too: its removal can end what they waited for.
+    """
+    new = filterfalse(awaits_location(view, now_ms), view.tasks.by("to_allocate", "yes"))
+    return [x for x in new if not ((row := view.services.find(x.service_id)) and row.removing)]
 
 
 def _changes_policy_obstacle(change: RowChange) -> bool:
