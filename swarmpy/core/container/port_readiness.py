@@ -101,7 +101,9 @@ def check_ports(  # noqa: PLR0911
         result.fallback_port = found.fallback_port
         return _check_fallback(task, status, result, waited_ms)
     if task.learns_ports or awaited & found.reachable:
-        result.found, result.after_ms = True, waited_ms
+        # The wait for a wrong guess is no start time, and would double the next limit.
+        is_wrong_guess = task.learns_ports and _lacks_learned_ports(previous, others)
+        result.found, result.after_ms = True, previous.after_ms if is_wrong_guess else waited_ms
         result.other_ports.extend(others[:MAX_OTHER_PORTS])
         return PortCheck(listening=result)
     if not _gets_no_traffic(status):
@@ -153,12 +155,16 @@ def _check_learned(
 ) -> PortCheck | None:
     """Return None once a task that names no port has `ports` to pass on to its successor."""
     previous, is_starting = task.previous_listening, _gets_no_traffic(status)
-    is_missing = previous.other_ports and set(ports).isdisjoint(previous.other_ports)
+    is_missing = _lacks_learned_ports(previous, ports)
     if is_starting and is_missing and waited_ms < _limit_ms(previous, has_started=False):
         return _wait(waited_ms)
     nothing = Listening(spec_version=task.spec_version) if is_starting else None
     next_s = LATE_POLL_S if waited_ms < MAX_LIMIT_MS else None  # a worker never listens
     return None if ports else PortCheck(listening=nothing, next_s=next_s)
+
+
+def _lacks_learned_ports(previous: Listening, ports: Collection[int]) -> bool:
+    return bool(previous.other_ports) and set(ports).isdisjoint(previous.other_ports)
 
 
 def _limit_ms(previous: Listening, *, has_started: bool) -> int:

@@ -135,3 +135,11 @@ def test_the_last_result_outlives_tasks_that_never_ran():
 def test_a_learned_port_only_delays_a_task(previous, found, waited_s):
     task = Task(learns_ports=True, spec_version=2, previous_listening=previous)
     assert outcome(task, found, False) == ("ready", waited_s)
+
+
+@pytest.mark.parametrize(("port", "after_ms"), [(80, 60_000), (81, 3_000)])
+def test_the_wait_for_a_learned_port_that_has_changed_is_no_start_time(port, after_ms):
+    previous = Listening(found=True, other_ports=[80], after_ms=3_000)
+    task = Task(learns_ports=True, spec_version=2, previous_listening=previous)
+    check = check_ports(task, STARTING, on(port), 60_000, is_healthy=False)
+    assert check.listening.after_ms == after_ms
