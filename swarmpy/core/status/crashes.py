@@ -51,10 +51,10 @@ def has_crashed(task: Task) -> bool:
     if not has_failed(task):
         return False
     code, cause = task.status.exit_code, cause_of(task.status)
-    return cause == CAUSE_UNHEALTHY or (code != 0 and not _is_from_outside(cause, code))
+    return cause == CAUSE_UNHEALTHY or (code != 0 and not is_from_outside(cause, code))
 
 
-def _is_from_outside(cause: int, exit_code: int) -> bool:
+def is_from_outside(cause: int, exit_code: int) -> bool:
     return cause == CAUSE_INTERRUPTED or (cause == CAUSE_EXIT_CODE and exit_code in {137, 143})
 
 
@@ -78,7 +78,7 @@ def new_crash(old: Task, new: Task) -> str:
             continue  # a restart has erased the cause, which may be a reboot
         if text and one.finished_at_ms != known_ms.get(one.name, 0):
             cause = cause_of(one) or cause_in(text)
-            if not _is_from_outside(cause, one.exit_code):
+            if not is_from_outside(cause, one.exit_code):
                 return _describe(new, one.name, text, cause)
     return ""
 

@@ -34,11 +34,10 @@ from swarmpy.core.model.task import (
 )
 from swarmpy.core.network.paths.broken import has_broken_path
 from swarmpy.core.orchestrator.restart import BACKOFF_RESET_MS
-from swarmpy.core.status.crashes import Neighbor, has_crashed, is_healthy_node
+from swarmpy.core.status.crashes import Neighbor, has_crashed, is_from_outside, is_healthy_node
 from swarmpy.core.status.replicas import Replicas, ReplicaState
 from swarmpy.core.update.progress import DEFAULT_MONITOR_MS, MAX_RECOVERY_MS, has_health_check
 from swarmpy.core.update.update import stops_at_crashes
-from swarmpy.pb.causes_pb2 import CAUSE_INTERRUPTED
 from swarmpy.pb.objects_pb2 import REVISION_OUTCOME_SUCCEEDED, Task, Verdict
 from swarmpy.pb.types_pb2 import TASK_STATE_FAILED
 
@@ -90,9 +89,11 @@ class Probation:
         started_ms: int,
         now_ms: int,
         neighbors: Callable[[], Iterable[Neighbor]],
+        *,
+        is_successor: Callable[[], bool] = bool,
     ) -> None:
         self._replicas, self._verdict, self._neighbors = replicas, verdict, neighbors
-        self._started_ms, self._now_ms = started_ms, now_ms
+        self._started_ms, self._now_ms, self._is_successor = started_ms, now_ms, is_successor
 
     @cached_property
     def crashes(self) -> list[Task]:
@@ -195,6 +196,8 @@ class Probation:
     def _previous_uptime_ms(self) -> float:
         """Return how long the previous version stayed up between crashes; infinite without any."""
         service = self._replicas.service
+        if not service.proven_version and self._is_successor():
+            return inf  # the previous version is the removed service, not an earlier attempt
         earlier = [
             task
             for task in self._replicas.all_tasks
@@ -204,7 +207,7 @@ class Probation:
         ]
         last = max(earlier, key=oldest_first, default=None)
         if last is None or not any(
-            one.state == TASK_STATE_FAILED and cause_of(one) != CAUSE_INTERRUPTED
+            one.state == TASK_STATE_FAILED and not is_from_outside(cause_of(one), one.exit_code)
             for one in (last.status, last.previous)
         ):
             return inf

@@ -115,17 +115,21 @@ def judge(
     *,
     find: Callable[[str], Service | None],
     neighbors: Callable[[], Iterable[Neighbor]],
+    is_successor: Callable[[], bool] = bool,
 ) -> Decision:
     """Return the actions that update the open verdict of a service's current revision.
 
     A crash loop also gets the service's failure action. `find` looks up a service by name.
+    `is_successor` tells whether it replaces a service that its stack has removed.
     """
     service, stored = replicas.service, revision.verdict
     if not phase(service).is_active or stored.spec_version != service.spec_version:
         return NO_ACTION
     started_ms, verdict = start_of(revision), Verdict()
     verdict.CopyFrom(stored)
-    probation = Probation(replicas, stored, started_ms, now_ms, neighbors)
+    probation = Probation(
+        replicas, stored, started_ms, now_ms, neighbors, is_successor=is_successor
+    )
     verdict.crashes = len(probation.crashes)
     if probation.crashes:
         verdict.crashed_after_ms = max(map(ran_ms, probation.crashes))

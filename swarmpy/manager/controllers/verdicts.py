@@ -6,15 +6,17 @@ from abc import abstractmethod
 from collections.abc import Iterable, Iterator, Sequence
 from copy import deepcopy
 from dataclasses import replace
+from functools import partial
 from typing import ClassVar
 
 from swarmpy.core.model.actions import NO_ACTION, Action, Decision, SetRevisionOutcome
 from swarmpy.core.model.pod import crash_loop_message
 from swarmpy.core.model.references import networks_of
-from swarmpy.core.model.service import desired_replicas, is_one_off
+from swarmpy.core.model.service import desired_replicas, is_one_off, phase
 from swarmpy.core.model.task import just_terminated, should_run
 from swarmpy.core.orchestrator.depends_on import dependencies_of
 from swarmpy.core.stack.outcome import evaluate_outcome, is_open, revocation, set_outcome
+from swarmpy.core.stack.retirement import takes_requests
 from swarmpy.core.stack.rollback import Rollback
 from swarmpy.core.status.crashes import Neighbor
 from swarmpy.core.status.service import ServiceLookup
@@ -128,8 +130,15 @@ class VerdictController(_OpenKeyController):
             self._neighbor_ids[key] = {one.replicas.service.id for one in found}
             return found
 
-        replicas = lookup.replicas_of(service)
-        decision = verdict.judge(revision, replicas, now_ms, find=lookup.find, neighbors=neighbors)
+        replicas, is_successor = lookup.replicas_of(service), partial(_is_successor, view, service)
+        decision = verdict.judge(
+            revision,
+            replicas,
+            now_ms,
+            find=lookup.find,
+            neighbors=neighbors,
+            is_successor=is_successor,
+        )
         is_undecided = stored.outcome == REVISION_OUTCOME_IN_PROGRESS and not decision.actions
         until_ms = verdict.start_of(revision) + verdict.UNPLACED_MS
         if is_undecided and now_ms < until_ms and all(map(_is_starting, replicas.all_tasks)):
@@ -139,6 +148,20 @@ class VerdictController(_OpenKeyController):
         if is_calm and decision == NO_ACTION and key not in self._neighbor_ids:
             self._quiet.add(key)
         return decision
+
+
+def _is_successor(view: View, service: Service) -> bool:
+    """Return whether it takes the data or requests of a removed service that can still return."""
+    rows = [x for x in view.services.by("retiring_in", service.stack_id) if phase(x).is_retiring]
+    routes = list(view.routes.by("stack_id", service.stack_id))
+    for newest in revisions_of(view, service.stack_id)[-1:]:
+        rows += newest.removed.services
+        routes += newest.removed.routes
+    return any(
+        service.id in old.retirement.successors
+        or takes_requests(service.spec, old.spec.name, old.ports, routes)
+        for old in rows
+    )
 
 
 def _is_starting(task: Task | None) -> bool:
