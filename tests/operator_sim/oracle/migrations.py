@@ -5,9 +5,9 @@ from __future__ import annotations
 import itertools
 from collections.abc import Iterator
 
-from tests.operator_sim.observations import Task
+from tests.operator_sim.observations import Task, commit_row
 from tests.operator_sim.oracle.data import losses_of, uses_by_data
-from tests.operator_sim.oracle.history import History, problems_of, was_applied
+from tests.operator_sim.oracle.history import History, Period, problems_of, was_applied
 from tests.operator_sim.oracle.violation import Violation, circumstances
 from tests.operator_sim.scenario import STACK
 
@@ -74,6 +74,7 @@ def _after_loss(history: History, run: Task, volume: str, at_s: float) -> Iterat
     periods = (
         one for one in history.periods if one.step.action in changes and one.step.stack == STACK
     )
+    periods = itertools.filterfalse(_deploys_nothing, periods)
     following = next((one for one in periods if one.command.ended_s > at_s + 5), None)
     until_s = following.started_s if following else history.periods[-1].ended_s
     for status in history.run.statuses:
@@ -87,6 +88,14 @@ def _after_loss(history: History, run: Task, volume: str, at_s: float) -> Iterat
         if is_done and is_kept and all(one.started_s < at_s for one in _runs(history)):
             message = f"{volume} is from before {name}, which a deployment did not run"
             yield Violation(3, "migration-undone", at_s, message, circumstances("deploy"))
+
+
+def _deploys_nothing(period: Period) -> bool:
+    """A commit that changes nothing is no deployment, so `status` must still name the migration."""
+    commit = period.result.commit
+    if commit is None or commit.is_repeated or period.file != period.before.file:
+        return False
+    return bool(commit_row(period.result.source, commit.id).get("unchanged"))
 
 
 def _repeated_unasked(history: History) -> Iterator[Violation]:

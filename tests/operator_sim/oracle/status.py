@@ -76,6 +76,7 @@ def _failing_requests(history: History, status: Command) -> Iterator[Violation]:
             ]
             causes += [(x, FAILING) for x, _ in causes if _has_failing_tasks(history, x, at_s)]
             causes += [(name, WAITING) for name, _ in causes]  # a task may not get to its flaw
+            causes += _failed_release(history, entry, from_s, at_s)
             if any(one.error == "500" for one in history.requests(entry, from_s, at_s)):
                 # A flawed version can still answer while a slow update replaces it.
                 causes.append((f"{STACK}_{service.name}", {"ErrorResponses"}))
@@ -97,6 +98,19 @@ def _failing_requests(history: History, status: Command) -> Iterator[Violation]:
                     f"requests to {entry} have failed for a minute, and status does not say why"
                 )
                 yield Violation(4, "silent-failure", at_s, message, facts)
+
+
+def _failed_release(
+    history: History, entry: str, from_s: float, at_s: float
+) -> Iterator[tuple[str, set[str]]]:
+    """A failed deployment takes back the port that it added. The cause is its flawed service."""
+    state = history.state_at(at_s)
+    own = [x for x in history.between(0, from_s) if x.file == state.file != x.before.file]
+    for period in own[-1:]:
+        is_added = entry.isdigit() and period.before.file and not period.before.file.serving(entry)
+        if is_added and period.command.exit_code in {3, 4}:
+            for one in filter(state.flaw, state.file.active):
+                yield f"{STACK}_{one.name}", FLAWS.get(one.flaw, FAILING) | WAITING
 
 
 def _has_failure(history: History, entry: str, from_s: float, until_s: float) -> bool:
