@@ -6,7 +6,8 @@ from collections.abc import Mapping
 
 from swarmpy.core.container.images import common_digests, images_of
 from swarmpy.core.model.actions import SetRevisionOutcome
-from swarmpy.core.model.service import is_job, runs_to_completion
+from swarmpy.core.model.node import is_schedulable
+from swarmpy.core.model.service import is_job, phase, runs_to_completion
 from swarmpy.core.model.task import is_serving
 from swarmpy.core.stack.history import (
     expired,
@@ -26,6 +27,7 @@ from swarmpy.core.stack.outcome import (
     set_outcome,
 )
 from swarmpy.core.stack.plan import StackPlan
+from swarmpy.core.status.replicas import Replicas
 from swarmpy.core.storage.volumes import conversion
 from swarmpy.errors import NotFound
 from swarmpy.manager.auth.admission import ACTOR
@@ -116,7 +118,10 @@ def record(
     if before:
         is_bad = before[-1].outcome in {REVISION_OUTCOME_FAILED, REVISION_OUTCOME_SUPERSEDED}
         _close(tx.view, before[-1], ctx.now_ms)
-        if not (is_bad or changed) and _repeats(revision, before[-1], planned):
+        is_repeated = not (is_bad or changed) and _repeats(revision, before[-1], planned)
+        if is_repeated and not (
+            is_good(before[-1]) and _may_lack_nodes(tx.view, services, planned)
+        ):
             return before[-1].number
         if not is_good(before[-1]) and has_same_manifest(revision, before[-1]):
             revision.awaited_volume_ids.extend(before[-1].awaited_volume_ids)
@@ -231,6 +236,19 @@ def _repeats(revision: StackRevision, last: StackRevision, planned: StackPlan) -
         last.image_digests,
     )
     return is_same or not (planned.update_services or planned.create_services)
+
+
+def _may_lack_nodes(view: View, services: list[Service], planned: StackPlan) -> bool:
+    """Return whether a deployment may fail for lack of a node, and so needs its own outcome."""
+    names = {one.name for one in planned.changes if one.kind == "service"}
+    for row in (row for row in services if row.spec.name in names and phase(row).is_active):
+        is_started = phase(view.services.find(row.id) or row).is_stopped
+        if is_started and not all(map(is_schedulable, view.nodes)):
+            return True
+        slots = Replicas(row, view.tasks.by("service_id", row.id), view.nodes.by_id()).slots
+        if any(one.is_awaited and one.is_unplaced for one in slots):
+            return True
+    return False
 
 
 def find(view: View, stack: str, number: int) -> tuple[StackSpec, Mapping[str, str]]:
