@@ -127,6 +127,9 @@ CASES = {
     "one is in a crash loop": Case(
         replicated(1), [(1, CRASHED)] * 3 + [(1, LOOPING)], (0, 1, 0), "failing", "fails",
         "TasksFailing"),
+    "a crash loop continues after a stop": Case(
+        replicated(1), [(1, {**STARTING, "previous": {"task_id": "t", "failures": 9}})],
+        (0, 1, 0), "failing", "waits", "TasksFailing"),
     "a stateful replica's node is down": Case(
         service(stateful={"replicas": 1}), [(1, {"on": "down"})], (0, 1, 0), "not ready", "waits",
         "TasksNotReady", docker=(1, 1, 0)),

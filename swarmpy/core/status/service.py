@@ -311,10 +311,12 @@ def _failure(task: Task, now_ms: int) -> str:
     # A task in a crash loop is running for part of the time, so its state alone is misleading.
     is_stable = is_running(task) and now_ms - task.status.started_at_ms >= BACKOFF_RESET_MS
     was_stable = previous.ended_at_ms - previous.started_at_ms >= BACKOFF_RESET_MS
-    if previous.restarts < CRASH_LOOP_THRESHOLD or is_stable or was_stable:
+    # A stop resets the count of restarts, but not the failures that delay the next one.
+    restarts = max(previous.restarts, 0 if is_running(task) else previous.failures)
+    if restarts < CRASH_LOOP_THRESHOLD or is_stable or was_stable:
         return ""
     reason = previous.error or describe_exit_code(previous.exit_code)
-    return f"{task_name(task)} was restarted {previous.restarts} times: {reason}"
+    return f"{task_name(task)} was restarted {restarts} times: {reason}"
 
 
 def _delay(replicas: Replicas, now_ms: int) -> str:
