@@ -12,7 +12,7 @@ from tests.operator_sim.oracle.history import History, State, problems_of
 from tests.operator_sim.oracle.migrations import may_be_undone
 from tests.operator_sim.oracle.protection import NO_FAILOVER
 from tests.operator_sim.oracle.violation import Excuse, Violation, circumstances, mentions
-from tests.operator_sim.scenario import OTHER_STACK, STACK, Service
+from tests.operator_sim.scenario import OTHER_STACK, STACK, File, Service
 
 WITHIN_S = 60
 SLICE_S = 10
@@ -76,7 +76,15 @@ def _failing_requests(history: History, status: Command) -> Iterator[Violation]:
             ]
             causes += [(x, FAILING) for x, _ in causes if _has_failing_tasks(history, x, at_s)]
             causes += [(name, WAITING) for name, _ in causes]  # a task may not get to its flaw
-            causes += _failed_release(history, entry, from_s, at_s)
+            if entry.isdigit() and (before := _before_failure(history, states[-1], from_s)):
+                # The rollback has closed a new port, or returned it to its earlier service.
+                if (owner := before.serving(entry)) is None:
+                    flawed = filter(states[-1].flaw, states[-1].file.active)
+                    causes += [
+                        (f"{STACK}_{x.name}", FLAWS.get(x.flaw, FAILING) | WAITING) for x in flawed
+                    ]
+                elif any(owner.name in state.stopped for state in states):
+                    continue
             if any(one.error == "500" for one in history.requests(entry, from_s, at_s)):
                 # A flawed version can still answer while a slow update replaces it.
                 causes.append((f"{STACK}_{service.name}", {"ErrorResponses"}))
@@ -100,17 +108,12 @@ def _failing_requests(history: History, status: Command) -> Iterator[Violation]:
                 yield Violation(4, "silent-failure", at_s, message, facts)
 
 
-def _failed_release(
-    history: History, entry: str, from_s: float, at_s: float
-) -> Iterator[tuple[str, set[str]]]:
-    """A failed deployment takes back the port that it added. The cause is its flawed service."""
-    state = history.state_at(at_s)
-    own = [x for x in history.between(0, from_s) if x.file == state.file != x.before.file]
-    for period in own[-1:]:
-        is_added = entry.isdigit() and period.before.file and not period.before.file.serving(entry)
-        if is_added and period.command.exit_code in {3, 4}:
-            for one in filter(state.flaw, state.file.active):
-                yield f"{STACK}_{one.name}", FLAWS.get(one.flaw, FAILING) | WAITING
+def _before_failure(history: History, state: State, at_s: float) -> File | None:
+    """Return the preceding file, if each deployment of the state's file has failed by then."""
+    tried = [one for one in history.between(0, at_s) if one.file]
+    own = list(itertools.takewhile(lambda one: one.file == state.file, reversed(tried)))
+    has_failed = own and all(one.command.exit_code in {3, 4} for one in own)
+    return own[-1].before.file if has_failed else None
 
 
 def _has_failure(history: History, entry: str, from_s: float, until_s: float) -> bool:
