@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Container, Iterable, Iterator
+from copy import deepcopy
 from dataclasses import replace
 
 from swarmpy.core.findings.catalogue import protection, storage
 from swarmpy.core.findings.finding import demoted, is_risk
 from swarmpy.core.model.binds import all_constraints, without_files
-from swarmpy.core.model.service import rules_of
+from swarmpy.core.model.service import is_current_version, rules_of
 from swarmpy.core.model.task import has_node, is_live
 from swarmpy.core.model.template_text import is_template
 from swarmpy.core.model.volumes import (
@@ -287,7 +288,20 @@ class Preview:
         after = {name: row for name, row in self._after.items() if name in names}
         kept, nodes = self._kept(), self._view.nodes.by_id()
         states = self._before, after, self._stored, self.find
-        return data_warnings(DataChange(*states, kept, nodes, self._updated, self._overlapping))
+        change = DataChange(*states, kept, nodes, self._updated, self._overlapping)
+        yield from (found := list(data_warnings(change)))
+        if behind := {row.spec.name: row for row in self._previous_versions()}:
+            risks = filter(is_risk, data_warnings(replace(change, before=self._before | behind)))
+            yield from (one for one in risks if one not in found)
+
+    def _previous_versions(self) -> Iterator[Service]:
+        """Yield the versions that an unfinished update has left running, with their own mounts."""
+        for row in self._before.values():
+            tasks = filter(is_live, self._view.tasks.by("service_id", row.id))
+            if row.previous_spec.name and not all(is_current_version(row, x) for x in tasks):
+                old = deepcopy(row)
+                old.spec.task.CopyFrom(row.previous_spec.task)
+                yield old
 
     def _kept(self) -> list[Volume]:
         """Return the stack's anonymous volumes, and its other data that no other stack uses."""
