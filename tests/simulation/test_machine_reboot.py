@@ -140,8 +140,10 @@ ON_WORKERS = "node.role == worker"
 async def test_replicas_start_elsewhere_first_and_return_and_the_leader_is_last(site):
     await site.stack(app("web", replicas=3), app("one"))
     leader, counts = site.swarm.leader().name, set()
+    before = list(site.swarm.newest_view().nodes), site.nodes("web")
     assert "s_web moves" in await site.cli("machine reboot --all --dry-run")
     assert site.rebooted == []
+    assert (list(site.swarm.newest_view().nodes), site.nodes("web")) == before
 
     def count():
         counts.add((min(3, len(site.nodes("web"))), min(1, len(site.nodes("one")))))

@@ -44,6 +44,7 @@ COMMANDS = {
     "stack deploy": ["-c compose.yaml shop"],
     "rebalance": [""],
     "system prune": [""],
+    "machine reboot": [],  # needs hosts: tests/simulation/test_machine_reboot.py
     "apply": ["-f new.yaml", "-f new.yaml --prune --all"],
     "diff": ["-f new.yaml"],
     "replace": ["-f changed.yaml"],
