@@ -102,6 +102,10 @@ class Deferral:
             if old.HasField("retirement") or ports != list(old.retiring_ports):
                 with self._tx.services.edit(old.id) as service:
                     service.ClearField("retirement")
+                    # A port that the spec has again stays open until the allocator has run.
+                    dropped = dropped_ports(old.retiring_ports, service.spec.endpoint.ports)
+                    others = (*old.ports, *dropped)
+                    service.ports.extend(x for x in old.retiring_ports if x not in others)
                     del service.retiring_ports[:]
                     service.retiring_ports.extend(ports)
         found = (self._tx.services.find(x.id) for x in (*stored, *self._planned.create_services))
