@@ -8,7 +8,7 @@ from functools import partial
 
 from swarmpy.core.cluster.capabilities import ROUTE_CLAIMS
 from swarmpy.core.container.images import NO_DIGESTS
-from swarmpy.core.model.service import dependency_wait, reports_rollback
+from swarmpy.core.model.service import dependency_wait, is_job, reports_rollback, runs_to_completion
 from swarmpy.core.model.volumes import is_derived
 from swarmpy.core.routes.hosts.host_claims import patterns_of
 from swarmpy.core.stack.images import with_digests
@@ -127,8 +127,8 @@ class StackChanges:
             row for one in spec.services for row in self.tx.view.services.by("name", one.name)
         ]
         planned = with_digests(planned, stored, tasks_of, digests)
-        if not is_rollback:
-            planned = with_reruns(planned, stored, tasks_of, reruns)
+        retried = (x for x in stored if not (is_rollback and (is_job(x) or runs_to_completion(x))))
+        planned = with_reruns(planned, retried, tasks_of, reruns)
         for service_id, _ in () if reruns.verdict_of else planned.update_services:
             reject_if_stopped(self.tx.view.services.get(service_id))
         deferral = Deferral(self.tx, spec, stack_id, planned, is_wanted=defer_removal)
