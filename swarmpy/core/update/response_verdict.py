@@ -20,7 +20,7 @@ from swarmpy.core.status.replicas import Replicas
 from swarmpy.core.update.probation import CONFIRM_MS, Probation
 from swarmpy.core.update.responses import Replacement, Window, replacing_errors
 from swarmpy.core.update.verdict import start_of
-from swarmpy.pb.objects_pb2 import ROLLOUT_STATE_COMPLETED, Revision, Service
+from swarmpy.pb.objects_pb2 import ROLLOUT_STATE_COMPLETED, Node, Revision, Service
 
 SAMPLE_DELAY_MS: Final = 300
 """The sample that the start of an update triggers still belongs to the previous version."""
@@ -80,8 +80,10 @@ def _replacement(replicas: Replicas, started_ms: int) -> Replacement | None:
         return None
     old = [task for task in old if since_ms(task) >= started_ms]
     ended_ms = [since_ms(task) for task in old] or [service.rollout.completed_at_ms]
+    # A task outlasts an outage of its node, which must not count as a pause in the traffic.
+    statuses = ((x.status, replicas.nodes.get(x.node_id, Node()).status) for x in old)
     return Replacement(
-        previous_ms=min((task.status.started_at_ms for task in old), default=0),
+        previous_ms=min((max(x.started_at_ms, node.since_ms) for x, node in statuses), default=0),
         began_ms=min(min(task.created_at_ms for task in new) + SAMPLE_DELAY_MS, *ready_ms),
         exposed_ms=max(min(ready_ms), min(ended_ms)),
         settled_ms=max(min(ready_ms), *ended_ms),
