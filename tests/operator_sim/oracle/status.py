@@ -85,6 +85,7 @@ def _failing_requests(history: History, status: Command) -> Iterator[Violation]:
                     ]
                 elif any(owner.name in state.stopped for state in states):
                     continue
+            causes += _causes_after_rollback(history, service, entry, at_s)
             if any(one.error == "500" for one in history.requests(entry, from_s, at_s)):
                 # A flawed version can still answer while a slow update replaces it.
                 causes.append((f"{STACK}_{service.name}", {"ErrorResponses"}))
@@ -114,6 +115,23 @@ def _before_failure(history: History, state: State, at_s: float) -> File | None:
     own = list(itertools.takewhile(lambda one: one.file == state.file, reversed(tried)))
     has_failed = own and all(one.command.exit_code in {3, 4} for one in own)
     return own[-1].before.file if has_failed else None
+
+
+def _causes_after_rollback(
+    history: History, service: Service, entry: str, at_s: float
+) -> Iterator[tuple[str, set[str]]]:
+    """Yield further causes if only failed deployments have given the entry to this service."""
+
+    def assigns(file: File) -> bool:
+        return any(one.name == service.name and entry in one.entries for one in file.active)
+
+    tried = [one for one in history.between(0, at_s) if one.file]
+    own = list(itertools.takewhile(lambda one: assigns(one.file), reversed(tried)))
+    if own and own[-1].before.file and all(one.command.exit_code in {3, 4} for one in own):
+        if owner := own[-1].before.file.serving(entry):
+            yield f"{STACK}_{owner.name}", WAITING
+        elif not entry.isdigit():  # a new route stays, but the restored version has no port for it
+            yield f"{STACK}_{service.name}", {"RouteProblem"}
 
 
 def _has_failure(history: History, entry: str, from_s: float, until_s: float) -> bool:
