@@ -293,6 +293,51 @@ async def test_a_renamed_service_returns_if_its_successor_fails_probation(client
     assert (serving(swarm, "old"), serving(swarm), problems(swarm)) == (["old:1"], [], [])
 
 
+@simulated
+async def test_an_unchanged_file_whose_tasks_crash_fails_its_own_revision(client, swarm):
+    for version in (1, 2, 2):
+        await release(client, app(version))
+    await swarm.run_for(310)
+    await client.wait_done(await client.stop_services(stack="shop"))
+    script(swarm, lambda _: CRASHES | {"exit_after_s": "0.1"})
+    await fail(client, app(2))
+    assert await history(client) == ["succeeded", "succeeded", "failed"]
+
+
+@simulated
+async def test_a_repetition_without_a_node_rolls_nothing_back(client, swarm):
+    await release(client, app(1), on("w1", worker(1)))
+    await release(client, on("m1", app(2)), on("w1", worker(2)))
+    await swarm.crash("w1")
+    await swarm.run_for(30)
+    await fail(client, on("m1", app(2)), on("w1", worker(2)), error=CannotBePlaced)
+    swarm.restart("w1")
+    await swarm.run_for(60)
+    assert (versions(swarm), await history(client)) == (["web:2", "worker:2"], ["succeeded"] * 3)
+
+
+@pytest.mark.parametrize(
+    ("restart", "outcome"),
+    [({}, "succeeded"), ({"start_s": "200"}, "in_progress")],
+)
+@simulated
+async def test_a_repeated_release_that_fails_probation_is_rolled_back(
+    client, swarm, restart, outcome
+):
+    await release(client, published(app(1, name="old")), worker(1))
+    new = published(app(2, life_s=20)), needing(worker(2), "web")
+    await release(client, *new)
+    await swarm.run_for(2)
+    await client.wait_done(await client.scale("shop_worker", 0))
+    script(swarm, lambda image: restart if image == "worker:2" else {})
+    await client.deploy(shop(*new), rollback_on_failure=True)
+    await swarm.run_for(5)
+    assert await history(client) == ["succeeded", "succeeded", outcome]
+    await swarm.run_for(120)
+    assert serving(swarm, "old") + serving(swarm, "worker") == ["old:1", "worker:1"]
+    assert await history(client) == ["succeeded", "failed", "failed"]
+
+
 @pytest.mark.parametrize("taken", ["port", "data"])
 @simulated
 async def test_a_removed_service_does_not_return_to_what_another_one_uses(client, swarm, taken):

@@ -88,6 +88,11 @@ def has_same_manifest(a: StackRevision, b: StackRevision) -> bool:
     return (a.spec, a.config_ids, a.secret_ids) == (b.spec, b.config_ids, b.secret_ids)
 
 
+def is_same_release(a: StackRevision, b: StackRevision) -> bool:
+    """Return whether two revisions have the same manifest and the same service versions."""
+    return a.spec_versions == b.spec_versions and has_same_manifest(a, b)
+
+
 def rollback_target(revisions: Sequence[StackRevision]) -> StackRevision | None:
     """Return the newest good revision that differs from the current one. `revisions` are a
     stack's, the oldest first.

@@ -15,6 +15,7 @@ from swarmpy.core.model.references import networks_of
 from swarmpy.core.model.service import desired_replicas, is_one_off, phase
 from swarmpy.core.model.task import just_terminated, should_run
 from swarmpy.core.orchestrator.depends_on import dependencies_of
+from swarmpy.core.stack.history import is_same_release
 from swarmpy.core.stack.outcome import evaluate_outcome, is_open, revocation, set_outcome
 from swarmpy.core.stack.retirement import takes_requests
 from swarmpy.core.stack.rollback import Rollback
@@ -233,12 +234,18 @@ class StackOutcomeController(_OpenKeyController):
         ]
         verdicts = verdicts_of(view, key)
         created_ms = {x.spec.name: x.created_at_ms for x in view.services.by("stack_id", key)}
-        actions += (
-            SetRevisionOutcome(row.id, found.outcome, found.message, found.failure)
-            for row in revisions
-            if (found := revocation(row, verdicts, created_ms)) is not None
-        )
         newest = revisions[-1]
+        for row in revisions:
+            if (found := revocation(row, verdicts, created_ms)) is None:
+                continue
+            change = SetRevisionOutcome(row.id, found.outcome, found.message, found.failure)
+            actions.append(change)
+            lacks_plan = row.rollback.services and not newest.rollback.services
+            if found.failure and lacks_plan and is_same_release(row, newest):
+                # A repetition gets the plan only now, so that its own failure rolls nothing back.
+                plan = deepcopy(row.rollback)
+                plan.is_running = found.failure.service in {one.name for one in plan.services}
+                return Decision((*actions, replace(change, revision_id=newest.id, rollback=plan)))
         if not is_open(newest):
             return Decision(tuple(actions))
         state = state_of(view, key)

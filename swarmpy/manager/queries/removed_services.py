@@ -15,6 +15,7 @@ from swarmpy.core.model.references import files_of, networks_of
 from swarmpy.core.model.service import phase, runs_to_completion
 from swarmpy.core.model.volumes import data_kind, mounted_volumes
 from swarmpy.core.routes.hosts.host_claims import covering_patterns, patterns_of
+from swarmpy.core.stack.history import is_same_release
 from swarmpy.core.stack.outcome import set_outcome
 from swarmpy.core.stack.retirement import needed_claim
 from swarmpy.core.storage.model import written_keys
@@ -39,8 +40,9 @@ def store_outcome(tx: Transaction, action: SetRevisionOutcome, ids: IdSource, no
     with tx.stack_revisions.edit(action.revision_id) as revision:
         had_succeeded = revision.outcome == REVISION_OUTCOME_SUCCEEDED
         had_returned, removed = bool(revision.rollback.summary), revision.removed
+        inherits_plan = action.rollback and not revision.HasField("rollback")
         set_outcome(revision, action)
-        if had_succeeded and (removed.services or removed.routes):
+        if (had_succeeded or inherits_plan) and (removed.services or removed.routes):
             if action.failure:
                 _restore(tx, revision, ids)
             del removed.services[:], removed.routes[:], removed.volume_ids[:], removed.networks[:]
@@ -211,10 +213,12 @@ def _cron_obstacle(view: View, revision: StackRevision, rows: list[CronJob]) -> 
     services = (row for name in sorted(kept) for row in view.services.by("name", name))
     writers = {row.spec.name: row.spec for row in services if not runs_to_completion(row)}
     before = {row.id: row for row in revision.removed.cron_jobs}
+    revisions = view.stack_revisions.by("stack_id", revision.stack_id)
+    released_ms = min(row.created_at_ms for row in revisions if is_same_release(row, revision))
     for row in view.cron_jobs.by("stack_id", revision.stack_id):
         old, runs = before.get(row.id, CronJob()), view.services.by("cron_job_id", row.id)
         has_run = row.last_scheduled_at_ms > old.last_scheduled_at_ms
-        has_run |= any(run.created_at_ms >= revision.created_at_ms for run in runs)
+        has_run |= any(run.created_at_ms >= released_ms for run in runs)
         if has_run and _version_of(row) != _version_of(old):
             writers[row.spec.name] = row.spec.job
     for name, spec in writers.items():

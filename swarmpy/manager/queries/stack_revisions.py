@@ -6,13 +6,13 @@ from collections.abc import Mapping
 
 from swarmpy.core.container.images import common_digests, images_of
 from swarmpy.core.model.actions import SetRevisionOutcome
-from swarmpy.core.model.node import is_schedulable
 from swarmpy.core.model.service import is_job, phase, runs_to_completion
 from swarmpy.core.model.task import is_serving
 from swarmpy.core.stack.history import (
     expired,
     has_same_manifest,
     is_good,
+    is_same_release,
     mark_rolled_back,
     new_stack_revision,
     restore_stack_spec,
@@ -29,6 +29,7 @@ from swarmpy.core.stack.outcome import (
 from swarmpy.core.stack.plan import StackPlan
 from swarmpy.core.status.replicas import Replicas
 from swarmpy.core.storage.volumes import conversion
+from swarmpy.core.update.verdict import SUCCEEDED, Convergence
 from swarmpy.errors import NotFound
 from swarmpy.manager.auth.admission import ACTOR
 from swarmpy.manager.context import ManagerContext
@@ -103,6 +104,7 @@ def record(
 ) -> int:
     """Add a revision for the deployment that `tx` holds, unless it repeats the previous one.
 
+    A repetition of a success gets a revision too if it has to wait for tasks, because it can fail.
     Returns its number. The previous revision gets its final outcome, and old revisions are deleted.
     """
     revision = new_stack_revision(spec, planned.config_ids, planned.secret_ids)
@@ -119,8 +121,9 @@ def record(
         is_bad = before[-1].outcome in {REVISION_OUTCOME_FAILED, REVISION_OUTCOME_SUPERSEDED}
         _close(tx.view, before[-1], ctx.now_ms)
         is_repeated = not (is_bad or changed) and _repeats(revision, before[-1], planned)
-        if is_repeated and not (
-            is_good(before[-1]) and _may_lack_nodes(tx.view, services, planned)
+        last = tx.view.stack_revisions.get(before[-1].id)
+        if is_repeated and (
+            is_open(last) or _has_converged(tx.view, services, planned, ctx.now_ms)
         ):
             return before[-1].number
         if not is_good(before[-1]) and has_same_manifest(revision, before[-1]):
@@ -128,6 +131,7 @@ def record(
         mark_rolled_back(before, request.revision)
         if request.rollback_on_failure:
             _plan_rollback(tx, revision, before[-1], services, planned)
+        _inherit_removed(revision, last)
     revision.id, revision.stack_id = ctx.ids.new_id(), stack.id
     revision.number, revision.reason = before[-1].number + 1 if before else 1, request.reason
     revision.requested_at_ms = request.waiting_since_ms
@@ -171,13 +175,23 @@ def _plan_rollback(
                 entry.kept_because = "the version before it had not succeeded"
     if not rollback.services:
         return
-    record_cron_jobs(tx, revision, view.stack_revisions.get(last.id), inherits=is_unfinished)
+    record_cron_jobs(tx, revision, view.stack_revisions.get(last.id), inherits=bool(inherited))
     jobs = {x.spec.name for x in map(view.services.get, planned.remove_services) if is_job(x)}
     unneeded = {("service", name) for name in jobs if not view.services.by("depends_on", name)}
     for change in (one for one in planned.changes if (one.kind, one.name) not in unneeded):
         is_removed = change.action == "removed" and change.kind in {"service", "route", "network"}
         rollback.is_one_way |= is_removed or (change.kind, change.action) == ("route", "updated")
         rollback.only_failed |= is_removed and not change.deferred
+
+
+def _inherit_removed(revision: StackRevision, last: StackRevision) -> None:
+    """Keep what returns if the repeated release fails its probation."""
+    if (
+        last.HasField("removed")
+        and is_same_release(revision, last)
+        and not revision.rollback.services
+    ):
+        revision.removed.CopyFrom(last.removed)
 
 
 def _restart_conversions(tx: Transaction) -> list[str]:
@@ -238,17 +252,13 @@ def _repeats(revision: StackRevision, last: StackRevision, planned: StackPlan) -
     return is_same or not (planned.update_services or planned.create_services)
 
 
-def _may_lack_nodes(view: View, services: list[Service], planned: StackPlan) -> bool:
-    """Return whether a deployment may fail for lack of a node, and so needs its own outcome."""
+def _has_converged(view: View, services: list[Service], planned: StackPlan, now_ms: int) -> bool:
+    """Return whether the services that a deployment waits for already have all their tasks."""
     names = {one.name for one in planned.changes if one.kind == "service"}
-    for row in (row for row in services if row.spec.name in names and phase(row).is_active):
-        is_started = phase(view.services.find(row.id) or row).is_stopped
-        if is_started and not all(map(is_schedulable, view.nodes)):
-            return True
-        slots = Replicas(row, view.tasks.by("service_id", row.id), view.nodes.by_id()).slots
-        if any(one.is_awaited and one.is_unplaced for one in slots):
-            return True
-    return False
+    by_name, nodes = {row.spec.name: row for row in services}, view.nodes.by_id()
+    awaited = (row for row in services if row.spec.name in names and phase(row).is_active)
+    replicas = (Replicas(row, view.tasks.by("service_id", row.id), nodes) for row in awaited)
+    return all(Convergence(x, now_ms, now_ms, by_name.get).assess() == SUCCEEDED for x in replicas)
 
 
 def find(view: View, stack: str, number: int) -> tuple[StackSpec, Mapping[str, str]]:

@@ -126,7 +126,8 @@ def test_these_start_a_stopped_stack(ok, swarm, command):
     ok(command)
     assert live(swarm) == {"web", "db", "agent"}
     assert not swarm.only("cron_jobs").stopped
-    assert (len(swarm.rows("stack_revisions")), len(tasks(swarm, "migrate"))) == (1, 1)
+    assert len(swarm.rows("stack_revisions")) == (2 if "deploy" in command else 1)
+    assert len(tasks(swarm, "migrate")) == 1
     ok("stack plan")
 
 
