@@ -293,6 +293,39 @@ def test_a_deployment_that_a_move_overtakes_does_not_return_to_the_old_copy(simu
     simulate(scenario)
 
 
+@pytest.mark.slow
+def test_a_directory_does_not_follow_a_service_that_no_longer_mounts_it(simulate):
+    async def scenario(shop):
+        await deploy(shop)
+        files(shop)["upload"] = b"task"
+        [old] = shop.tasks("shop_web")
+        text = web(f"deploy: {{placement: {{constraints: [node.id != {old.node_id}]}}}}")
+        await deploy(shop, text.replace("./conf", "./other"))
+        row = shop.swarm.newest_view().volumes.resolve(CONF)
+        assert (row.node_ids, row.HasField("move")) == ([old.node_id], False)
+
+    simulate(scenario)
+
+
+@pytest.mark.slow
+def test_a_rollback_finds_a_directory_whose_mount_was_dropped_during_a_move(simulate):
+    async def scenario(shop):
+        await deploy(shop)
+        files(shop)["upload"] = b"task"
+        store, draining = shop.swarm.stores()["m1"], asyncio.create_task(drain(shop))
+        await store.until(lambda view: any(row.move.id for row in view.volumes), ("volumes",))
+        await deploy(shop, "services: {web: {image: app}}")
+        await draining
+        assert not store.view.volumes.resolve(CONF).host_path.users
+        await shop.swarm.client().RollbackService(api.RollbackServiceRequest(service="shop_web"))
+        await shop.swarm.run_for(15)
+        [task] = filter(is_running, shop.tasks("shop_web"))
+        assert store.view.volumes.resolve(CONF).node_ids == [task.node_id]
+        assert "upload" in shop.swarm.hosts[task.node_id].runtime.directories[CONF]
+
+    simulate(scenario)
+
+
 def test_a_drain_overwrites_no_directory_and_then_stops_no_task(simulate):
     async def scenario(shop):
         await deploy(shop)

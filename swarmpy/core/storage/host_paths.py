@@ -27,7 +27,7 @@ from swarmpy.core.model.node import is_down, is_ready
 from swarmpy.core.model.service import rules_of
 from swarmpy.core.model.task import has_node, is_live, occupies_slot
 from swarmpy.core.model.template_text import is_template
-from swarmpy.core.model.volumes import VolumeLookup, is_bound
+from swarmpy.core.model.volumes import VolumeLookup, is_before_switch, is_bound
 from swarmpy.core.scheduler.constraint import matches
 from swarmpy.core.storage.model import (
     Data,
@@ -187,9 +187,15 @@ class _Locator:
             row.host_path.movable = self._is_movable(row)
         return self._rows
 
+    def _uses_of(self, row: Volume) -> list[PathUse]:
+        keys = ((one.workload, one.source) for one in row.host_path.users)
+        return [self._uses[key] for key in keys if key in self._uses]
+
     def _is_movable(self, row: Volume) -> bool:
         """Return whether it is in a stack's own directory, and no other mount or row overlaps."""
         path, users = row.host_path.path, {(x.workload, x.source) for x in row.host_path.users}
+        if not users <= self._uses.keys():
+            return row.host_path.movable  # a move has kept a former user
         has_files = any(self._uses[key].data.mount.project.HasField("secret") for key in users)
         is_own = stack_of(path) and {source for _, source in users} == {path}
         if not (is_own and is_bound(row) and (has_files or self._can_copy)):
@@ -214,6 +220,8 @@ class _Locator:
             use = self._uses.get((user.workload, user.source))
             if use is not None and user == use.entry:
                 continue
+            if use is None and is_before_switch(row.move):
+                continue  # the move must still hold its old tasks and redirect their mounts
             row.host_path.users.remove(user)
             if use is None or not is_bound(row) or not overlaps(use.data.path, row.host_path.path):
                 continue
@@ -239,13 +247,18 @@ class _Locator:
     def _ran_on(self, use: PathUse) -> list[str]:
         """Return the nodes of the tasks that have the mount, or else of the last one that had.
 
-        A removed node does not count, so that removing its row gives up the data.
+        A removed node does not count, so that removing its row gives up the data. Neither does
+        the node from which the directory has moved since.
         """
         running = {task.node_id for task in running_tasks(use) if occupies_slot(task)}
         ran = [
             one for one in use.workload.tasks() if one.status.started_at_ms and _has_mount(one, use)
         ]
-        return [key for key in sorted(running) or last_nodes(ran) if key in self._nodes]
+        rows = (row for row in self._rows if row.host_path.path == use.data.path)
+        moved = (row for row in rows if row.move.switched_at_ms)
+        left = {row.move.source_node_id for row in moved if row.move.target_node_id in row.node_ids}
+        last = (key for key in last_nodes(ran) if key not in left)
+        return [key for key in sorted(running) or last if key in self._nodes]
 
     def _row_for(self, use: PathUse, ran_on: Sequence[str], new: Iterable[PathUse]) -> Volume:
         path, eligible = use.data.path, self._eligible(use)
@@ -292,7 +305,7 @@ class _Locator:
         return next((key for key in (*only, *near) if key in eligible), "")
 
     def _can_join(self, row: Volume, use: PathUse) -> bool:
-        users = (self._uses[user.workload, user.source] for user in row.host_path.users)
+        users = self._uses_of(row)
         services = {one.key[0]: one.workload.service for one in (*users, use)}
         node = self._nodes.get(owner_id(row))
         is_allowed = node is None or node.id in self._eligible(use)
@@ -315,7 +328,7 @@ class _Locator:
         path, owner = row.host_path.path, self._nodes.get(owner_id(row))
         if row.host_path.unverified and (facts := self._facts(path, self._nodes)):
             row.host_path.unverified = False
-            uses = [self._uses[one.workload, one.source] for one in row.host_path.users]
+            uses = self._uses_of(row)
             found = [
                 classify(use.data.mount, use.data.policy, facts=facts.values()) for use in uses
             ]

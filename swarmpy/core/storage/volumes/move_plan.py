@@ -54,6 +54,7 @@ from swarmpy.core.storage.volumes.reattach import can_be_reattached, owner_id
 from swarmpy.core.storage.volumes.transfers import removal_command
 from swarmpy.errors import AlreadyExists, CannotBePlaced, InUse, SwarmPyError, WrongState
 from swarmpy.pb.objects_pb2 import CronJob, Node, Service, Task, Volume
+from swarmpy.pb.specs_pb2 import TaskSpec
 from swarmpy.pb.types_pb2 import AVAILABILITY_ACTIVE, TASK_STATE_PENDING
 from swarmpy.pb.volume_move_pb2 import MOVE_KIND_COPY, MOVE_KIND_FAILOVER, MoveKind, VolumeMove
 
@@ -363,10 +364,11 @@ def _templates(services: Iterable[Service], state: ClusterState) -> Iterator[Tas
 
 
 def _check_located(group: _Group) -> None:
-    """Raise InUse until `locate_paths` has seen new constraints, which may lead to another copy."""
-    rules = {one.service_name: all_constraints(one.spec) for one in group.templates}
+    """Raise InUse until `locate_paths` has seen new constraints or a dropped mount."""
+    specs = {one.service_name: one.spec for one in group.templates}
     for user in (user for row in group.volumes for user in row.host_path.users):
-        if user.workload in rules and rules[user.workload] != user.constraints[:]:
+        spec = specs.get(user.workload, TaskSpec())
+        if user.source not in mount_sources(spec) or all_constraints(spec) != user.constraints[:]:
             raise InUse(f"the placement of {user.workload} has just changed", remedy="try again")
 
 
