@@ -83,9 +83,13 @@ def assign_volumes(task: Task, rows: Iterable[Volume], others: Iterable[Task]) -
     own = [row for row in rows if _place(row)[:3] == slot and not row.removing]
     if not own:
         return
-    wanted = [one for one in others if one.slot == task.slot and is_live(one) and should_run(one)]
+    in_slot = [one for one in others if one.slot == task.slot]
+    wanted = [one for one in in_slot if is_live(one) and should_run(one)]
     in_use = {name for one in wanted for name in (one.id, *one.anonymous_volumes.values())}
-    for row in sorted(own, key=lambda row: row.anonymous.task_sequence):
+    # If both tasks of a start-first update restart at once, each version keeps its own volume.
+    version = task.service_id, task.spec_version
+    same = {one.id for one in in_slot if (one.service_id, one.spec_version) == version}
+    for row in sorted(own, key=lambda x: (x.anonymous.task_id in same, x.anonymous.task_sequence)):
         target = row.anonymous.target
         if may_mount(task.spec, target):
             is_free = in_use.isdisjoint((row.engine_name, row.anonymous.task_id))
