@@ -442,6 +442,51 @@ async def test_start_first_warns_and_keeps_the_old_anonymous_volume(scene):
     assert scene.files() == ROW
 
 
+@for_each("1 1 2 1", "12", "1 12")
+async def test_overlapping_versions_each_restart_on_their_own_anonymous_volume(scene, crashes):
+    def task_of(version):
+        [task] = (one for one in scene.tasks() if one.spec_version == int(version))
+        return task
+
+    def files(version):
+        task = task_of(version)
+        return scene.runtime(task.node_id).files_at(task.id, "/data")
+
+    await scene.apply(user(ANONYMOUS))
+    update = user(ANONYMOUS, version=2)
+    update.update.order, update.update.monitor_s = t.UPDATE_ORDER_START_FIRST, 40
+    update.update.failure_action = t.FAILURE_ACTION_CONTINUE
+    await scene.apply(update)
+    for version in "12":
+        files(version)[version] = b"row"
+    for together in crashes.split():
+        for task in map(task_of, together):
+            scene.runtime(task.node_id).kill(task.id)
+        await scene.swarm.run_for(5)
+        assert [list(files(version)) for version in "12"] == [["1"], ["2"]]
+    await scene.swarm.run_for(50)
+    await scene.apply(user(ANONYMOUS, version=3))
+    assert list(scene.files()) == ["2"]
+
+
+@for_each("stack", "service")
+async def test_a_risk_is_repeated_for_replicas_that_an_update_has_not_reached(scene, command):
+    await scene.apply(user("s_data", replicas=2))
+    slow = user("s_other", replicas=2)
+    slow.update.delay_s = 30
+    await scene.apply(slow)
+    for version, count in ((2, 1), (3, 0)):
+        spec, found = user("s_other", replicas=2, version=version), []
+        if command == "stack":
+            found.append(await scene.apply(spec))
+        else:
+            request = api.UpdateServiceRequest(service="s_db", spec=spec)
+            with call_warnings.handled_by(found.append):
+                await call_warnings.received(scene.swarm.client().UpdateService(request))
+        await scene.swarm.run_for(50)
+        assert "".join(found).count("stays in volume s_data") == count
+
+
 @simulated
 async def test_a_renamed_service_can_mount_the_anonymous_volume_that_the_warning_names(scene):
     await scene.apply(user(ANONYMOUS))

@@ -289,19 +289,7 @@ class Preview:
         kept, nodes = self._kept(), self._view.nodes.by_id()
         states = self._before, after, self._stored, self.find
         change = DataChange(*states, kept, nodes, self._updated, self._overlapping)
-        yield from (found := list(data_warnings(change)))
-        if behind := {row.spec.name: row for row in self._previous_versions()}:
-            risks = filter(is_risk, data_warnings(replace(change, before=self._before | behind)))
-            yield from (one for one in risks if one not in found)
-
-    def _previous_versions(self) -> Iterator[Service]:
-        """Yield the versions that an unfinished update has left running, with their own mounts."""
-        for row in self._before.values():
-            tasks = filter(is_live, self._view.tasks.by("service_id", row.id))
-            if row.previous_spec.name and not all(is_current_version(row, x) for x in tasks):
-                old = deepcopy(row)
-                old.spec.task.CopyFrom(row.previous_spec.task)
-                yield old
+        return _data_findings(self._view, change)
 
     def _kept(self) -> list[Volume]:
         """Return the stack's anonymous volumes, and its other data that no other stack uses."""
@@ -319,6 +307,20 @@ class Preview:
             if is_own and row.node_ids and not (row.removing or is_used or is_other_kind):
                 found.append(row)
         return found
+
+
+def _data_findings(view: View, change: DataChange) -> Iterator[Finding]:
+    """Yield `data_warnings`, and the risks for replicas that an unfinished update has left."""
+    yield from (found := list(data_warnings(change)))
+    behind = {}
+    for name, row in change.before.items():
+        tasks = filter(is_live, view.tasks.by("service_id", row.id))
+        if row.previous_spec.name and not all(is_current_version(row, x) for x in tasks):
+            behind[name] = deepcopy(row)
+            behind[name].spec.task.CopyFrom(row.previous_spec.task)
+    if behind:
+        risks = filter(is_risk, data_warnings(replace(change, before={**change.before, **behind})))
+        yield from (one for one in risks if one not in found)
 
 
 def _settings(spec: VolumeSpec) -> dict[str, object]:
@@ -351,5 +353,5 @@ def check_update(view: View, old: Service, new: Service) -> None:
                 warn(finding)
     anonymous = [row for row in rows if data_kind(row).is_anonymous]
     change = DataChange({name: old}, {name: new}, find, find, anonymous, nodes, [name])
-    for finding in data_warnings(change):
+    for finding in _data_findings(view, change):
         warn(finding)
