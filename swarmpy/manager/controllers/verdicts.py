@@ -6,7 +6,6 @@ from abc import abstractmethod
 from collections.abc import Iterable, Iterator, Sequence
 from copy import deepcopy
 from dataclasses import replace
-from functools import partial
 from typing import ClassVar
 
 from swarmpy.core.model.actions import NO_ACTION, Action, Decision, SetRevisionOutcome
@@ -25,6 +24,7 @@ from swarmpy.core.update import verdict
 from swarmpy.ids import IdSource
 from swarmpy.interfaces import Clock
 from swarmpy.manager.controllers.base import Controller
+from swarmpy.manager.queries.removed_services import is_successor
 from swarmpy.manager.queries.service_revisions import current_revision
 from swarmpy.manager.queries.service_status import service_lookup
 from swarmpy.manager.queries.stack_revisions import revisions_of, state_of, verdicts_of
@@ -131,14 +131,14 @@ class VerdictController(_OpenKeyController):
             self._neighbor_ids[key] = {one.replicas.service.id for one in found}
             return found
 
-        replicas, is_successor = lookup.replicas_of(service), partial(_is_successor, view, service)
+        replicas = lookup.replicas_of(service)
         decision = verdict.judge(
             revision,
             replicas,
             now_ms,
             find=lookup.find,
             neighbors=neighbors,
-            is_successor=is_successor,
+            is_successor=lambda: is_successor(view, service) or _takes_requests(view, service),
         )
         is_undecided = stored.outcome == REVISION_OUTCOME_IN_PROGRESS and not decision.actions
         until_ms = verdict.start_of(revision) + verdict.UNPLACED_MS
@@ -151,18 +151,14 @@ class VerdictController(_OpenKeyController):
         return decision
 
 
-def _is_successor(view: View, service: Service) -> bool:
-    """Return whether it takes the data or requests of a removed service that can still return."""
+def _takes_requests(view: View, service: Service) -> bool:
+    """Return whether it takes the requests of a removed service that can still return."""
     rows = [x for x in view.services.by("retiring_in", service.stack_id) if phase(x).is_retiring]
     routes = list(view.routes.by("stack_id", service.stack_id))
     for newest in revisions_of(view, service.stack_id)[-1:]:
         rows += newest.removed.services
         routes += newest.removed.routes
-    return any(
-        service.id in old.retirement.successors
-        or takes_requests(service.spec, old.spec.name, old.ports, routes)
-        for old in rows
-    )
+    return any(takes_requests(service.spec, old.spec.name, old.ports, routes) for old in rows)
 
 
 def _is_starting(task: Task | None) -> bool:

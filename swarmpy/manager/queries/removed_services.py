@@ -36,6 +36,14 @@ from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
 
 
+def is_successor(view: View, service: Service) -> bool:
+    """Return whether a removed service that can still return has stopped for this one."""
+    rows = [x for x in view.services.by("retiring_in", service.stack_id) if phase(x).is_retiring]
+    for revision in view.stack_revisions.by("stack_id", service.stack_id):
+        rows += revision.removed.services
+    return any(service.id in old.retirement.successors for old in rows)
+
+
 def store_outcome(tx: Transaction, action: SetRevisionOutcome, ids: IdSource, now_ms: int) -> None:
     with tx.stack_revisions.edit(action.revision_id) as revision:
         had_succeeded = revision.outcome == REVISION_OUTCOME_SUCCEEDED
