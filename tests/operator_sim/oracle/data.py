@@ -187,6 +187,10 @@ def _not_inherited(history: History, uses: list[Use], losses: list[Loss]) -> Ite
     for index, reader in enumerate(uses):
         at_s = reader.task.started_s
         before = [one for one in uses[:index] if one.writes_s and one.writes_s[0] < at_s]
+        # During a start-first update, a restarted task replaces the one of its own version.
+        rivals = {x.task.version for x in before if x.task.ended_s > at_s} - {reader.task.version}
+        if rivals and _is_restart(reader, uses[:index]):
+            before = [one for one in before if one.task.version not in rivals]
         if not before:
             continue
         # Of two tasks that overlap, an update keeps the later one unless that has ended first.
@@ -204,6 +208,8 @@ def _not_inherited(history: History, uses: list[Use], losses: list[Loss]) -> Ite
         heirs = [
             x for x in uses[:index] if x.task.started_s < earlier.task.ended_s < x.task.ended_s
         ]
+        # A task that only reads can still be using the writer's volume.
+        heirs += (x for x in uses[:index] if earlier.file in x.found and x.task.ended_s > at_s)
         is_updated = any(one.task.version != earlier.task.version for one in (reader, *heirs))
         if (is_updated or has_new_ports) and "start-first" in facts:
             codes.append("UpdateStartsEmpty")
@@ -218,6 +224,14 @@ def _not_inherited(history: History, uses: list[Use], losses: list[Loss]) -> Ite
                 codes.append("AnonymousVolume")
         message = f"{reader} found {found} of the {expected} records of {earlier}"
         yield _missing_data(history, earlier, reader, message, " ".join(codes))
+
+
+def _is_restart(use: Use, earlier: list[Use]) -> bool:
+    """Return whether its version was already in the slot when the running tasks started."""
+    running = [one.task for one in earlier if one.task.ended_s > use.task.started_s]
+    since_s = max(one.started_s for one in running)
+    own = (one.task for one in earlier if one.task.version == use.task.version)
+    return use.service.role == "server" and any(one.ended_s >= since_s for one in own)
 
 
 def _overlaps(use: Use, uses: list[Use]) -> bool:
@@ -376,11 +390,15 @@ def _other_data(history: History, uses: list[Use]) -> Iterator[Violation]:
 
 
 def _changed_at_s(history: History, earlier: Use, use: Use) -> float:
-    """A cron job's first run with an edited mount may come after further revisions."""
+    """A cron job's first run with an edited mount or name may come after further revisions."""
 
     def has_mount(file: File | None) -> bool:
         service = file and file.service(use.service.key)
-        return bool(service) and use.mount in service.mounts
+        return (
+            bool(service)
+            and use.mount in service.mounts
+            and (bool(use.mount.source) or service.name == use.service.name)
+        )
 
     at_s = use.task.started_s
     periods = history.between(earlier.task.started_s, at_s) if use.service.role == "cron" else ()
