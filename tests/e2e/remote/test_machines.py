@@ -388,7 +388,8 @@ def test_rm_and_add_finish_after_an_interruption_at_each_step(site):
         for step in steps:
             with laptop.start("machine", *arguments) as process:
                 read_until(process, step)
-                select.select([], [], [], 0.3)  # into the step
+                if step != "Draining":  # that can end at once, and the next step would be skipped
+                    select.select([], [], [], 0.3)  # into the step
                 os.killpg(process.pid, signal.SIGKILL)
         return laptop.swarmpy("machine", *arguments)
 
