@@ -258,15 +258,17 @@ def test_only_a_new_spec_runs_a_migration_again_and_the_revision_waits_for_it():
 
 @pytest.mark.sample(1)
 @pytest.mark.parametrize(
-    ("mount", "expected"),
+    "mount",
     [
-        (None, ["web:1"]),
-        ({"type": t.MOUNT_TYPE_BIND, "source": "/etc/web", "read_only": True}, ["web:1"]),
-        ({"type": t.MOUNT_TYPE_BIND, "source": "/srv/web"}, []),
-        ({"type": t.MOUNT_TYPE_VOLUME, "source": "data"}, []),
+        None,
+        {"type": t.MOUNT_TYPE_BIND, "source": "/etc/web", "read_only": True},
+        {"type": t.MOUNT_TYPE_BIND, "source": "/srv/web"},
+        {"type": t.MOUNT_TYPE_VOLUME, "source": "data"},
     ],
 )
-def test_the_previous_version_returns_if_a_failed_update_leaves_no_ready_task(mount, expected):
+def test_the_previous_version_returns_if_a_failed_update_leaves_no_ready_task(mount):
+    """The failed versions write nothing. test_fallback.py covers changed data."""
+
     def web(version, **behaviour):
         spec = spec_of("web", version, **behaviour)
         spec.task.containers[0].health_check.test.extend(["CMD", "true"])
@@ -278,10 +280,10 @@ def test_the_previous_version_returns_if_a_failed_update_leaves_no_ready_task(mo
         await s.deploy(web(1), wait_s=3)
         for version in (2, 3):
             await s.deploy(web(version, healthy_after_s=99, unhealthy_after_s=3), wait_s=10)
-            assert s.serving("web") == expected
+            assert s.serving("web") == ["web:1"]
             assert s.service("web").rollout.state == ROLLOUT_STATE_PAUSED
         await s.call("ResumeService", 10, service="shop_web")
-        assert s.serving("web") == expected
+        assert s.serving("web") == ["web:1"]
         await s.deploy(web(4), wait_s=5)
         assert s.serving("web") == ["web:4"]
         assert s.outcomes() == ["succeeded", "failed", "failed", "succeeded"]

@@ -102,9 +102,9 @@ def power_the_node_off_and_on(site, databases):
 
 def drain_the_node(site, databases):
     _, home, other = site.hosts
-    moving = [one for one in databases if one.stack in {"named", *ANONYMOUS}]
+    moving = [one for one in databases if one.stack in {"named", "relative", *ANONYMOUS}]
     waiting = [one for one in databases if one not in moving]
-    sources = [site.engine_volume(one.service) for one in moving]
+    sources = [site.engine_volume(one.service) for one in moving if one.stack != "relative"]
     with restarting_in_place(site, waiting, "after a drain"):
         site.swarmpy("node", "drain", "--force", home.name)
         try:
