@@ -194,6 +194,7 @@ def run_seeds(site, numbers):
             History(number, site.with_name(f"seed-{number}"), patch).run()
 
 
+@pytest.mark.timeout(600)
 @pytest.mark.parametrize("count", [18, pytest.param(600, marks=pytest.mark.long)])
 def test_edits_writes_crashes_and_rollbacks_lose_nothing_and_follow_no_link(site, count):
     run_seeds(site, range(count))
