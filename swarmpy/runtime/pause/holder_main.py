@@ -13,6 +13,7 @@ import signal
 import socket
 import sys
 import time
+from pathlib import Path
 
 PAUSED = "paused"
 FAILED, LIMIT_PASSED, NOT_RESUMED = 1, 3, 4
@@ -20,12 +21,20 @@ FAILED, LIMIT_PASSED, NOT_RESUMED = 1, 3, 4
 CALL_TIMEOUT_S = 30.0
 RESUME_ATTEMPTS = 60
 RESUME_RETRY_S = 1.0
+DEADLOCK_AFTER_S = 0.5
+FREEZE_POLL_S = 0.01
+CGROUP_ROOT = "/sys/fs/cgroup"
+FREEZERS = {
+    # control file: its values to thaw and to freeze, the status file, and its line when frozen
+    "freezer.state": ("THAWED", "FROZEN", "freezer.state", "FROZEN\n"),
+    "cgroup.freeze": ("0", "1", "cgroup.events", "frozen 1\n"),
+}
 
 
-def call(path: str, method: str, target: str) -> tuple[int, str]:
+def call(path: str, method: str, target: str, timeout_s: float = CALL_TIMEOUT_S) -> tuple[int, str]:
     """Return the status and body of the engine's response. Raises OSError."""
     with socket.socket(socket.AF_UNIX) as connection:
-        connection.settimeout(CALL_TIMEOUT_S)
+        connection.settimeout(timeout_s)
         connection.connect(path)
         connection.sendall(f"{method} {target} HTTP/1.0\r\nContent-Length: 0\r\n\r\n".encode())
         with connection.makefile("rb") as stream:
@@ -52,6 +61,56 @@ def change(path: str, target: str, *, pause: bool) -> None:
         raise OSError(body)
 
 
+class Freezer:
+    """The freezer of a cgroup of either version. Its methods raise OSError."""
+
+    def __init__(self, control: Path) -> None:
+        self._control = control
+        self._thawed, self._frozen, status, self._frozen_line = FREEZERS[control.name]
+        self._status = control.with_name(status)
+
+    def is_frozen(self) -> bool:
+        return self._frozen_line in self._status.read_text()
+
+    def thaw(self) -> None:
+        self._control.write_text(self._thawed)
+
+    def freeze(self) -> None:
+        deadline = time.monotonic() + CALL_TIMEOUT_S
+        while not self.is_frozen():
+            if time.monotonic() > deadline:
+                raise TimeoutError("its processes did not freeze")
+            self._control.write_text(self._frozen)
+            time.sleep(FREEZE_POLL_S)  # noqa: TID251  this program has no Clock
+
+
+def frozen_cgroup(container_id: str) -> Freezer | None:
+    files = Path(CGROUP_ROOT).glob(f"**/*{container_id}*/*")
+    freezers = (Freezer(file) for file in files if file.name in FREEZERS)
+    return next((one for one in freezers if one.is_frozen()), None)
+
+
+def finish_starting_execs(path: str, container_id: str) -> None:
+    """Thaw a container that was just paused until the engine responds. Raises OSError.
+
+    Docker Engine 20.10 holds a lock while it starts an exec or a health check. If the pause freezes
+    that start, the next inspection waits for the lock, and `unpause` waits for the inspection.
+    """
+    inspection = f"/containers/{container_id}/json"
+    try:
+        call(path, "GET", inspection, DEADLOCK_AFTER_S)
+    except TimeoutError:
+        if not (freezer := frozen_cgroup(container_id)):
+            return
+        freezer.thaw()
+        is_paused = True
+        try:
+            is_paused = '"Paused":true' in call(path, "GET", inspection)[1]
+        finally:
+            if is_paused:  # the engine can only unpause a frozen container
+                freezer.freeze()
+
+
 def resume(path: str, targets: list[str]) -> bool:
     """Return whether all were resumed. The engine may be restarting."""
     for _ in range(RESUME_ATTEMPTS):
@@ -73,6 +132,8 @@ def hold(path: str, targets: list[str], limit_s: float, signals: int) -> int:
     try:
         for target in targets:
             change(path, target, pause=True)
+            if path != "-":
+                finish_starting_execs(path, target)
         os.write(1, f"{PAUSED}\n".encode())
     except BrokenPipeError:
         return FAILED

@@ -5,7 +5,7 @@ import os
 import signal
 import sys
 from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import aclosing, closing
+from contextlib import aclosing, closing, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -141,3 +141,20 @@ async def test_the_next_daemon_resumes_what_a_killed_holder_left_paused(
     await runtime.describe()
     await runtime.close()
     assert not user.is_paused()
+
+
+async def test_a_command_that_starts_with_a_pause_does_not_prolong_it(user: User) -> None:
+    def run_command() -> None:
+        with suppress(docker.errors.APIError):  # refused if the pause came first
+            user.engine.exec_start(user.engine.exec_create(user.container_id, ["true"]))
+
+    async def run_command_after(delay_s: float) -> None:
+        await asyncio.sleep(delay_s)
+        await asyncio.to_thread(run_command)
+
+    for delay_ms in range(0, 100, 5):
+        command = asyncio.create_task(run_command_after(delay_ms / 1000))
+        async with user.runtime.paused([user.volume], 10):
+            assert user.is_paused()
+        await command
+        assert not user.is_paused()
