@@ -265,6 +265,7 @@ def test_the_terminal_runs_a_shell_in_the_chosen_container_and_resizes(page, cli
 
     page.get_by_label("Command").fill("sh -i")
     page.get_by_role("button", name="Connect").click()
+    expect(screen).not_to_contain_text("exit 3")  # the old terminal has a prompt too
     expect(screen).to_contain_text("#")
     page.keyboard.type("echo $$ >/tmp/pid; echo wri''tten\n")
     expect(screen).to_contain_text("written")
