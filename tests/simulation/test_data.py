@@ -442,7 +442,7 @@ async def test_start_first_warns_and_keeps_the_old_anonymous_volume(scene):
     assert scene.files() == ROW
 
 
-@for_each("1 1 2 1", "12", "1 12")
+@for_each("1 1 2 1", "12", "1 12", "pause 1", "pause 2", "pause 12")
 async def test_overlapping_versions_each_restart_on_their_own_anonymous_volume(scene, crashes):
     def task_of(version):
         [task] = (one for one in scene.tasks() if one.spec_version == int(version))
@@ -459,7 +459,9 @@ async def test_overlapping_versions_each_restart_on_their_own_anonymous_volume(s
     await scene.apply(update)
     for version in "12":
         files(version)[version] = b"row"
-    for together in crashes.split():
+    if crashes.startswith("pause"):
+        await scene.set_node(task_of("1").node_id, t.AVAILABILITY_PAUSE)
+    for together in crashes.removeprefix("pause").split():
         for task in map(task_of, together):
             scene.runtime(task.node_id).kill(task.id)
         await scene.swarm.run_for(5)
