@@ -59,6 +59,8 @@ class DnsClient:
         self._zone_sent = asyncio.Event()
         self._listening: dict[str, str] = {}
         self._kept: frozenset[str] | None = None
+        self._changing = asyncio.Lock()
+        """Keeps `serve` from recording a listener that `keep` has closed before the reply came."""
         link.restorers.append(self._restore)
 
     def install(self, book: Zone, pid_of: PidLookup | None = None) -> None:
@@ -68,16 +70,18 @@ class DnsClient:
     async def serve(self, network_id: str, address: str) -> str:
         if self._listening.get(network_id) == address:
             return ""
-        error, is_own = await self._link.call(lambda: protocol.ServeDns(network_id, address))
-        if is_own:
-            self._listening[network_id], self._kept = address, None
+        async with self._changing:
+            error, is_own = await self._link.call(lambda: protocol.ServeDns(network_id, address))
+            if is_own:
+                self._listening[network_id], self._kept = address, None
         return str(error)
 
     async def keep(self, network_ids: Collection[str]) -> None:
         if (kept := frozenset(network_ids)) != self._kept:
-            self._listening = {key: self._listening[key] for key in self._listening.keys() & kept}
-            self._kept = kept
-            await self._link.call(lambda: protocol.KeepDns(kept))
+            async with self._changing:
+                self._listening = {key: at for key, at in self._listening.items() if key in kept}
+                self._kept = kept
+                await self._link.call(lambda: protocol.KeepDns(kept))
 
     async def run(self) -> None:
         """Follow the processes of tasks with their own DNS servers, until cancelled."""
