@@ -23,6 +23,8 @@ RESUME_ATTEMPTS = 60
 RESUME_RETRY_S = 1.0
 DEADLOCK_AFTER_S = 0.5
 FREEZE_POLL_S = 0.01
+FREEZE_TIMEOUTS_S = (0.2, 0.2, 0.5, 1.0, 2.0, 4.0, 8.0)
+THAWED_S = 0.1
 CGROUP_ROOT = "/sys/fs/cgroup"
 FREEZERS = {
     # control file: its values to thaw and to freeze, the status file, and its line when frozen
@@ -72,22 +74,35 @@ class Freezer:
     def is_frozen(self) -> bool:
         return self._frozen_line in self._status.read_text()
 
+    def is_thawed(self) -> bool:
+        """A cgroup that is still freezing is neither thawed nor frozen."""
+        return self._control.read_text().strip() == self._thawed
+
     def thaw(self) -> None:
         self._control.write_text(self._thawed)
 
     def freeze(self) -> None:
-        deadline = time.monotonic() + CALL_TIMEOUT_S
-        while not self.is_frozen():
-            if time.monotonic() > deadline:
-                raise TimeoutError("its processes did not freeze")
-            self._control.write_text(self._frozen)
-            time.sleep(FREEZE_POLL_S)  # noqa: TID251  this program has no Clock
+        """Leaves the cgroup thawed if it fails, because runc waits forever for a freezing one.
+
+        In cgroup v1, a thread that waits for a frozen one, as in `execve`, cannot freeze.
+        It can finish while the cgroup is thawed between two attempts.
+        """
+        for timeout_s in FREEZE_TIMEOUTS_S:
+            deadline = time.monotonic() + timeout_s
+            while time.monotonic() < deadline:
+                self._control.write_text(self._frozen)
+                time.sleep(FREEZE_POLL_S)  # noqa: TID251  this program has no Clock
+                if self.is_frozen():
+                    return
+            self.thaw()
+            time.sleep(THAWED_S)  # noqa: TID251
+        raise TimeoutError("its processes did not freeze")
 
 
 def frozen_cgroup(container_id: str) -> Freezer | None:
     files = Path(CGROUP_ROOT).glob(f"**/*{container_id}*/*")
     freezers = (Freezer(file) for file in files if file.name in FREEZERS)
-    return next((one for one in freezers if one.is_frozen()), None)
+    return next((one for one in freezers if not one.is_thawed()), None)
 
 
 def finish_starting_execs(path: str, container_id: str) -> None:
