@@ -154,14 +154,15 @@ def test_dns_follows_scaling(swarm: LocalSwarm) -> None:
 def test_dns_works_without_managers_and_stateful_names_work_without_any_daemon(
     swarm: LocalSwarm,
 ) -> None:
-    client, before = container(swarm, "shop_client"), addresses_of(swarm, "shop_web")
+    client = container(swarm, "shop_client")
     [own] = [task for task in swarm.tasks("shop_db") if task["name"] == "shop_db-0"]
     victims = [
         task for task in swarm.tasks("shop_web") if task["node_id"] != swarm.nodes[0].node_id
     ]
+    alive = [task["addresses"][0]["address"].partition("/")[0] for task in victims]
     swarm.kill(1)
-    until(lambda: resolve(client, "tasks.web") == before, SOON_S, "another node responds")
-    gone = victims[0]["addresses"][0]["address"].partition("/")[0]
+    until(lambda: resolve(client, "tasks.web") == sorted(alive), SOON_S, "another node responds")
+    gone = alive[0]
     docker("kill", *docker("ps", "-q", "--filter", f"label=swarmpy.task={victims[0]['id']}"))
     until(lambda: gone not in resolve(client, "tasks.web"), SOON_S, "the task is not in DNS")
     swarm.kill(2, 3)
