@@ -10,7 +10,13 @@ from pathlib import Path
 import pytest
 
 ROOT = Path(__file__).parents[2]
-RELEASES = {"0.1.0": "cd7383c", "0.2.0": "1ce1a172", "0.3.0": "629514db", "0.4.0": "62900958"}
+RELEASES = {
+    "0.1.0": "cd7383c",
+    "0.2.0": "1ce1a172",
+    "0.3.0": "629514db",
+    "0.4.0": "62900958",
+    "0.5.0": "dcce9133",
+}
 """The commit of each release, oldest first."""
 FIRST, *_, LATEST = RELEASES
 NO_HISTORY = "the release is not in this checkout's git history"

@@ -427,6 +427,10 @@ RELEASE_0_4: Final = RELEASE_0_3 | {
     "partial-deployments", "pool-lists", "scoped-logins", "stack-directories", "stopped-services",
     "tmpfs-options",
 }  # fmt: skip
+RELEASE_0_5: Final = RELEASE_0_4 | {
+    "data-watch", "delivered-files", "deployment-messages", "git-builds", "git-settings",
+    "planned-reboots", "public-addresses", "route-claims", "stack-backups",
+}  # fmt: skip
 """What the later releases advertise. These sets never change either."""
 MINIMUM: Final = RELEASE_0_4
 """What the oldest release has that may be in a swarm with this version.
