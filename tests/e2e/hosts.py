@@ -59,6 +59,22 @@ def run_detached(argv: Sequence[str], log: Path, **environment: str) -> None:
         )
 
 
+def _create_mount_namespace(file: Path) -> None:
+    """Create a private mount namespace that lasts as long as it is mounted on `file`.
+
+    The kernel mounts a namespace only in one with a lower id. Linux 6.18 gives each processor its
+    own range of ids, so only some processors yield an id above that of the current namespace.
+    """
+    file.touch()
+    unshare = ("unshare", f"--mount={file}", "--propagation", "private", "true")
+    *others, last = sorted(os.sched_getaffinity(0))
+    for processor in others:
+        with contextlib.suppress(RuntimeError):
+            run("taskset", "--cpu-list", str(processor), *unshare)
+            return
+    run("taskset", "--cpu-list", str(last), *unshare)
+
+
 @dataclass(frozen=True, slots=True)
 class Host:
     """One test host. `number` starts at 1."""
@@ -126,10 +142,10 @@ class Host:
         run("ip", "-n", self.namespace, "route", "add", "default", "via", f"{NET}.1")
         run("ip", "netns", "exec", self.namespace, "sysctl", "-qw", *BOOT_SYSCTLS)
         (self.root / "run-docker").mkdir(parents=True)
-        self._mounts.touch()
-        run("unshare", f"--mount={self._mounts}", "--propagation", "private", "sh", "-c",
-            f"mkdir -p /run/docker && mount --bind {self.root}/run-docker /run/docker"
-            " && mount -t tmpfs tmpfs /run/netns")  # fmt: skip
+        _create_mount_namespace(self._mounts)
+        self.exec("mkdir", "-p", "/run/docker")
+        self.exec("mount", "--bind", str(self.root / "run-docker"), "/run/docker")
+        self.exec("mount", "-t", "tmpfs", "tmpfs", "/run/netns")
 
     def mount_own_directory(self, path: str) -> None:
         """Cover an existing directory with one that only this host sees. It starts empty."""
