@@ -7,7 +7,6 @@ import re
 from collections.abc import Collection, Iterable, Sequence
 from typing import Final
 
-from swarmpy.core.cluster.capabilities import GIT_BUILDS, has_capability
 from swarmpy.core.container.images import DOCKER_HUB
 from swarmpy.core.container.platforms import has_engine
 from swarmpy.core.model.events import node_display_name
@@ -57,7 +56,6 @@ def _obstacle(node: Node) -> str:
         (_label(node) == "false", f"it has the label {LABEL}=false"),
         (not is_ready(node) or task_obstacle(node), "it is not ready"),
         (not has_engine(node), "it has no container engine"),
-        (not has_capability(node, GIT_BUILDS), "it runs an older version"),
         (not is_active(node) and _label(node) != "true", "it is paused or drained"),
         (node.status.memory_pressure, "it is low on memory"),
         (node.status.disk_pressure, "it is low on disk space"),

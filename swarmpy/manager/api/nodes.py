@@ -6,7 +6,6 @@ import asyncio
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 
-from swarmpy.core.cluster.capabilities import PUBLIC_ADDRESSES, require_capability
 from swarmpy.core.model.actions import EndReboot, Evict
 from swarmpy.core.model.events import node_display_name
 from swarmpy.core.model.volumes import local_data_warnings
@@ -177,7 +176,6 @@ class Nodes:
                 node.spec.role = request.role or node.spec.role
                 node.spec.name = request.name if request.HasField("name") else node.spec.name
                 if request.HasField("public_address"):
-                    require_capability([found], PUBLIC_ADDRESSES)  # for its certificates
                     node.spec.public_address = request.public_address.lower()
                 node.spec.labels.update(request.labels_add)
                 for name in request.labels_remove:

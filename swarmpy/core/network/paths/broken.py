@@ -71,7 +71,7 @@ def unobserved_paths(nodes: Mapping[str, Node]) -> str:
     if not ids or len(nodes) == 1:
         return ""
     return (
-        f"broken paths to {_names(ids, nodes)} may go unnoticed; probes need release 0.4, an IPv4 "
+        f"broken paths to {_names(ids, nodes)} may go unnoticed; probes need an IPv4 "
         "node address and replies to ICMP echo"
     )
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
-from swarmpy.core.cluster.capabilities import STACK_BACKUPS, require_capability
 from swarmpy.core.model.events import node_name, removal_commands
 from swarmpy.core.model.node import is_ready, is_schedulable
 from swarmpy.core.model.volumes import (
@@ -124,8 +123,6 @@ def _ready(volume: Volume, node: Node) -> Node:
             remedy="start the node; if it and its data are permanently lost, run "
             f"{removal_commands(node)}, and restore a backup on another node",
         )
-    if data_kind(volume).is_host_path:
-        require_capability([node], STACK_BACKUPS)
     return node
 
 
