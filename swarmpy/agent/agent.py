@@ -31,6 +31,7 @@ from swarmpy.agent.network.routes import RouteSync
 from swarmpy.agent.network.task_ports import TaskPortRoutes
 from swarmpy.agent.offline.files import AssignmentFiles
 from swarmpy.agent.offline.gate import AWAITING_LEADER, OfflineGate
+from swarmpy.agent.offline.health import OfflineHealth
 from swarmpy.agent.offline.keeper import AssignmentKeeper
 from swarmpy.agent.pressure_watch import FaultSource, MemoryReader, PressureWatch
 from swarmpy.agent.reporter import Reporter
@@ -382,9 +383,11 @@ class Agent:
         assert routes.task_ports is not None
         files = AssignmentFiles(self.disk, self.directory, self.seal)
         keeper = AssignmentKeeper(self.node_id, files, context, worker, self.membership)
+        health = OfflineHealth(context, worker, self.membership, components.disk)
         async with TaskGroup() as group:
             group.create_task(worker.run(), name="worker")
             group.create_task(keeper.run(), name="stored assignments")
+            group.create_task(health.run(), name="offline health")
             if context.leases is not None:
                 group.create_task(context.leases.run(), name="leases")
             group.create_task(overlays.run(), name="overlays")
@@ -407,7 +410,7 @@ class Agent:
                 overlays,
                 keeper,
                 dns,
-                node_endpoints=self._node_endpoints(),
+                node_endpoints=lambda: [*self._node_endpoints(), *health.announcements()],
             )
             group.create_task(gossip_sync.run(), name="gossip sync")
             if dns is not None:

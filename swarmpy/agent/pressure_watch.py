@@ -54,6 +54,12 @@ class PressureWatch:
                 return now
             await self._clock.sleep(INTERVAL_S)
 
+    async def can_start_tasks(self) -> bool:
+        """Check the node now, and return whether it has disk space and no blocking fault."""
+        await self._check()
+        faults = (fault for source in self._fault_sources for fault in source())
+        return not self._pressure and not any(fault.blocks_tasks for fault in faults)
+
     async def _check(self) -> None:
         try:
             space = await self._runtime.disk()

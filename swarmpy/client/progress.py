@@ -8,7 +8,12 @@ from dataclasses import dataclass, field
 from swarmpy.client.cache import ObjectCache
 from swarmpy.core.findings.causes import warnings_of
 from swarmpy.core.model.canary import describe_phase
-from swarmpy.core.model.events import node_name, task_name, termination_reason
+from swarmpy.core.model.events import (
+    describe_failing_check,
+    node_name,
+    task_name,
+    termination_reason,
+)
 from swarmpy.core.model.service import (
     SETTLED_ROLLOUT_STATES,
     dependency_wait,
@@ -235,7 +240,7 @@ def progress_of(
         else wait.failed_task_id or failing_task_id(replicas.all_tasks, asked_spec_version),
         is_job=is_job(service),
         hint=replicas.restart_hint,
-        warnings=tuple(sorted({text for one in updated for text in warnings_of(one.task.status)})),
+        warnings=tuple(sorted({text for one in updated for text in _warnings(one)})),
     )
 
 
@@ -277,6 +282,16 @@ def _reason(replica: Replica, nodes: Mapping[str, Node]) -> str:
         return f"the node {node_name(nodes.get(task.node_id), task.node_id)} is down"
     if is_terminated(task):
         return termination_reason(task)
+    if failure := describe_failing_check(task.status):
+        return failure
     crashes = replica.crashes()  # the latest explains why this task is starting
     last_failure = BEFORE + termination_reason(crashes[-1]) if crashes else ""
     return task.status.error or last_failure or task.status.message
+
+
+def _warnings(replica: Replica) -> list[str]:
+    status = replica.task.status
+    warnings = warnings_of(status)
+    if status.failing_checks and replica.is_converged and replica.task.health_rule.is_waived:
+        warnings.append("its health check is ignored, because the previous version never passed it")
+    return warnings

@@ -16,6 +16,7 @@ from swarmpy.client.services import ServiceCalls
 from swarmpy.client.stacks import StackCalls
 from swarmpy.client.streams import Changes, StreamCalls
 from swarmpy.core.model.service import phase
+from swarmpy.core.model.slots import SlotKey, slot_key
 from swarmpy.core.model.standby import conversion_failure, conversion_progress
 from swarmpy.core.model.task import is_live
 from swarmpy.core.status.replicas import Replicas, failing_task_id
@@ -50,7 +51,7 @@ from swarmpy.pb.objects_pb2 import (
     Task,
     Volume,
 )
-from swarmpy.pb.types_pb2 import TaskState
+from swarmpy.pb.types_pb2 import TASK_STATE_STARTING, TaskState
 from swarmpy.rpc.call_warnings import warn
 
 Asked: TypeAlias = Service | DeployStackResponse | GetStackResponse | SetStoppedResponse
@@ -135,6 +136,7 @@ class WaitCalls(StreamCalls, ServiceCalls, StackCalls):
                 rollout is paused.
             RolledBack: an update failed and was rolled back.
             TimedOut: the services have not converged after `timeout_s`, plus their canaries' time.
+                The default is also extended by the time that health checks allow for a start.
             StateConflict: another change replaced the deployment before it had succeeded.
             NotFound: a service was removed during the wait.
         """
@@ -152,11 +154,11 @@ class WaitCalls(StreamCalls, ServiceCalls, StackCalls):
         tables += ["volumes"] if target.volume_versions else []
         watch = self.watch(tables, service=target.service, stack=target.stack, outcomes=outcomes)
         limits = Limits(timeout_s + target.canary_s, unplaced_s, steady_s)
-        give_up_at = asyncio.get_running_loop().time() + limits.timeout_s
+        deadline = _Deadline(limits.timeout_s, is_default=timeout_s == WAIT_S)
         async with (
             self._reporting_outages(target),
             aclosing(watch) as changes,
-            aclosing(_watch_progress(target, changes, limits, give_up_at)) as updates,
+            aclosing(_watch_progress(target, changes, limits, deadline)) as updates,
         ):
             async for progress in updates:
                 yield progress
@@ -167,16 +169,16 @@ class WaitCalls(StreamCalls, ServiceCalls, StackCalls):
                 raise _stored_failure(target.stored, Progress(()))
             if target.stored.outcome != REVISION_OUTCOME_IN_PROGRESS or target.has_stopped:
                 return
-            if asyncio.get_running_loop().time() >= give_up_at:
+            if asyncio.get_running_loop().time() >= deadline.at:
                 raise _wait_error(Progress(()), limits)
 
     @asynccontextmanager
     async def _reporting_outages(self, target: _WaitTarget) -> AsyncIterator[None]:
-        """After a failure in the block, warn of each service that its data keeps down."""
+        """After a failure in the block, warn of each service that keeps its failed version."""
         try:
             yield
         except (Unhealthy, RolledBack, CannotBePlaced):
-            from swarmpy.core.status.fallback import is_undecided, stays_down  # noqa: PLC0415
+            from swarmpy.core.status.fallback import aftermath, is_undecided  # noqa: PLC0415
 
             cache, services = ObjectCache(), []
             tables = ("services", "tasks", "nodes")
@@ -192,7 +194,7 @@ class WaitCalls(StreamCalls, ServiceCalls, StackCalls):
                         ]
                         if not any(map(is_undecided, services)):
                             break
-            for finding in filter(None, map(stays_down, services)):
+            for finding in filter(None, map(aftermath, services)):
                 warn(finding)
             raise
 
@@ -258,6 +260,30 @@ def _occupied_stacks(cache: ObjectCache) -> set[str]:
     used = {row.stack_id for row in workloads if not row.standalone}
     stacks = cache.tables["stacks"].values()
     return {row.name for row in stacks if row.removing or row.source or row.id in used}
+
+
+class _Deadline:
+    """The end of a wait. By default, it leaves each replica the time that its check allows."""
+
+    def __init__(self, timeout_s: float, *, is_default: bool) -> None:
+        self.timeout_s = timeout_s
+        self._started_at = asyncio.get_running_loop().time()
+        self._is_default = is_default
+        self._counted: set[tuple[str, SlotKey]] = set()
+
+    @property
+    def at(self) -> float:
+        return self._started_at + self.timeout_s
+
+    def extend(self, tasks: Iterable[Task]) -> None:
+        for task in tasks if self._is_default else ():
+            if task.status.state != TASK_STATE_STARTING or not task.status.check_time_s:
+                continue
+            if (replica := (task.service_id, slot_key(task))) not in self._counted:
+                self._counted.add(replica)
+                elapsed_s = asyncio.get_running_loop().time() - self._started_at
+                needed_s = max(task.status.check_time_s, WAIT_S) + _FALLBACK_S
+                self.timeout_s = max(self.timeout_s, round(elapsed_s + needed_s))
 
 
 class _WaitTarget:
@@ -409,16 +435,17 @@ class _WaitTarget:
 
 
 async def _watch_progress(
-    target: _WaitTarget, changes: AsyncIterator[Changes], limits: Limits, give_up_at: float
+    target: _WaitTarget, changes: AsyncIterator[Changes], limits: Limits, deadline: _Deadline
 ) -> AsyncGenerator[Progress, None]:
     """While the leader reports an open or failed revision, the progress decides nothing."""
     done_at = unplaced_at = inf
     cache, was_open = ObjectCache(), False
     progress: Progress | None = None
-    while (batch := await _next(changes, min(give_up_at, done_at, unplaced_at))) is not None:
+    while (batch := await _next(changes, min(deadline.at, done_at, unplaced_at))) is not None:
         cache.take(batch)
         if not target.caught_up(cache):
             continue
+        deadline.extend(cache.tasks.values())
         target.read_outcome(cache.tables["stack_revisions"].values(), is_optional=True)
         if target.is_replaced(cache) and not target.stored.rollback.is_running:
             return
@@ -443,6 +470,7 @@ async def _watch_progress(
     if progress is not None and target.stored.outcome == REVISION_OUTCOME_FAILED:
         raise _stored_failure(target.stored, progress, target.volumes(cache))
     if done_at == inf:
+        limits = replace(limits, timeout_s=deadline.timeout_s)
         raise _wait_error(progress, limits, is_unplaced=unplaced_at < inf)
 
 

@@ -10,7 +10,7 @@ from typing import Literal, NamedTuple, TypeAlias
 
 from swarmpy.core.container.messages import describe_exit_code
 from swarmpy.core.model.enums import enum_value_name
-from swarmpy.core.model.events import task_name, termination_reason
+from swarmpy.core.model.events import describe_failing_check, task_name, termination_reason
 from swarmpy.core.model.node import is_down, is_drained, is_ready, task_obstacle
 from swarmpy.core.model.pod import crash_loop_message
 from swarmpy.core.model.requests import reservations_of
@@ -56,6 +56,7 @@ _TONES: dict[ServiceState, Tone] = {
     ServiceState.BLOCKED: "bad",
     ServiceState.FAILING: "bad",
     ServiceState.PENDING: "warn",
+    ServiceState.UNHEALTHY: "warn",
     ServiceState.NOT_READY: "warn",
     ServiceState.UPDATE_PAUSED: "warn",
     ServiceState.ROLLED_BACK: "warn",
@@ -99,6 +100,12 @@ def task_status(state: SwarmState, task: Task) -> Status:
         return Status("stopping", "neutral", task.eviction.reason)
     if task.status.containers and (message := crash_loop_message(task.status.containers)):
         return Status("crash loop", "bad", message)
+    return _readiness_status(task)
+
+
+def _readiness_status(task: Task) -> Status:
+    if failure := describe_failing_check(task.status):
+        return Status("unhealthy", "warn", failure)
     if task.status.state != TASK_STATE_RUNNING:
         return _starting_status(task)
     return Status("not ready", "warn", task.status.message) if task.status.unready else RUNNING

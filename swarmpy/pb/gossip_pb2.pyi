@@ -12,6 +12,7 @@ from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
 from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
+from swarmpy.pb import health_pb2 as _health_pb2
 from swarmpy.pb import types_pb2 as _types_pb2
 import builtins as _builtins
 import sys
@@ -202,6 +203,7 @@ class GossipEndpoint(_message.Message):
     VXLAN_ADDRESS_FIELD_NUMBER: _builtins.int
     NAME_FIELD_NUMBER: _builtins.int
     TUNNEL_KEY_FIELD_NUMBER: _builtins.int
+    REPLICA_FIELD_NUMBER: _builtins.int
     network_id: _builtins.str
     task_id: _builtins.str
     owner_id: _builtins.str
@@ -222,6 +224,10 @@ class GossipEndpoint(_message.Message):
     def version(self) -> Global___GossipVersion: ...
     @_builtins.property
     def ports(self) -> _containers.RepeatedCompositeFieldContainer[_types_pb2.PortBinding]: ...
+    @_builtins.property
+    def replica(self) -> _health_pb2.ReplicaHealth:
+        """announced by a node without a leader"""
+
     def __init__(
         self,
         *,
@@ -237,10 +243,11 @@ class GossipEndpoint(_message.Message):
         vxlan_address: _builtins.str = ...,
         name: _builtins.str = ...,
         tunnel_key: _builtins.bytes = ...,
+        replica: _health_pb2.ReplicaHealth | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["version", b"version"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["replica", b"replica", "version", b"version"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "health", b"health", "name", b"name", "network_id", b"network_id", "owner_id", b"owner_id", "ports", b"ports", "removed", b"removed", "service_id", b"service_id", "task_id", b"task_id", "tunnel_key", b"tunnel_key", "version", b"version", "vxlan_address", b"vxlan_address"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "health", b"health", "name", b"name", "network_id", b"network_id", "owner_id", b"owner_id", "ports", b"ports", "removed", b"removed", "replica", b"replica", "service_id", b"service_id", "task_id", b"task_id", "tunnel_key", b"tunnel_key", "version", b"version", "vxlan_address", b"vxlan_address"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

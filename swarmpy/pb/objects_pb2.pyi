@@ -15,6 +15,7 @@ from swarmpy.pb import backups_pb2 as _backups_pb2
 from swarmpy.pb import binds_pb2 as _binds_pb2
 from swarmpy.pb import causes_pb2 as _causes_pb2
 from swarmpy.pb import dashboard_pb2 as _dashboard_pb2
+from swarmpy.pb import health_pb2 as _health_pb2
 from swarmpy.pb import http_pb2 as _http_pb2
 from swarmpy.pb import images_pb2 as _images_pb2
 from swarmpy.pb import reboot_pb2 as _reboot_pb2
@@ -2163,6 +2164,8 @@ class TaskStatus(_message.Message):
     HOST_SHUTDOWN_FIELD_NUMBER: _builtins.int
     DATA_CHECK_FIELD_NUMBER: _builtins.int
     DATA_CHANGES_FIELD_NUMBER: _builtins.int
+    FAILING_CHECKS_FIELD_NUMBER: _builtins.int
+    CHECK_TIME_S_FIELD_NUMBER: _builtins.int
     state: _types_pb2.TaskState.ValueType
     """observed; written from the agent's reports only"""
     since_ms: _builtins.int
@@ -2196,6 +2199,8 @@ class TaskStatus(_message.Message):
     host_shutdown: _builtins.bool
     """its node stopped its latest run because the host was shutting down"""
     data_check: Global___DataCheck.ValueType
+    check_time_s: _builtins.float
+    """how long its health check lets it start; 0 without one"""
     @_builtins.property
     def ports(self) -> _containers.RepeatedCompositeFieldContainer[_types_pb2.PortBinding]: ...
     @_builtins.property
@@ -2236,6 +2241,10 @@ class TaskStatus(_message.Message):
     def data_changes(self) -> Global___DataChanges:
         """the result of that check"""
 
+    @_builtins.property
+    def failing_checks(self) -> _containers.RepeatedCompositeFieldContainer[_health_pb2.FailingCheck]:
+        """only with a health rule; never-passed ones first"""
+
     def __init__(
         self,
         *,
@@ -2268,10 +2277,12 @@ class TaskStatus(_message.Message):
         host_shutdown: _builtins.bool = ...,
         data_check: Global___DataCheck.ValueType = ...,
         data_changes: Global___DataChanges | None = ...,
+        failing_checks: _abc.Iterable[_health_pb2.FailingCheck] | None = ...,
+        check_time_s: _builtins.float = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["data_changes", b"data_changes", "listening", b"listening", "offline_restarts", b"offline_restarts"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["accepted_at_ms", b"accepted_at_ms", "cause", b"cause", "container_id", b"container_id", "containers", b"containers", "data_changes", b"data_changes", "data_check", b"data_check", "error", b"error", "exit_code", b"exit_code", "exited", b"exited", "has_anonymous_volumes", b"has_anonymous_volumes", "has_health_check", b"has_health_check", "host_shutdown", b"host_shutdown", "image_digests", b"image_digests", "listening", b"listening", "loopback_targets", b"loopback_targets", "memory_kill_container", b"memory_kill_container", "memory_kill_ms", b"memory_kill_ms", "message", b"message", "offline_restarts", b"offline_restarts", "ports", b"ports", "readiness_since_ms", b"readiness_since_ms", "since_ms", b"since_ms", "started_at_ms", b"started_at_ms", "state", b"state", "unready", b"unready", "volume_error", b"volume_error", "volume_identities", b"volume_identities", "warning_causes", b"warning_causes", "warnings", b"warnings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["accepted_at_ms", b"accepted_at_ms", "cause", b"cause", "check_time_s", b"check_time_s", "container_id", b"container_id", "containers", b"containers", "data_changes", b"data_changes", "data_check", b"data_check", "error", b"error", "exit_code", b"exit_code", "exited", b"exited", "failing_checks", b"failing_checks", "has_anonymous_volumes", b"has_anonymous_volumes", "has_health_check", b"has_health_check", "host_shutdown", b"host_shutdown", "image_digests", b"image_digests", "listening", b"listening", "loopback_targets", b"loopback_targets", "memory_kill_container", b"memory_kill_container", "memory_kill_ms", b"memory_kill_ms", "message", b"message", "offline_restarts", b"offline_restarts", "ports", b"ports", "readiness_since_ms", b"readiness_since_ms", "since_ms", b"since_ms", "started_at_ms", b"started_at_ms", "state", b"state", "unready", b"unready", "volume_error", b"volume_error", "volume_identities", b"volume_identities", "warning_causes", b"warning_causes", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2860,6 +2871,7 @@ class Task(_message.Message):
     DATA_WATCH_FIELD_NUMBER: _builtins.int
     SKIPS_IMAGE_HEALTH_CHECK_FIELD_NUMBER: _builtins.int
     NEEDS_FIELD_NUMBER: _builtins.int
+    HEALTH_RULE_FIELD_NUMBER: _builtins.int
     FALLBACK_PORT_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     version: _builtins.int
@@ -3026,6 +3038,10 @@ class Task(_message.Message):
     def needs(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The services that it depends on, also indirectly. Set only in assignments"""
 
+    @_builtins.property
+    def health_rule(self) -> _health_pb2.HealthRule:
+        """set if its service has replace_unhealthy"""
+
     def __init__(
         self,
         *,
@@ -3090,11 +3106,12 @@ class Task(_message.Message):
         data_watch: Global___DataWatch | None = ...,
         skips_image_health_check: _builtins.bool = ...,
         needs: _abc.Iterable[_builtins.str] | None = ...,
+        health_rule: _health_pb2.HealthRule | None = ...,
         fallback_port: _builtins.int | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_drain_timeout_s", b"_drain_timeout_s", "_fallback_port", b"_fallback_port", "_offline_restart_ban", b"_offline_restart_ban", "data_watch", b"data_watch", "drain_timeout_s", b"drain_timeout_s", "eviction", b"eviction", "fallback_port", b"fallback_port", "metadata", b"metadata", "offline_restart_ban", b"offline_restart_ban", "one_off", b"one_off", "pod", b"pod", "previous", b"previous", "previous_listening", b"previous_listening", "spec", b"spec", "status", b"status"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_drain_timeout_s", b"_drain_timeout_s", "_fallback_port", b"_fallback_port", "_offline_restart_ban", b"_offline_restart_ban", "data_watch", b"data_watch", "drain_timeout_s", b"drain_timeout_s", "eviction", b"eviction", "fallback_port", b"fallback_port", "health_rule", b"health_rule", "metadata", b"metadata", "offline_restart_ban", b"offline_restart_ban", "one_off", b"one_off", "pod", b"pod", "previous", b"previous", "previous_listening", b"previous_listening", "spec", b"spec", "status", b"status"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_drain_timeout_s", b"_drain_timeout_s", "_fallback_port", b"_fallback_port", "_offline_restart_ban", b"_offline_restart_ban", "addresses", b"addresses", "anonymous_volumes", b"anonymous_volumes", "awaited_ports", b"awaited_ports", "bound_by", b"bound_by", "created_at_ms", b"created_at_ms", "data_watch", b"data_watch", "desired_state", b"desired_state", "drain_s", b"drain_s", "drain_timeout_s", b"drain_timeout_s", "environment", b"environment", "eviction", b"eviction", "fallback_port", b"fallback_port", "hostname", b"hostname", "id", b"id", "image_digests", b"image_digests", "image_node_ids", b"image_node_ids", "image_platforms", b"image_platforms", "job_iteration", b"job_iteration", "last_node_id", b"last_node_id", "learns_ports", b"learns_ports", "local_volumes", b"local_volumes", "loopback_ports", b"loopback_ports", "may_force_start", b"may_force_start", "metadata", b"metadata", "name", b"name", "needs", b"needs", "needs_policies", b"needs_policies", "needs_snapshots", b"needs_snapshots", "node_id", b"node_id", "nominated_node_id", b"nominated_node_id", "offline_restart_ban", b"offline_restart_ban", "one_off", b"one_off", "pending_cause", b"pending_cause", "pending_reason", b"pending_reason", "pod", b"pod", "pod_security", b"pod_security", "ports", b"ports", "predecessor_node_id", b"predecessor_node_id", "preferred_node_ids", b"preferred_node_ids", "previous", b"previous", "previous_listening", b"previous_listening", "pushed_images", b"pushed_images", "resumes_on_node", b"resumes_on_node", "sequence", b"sequence", "service_id", b"service_id", "service_labels", b"service_labels", "service_name", b"service_name", "skips_image_health_check", b"skips_image_health_check", "slot", b"slot", "spec", b"spec", "spec_version", b"spec_version", "stack_name", b"stack_name", "start_after_ms", b"start_after_ms", "status", b"status", "stop_first", b"stop_first", "unready_since_ms", b"unready_since_ms", "updated_at_ms", b"updated_at_ms", "version", b"version", "volume_constraints", b"volume_constraints", "volume_drivers", b"volume_drivers", "volumes", b"volumes", "workload", b"workload"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_drain_timeout_s", b"_drain_timeout_s", "_fallback_port", b"_fallback_port", "_offline_restart_ban", b"_offline_restart_ban", "addresses", b"addresses", "anonymous_volumes", b"anonymous_volumes", "awaited_ports", b"awaited_ports", "bound_by", b"bound_by", "created_at_ms", b"created_at_ms", "data_watch", b"data_watch", "desired_state", b"desired_state", "drain_s", b"drain_s", "drain_timeout_s", b"drain_timeout_s", "environment", b"environment", "eviction", b"eviction", "fallback_port", b"fallback_port", "health_rule", b"health_rule", "hostname", b"hostname", "id", b"id", "image_digests", b"image_digests", "image_node_ids", b"image_node_ids", "image_platforms", b"image_platforms", "job_iteration", b"job_iteration", "last_node_id", b"last_node_id", "learns_ports", b"learns_ports", "local_volumes", b"local_volumes", "loopback_ports", b"loopback_ports", "may_force_start", b"may_force_start", "metadata", b"metadata", "name", b"name", "needs", b"needs", "needs_policies", b"needs_policies", "needs_snapshots", b"needs_snapshots", "node_id", b"node_id", "nominated_node_id", b"nominated_node_id", "offline_restart_ban", b"offline_restart_ban", "one_off", b"one_off", "pending_cause", b"pending_cause", "pending_reason", b"pending_reason", "pod", b"pod", "pod_security", b"pod_security", "ports", b"ports", "predecessor_node_id", b"predecessor_node_id", "preferred_node_ids", b"preferred_node_ids", "previous", b"previous", "previous_listening", b"previous_listening", "pushed_images", b"pushed_images", "resumes_on_node", b"resumes_on_node", "sequence", b"sequence", "service_id", b"service_id", "service_labels", b"service_labels", "service_name", b"service_name", "skips_image_health_check", b"skips_image_health_check", "slot", b"slot", "spec", b"spec", "spec_version", b"spec_version", "stack_name", b"stack_name", "start_after_ms", b"start_after_ms", "status", b"status", "stop_first", b"stop_first", "unready_since_ms", b"unready_since_ms", "updated_at_ms", b"updated_at_ms", "version", b"version", "volume_constraints", b"volume_constraints", "volume_drivers", b"volume_drivers", "volumes", b"volumes", "workload", b"workload"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__drain_timeout_s: _TypeAlias = _typing.Literal["drain_timeout_s"]  # noqa: Y015
     _WhichOneofArgType__drain_timeout_s: _TypeAlias = _typing.Literal["_drain_timeout_s", b"_drain_timeout_s"]  # noqa: Y015

@@ -11,6 +11,7 @@ from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from swarmpy.pb import access_pb2 as _access_pb2
 from swarmpy.pb import backups_pb2 as _backups_pb2
 from swarmpy.pb import dashboard_pb2 as _dashboard_pb2
+from swarmpy.pb import health_pb2 as _health_pb2
 from swarmpy.pb import http_pb2 as _http_pb2
 from swarmpy.pb import standby_pb2 as _standby_pb2
 from swarmpy.pb import types_pb2 as _types_pb2
@@ -1589,6 +1590,7 @@ class ServiceSpec(_message.Message):
     KIND_FIELD_NUMBER: _builtins.int
     CONTAINER_NAME_FIELD_NUMBER: _builtins.int
     DOCKER_FIELD_NUMBER: _builtins.int
+    REPLACE_UNHEALTHY_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """unique; in a stack "stack_service" """
     revisions_kept: _builtins.int
@@ -1641,6 +1643,10 @@ class ServiceSpec(_message.Message):
 
     @_builtins.property
     def docker(self) -> Global___DockerSpec: ...
+    @_builtins.property
+    def replace_unhealthy(self) -> _health_pb2.UnhealthyPolicy:
+        """a change replaces no task"""
+
     def __init__(
         self,
         *,
@@ -1665,10 +1671,11 @@ class ServiceSpec(_message.Message):
         kind: _builtins.str = ...,
         container_name: _builtins.str = ...,
         docker: Global___DockerSpec | None = ...,
+        replace_unhealthy: _health_pb2.UnhealthyPolicy | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_revisions_kept", b"_revisions_kept", "autoscale", b"autoscale", "bare", b"bare", "disruption", b"disruption", "docker", b"docker", "endpoint", b"endpoint", "global", b"global", "global_job", b"global_job", "job", b"job", "mode", b"mode", "replicated", b"replicated", "replicated_job", b"replicated_job", "revisions_kept", b"revisions_kept", "rollback", b"rollback", "stateful", b"stateful", "task", b"task", "update", b"update"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_revisions_kept", b"_revisions_kept", "autoscale", b"autoscale", "bare", b"bare", "disruption", b"disruption", "docker", b"docker", "endpoint", b"endpoint", "global", b"global", "global_job", b"global_job", "job", b"job", "mode", b"mode", "replace_unhealthy", b"replace_unhealthy", "replicated", b"replicated", "replicated_job", b"replicated_job", "revisions_kept", b"revisions_kept", "rollback", b"rollback", "stateful", b"stateful", "task", b"task", "update", b"update"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_revisions_kept", b"_revisions_kept", "annotations", b"annotations", "autoscale", b"autoscale", "bare", b"bare", "container_name", b"container_name", "depends_on", b"depends_on", "disruption", b"disruption", "docker", b"docker", "endpoint", b"endpoint", "global", b"global", "global_job", b"global_job", "job", b"job", "kind", b"kind", "labels", b"labels", "mode", b"mode", "name", b"name", "no_resolve_image", b"no_resolve_image", "replicated", b"replicated", "replicated_job", b"replicated_job", "revisions_kept", b"revisions_kept", "rollback", b"rollback", "stateful", b"stateful", "task", b"task", "update", b"update"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_revisions_kept", b"_revisions_kept", "annotations", b"annotations", "autoscale", b"autoscale", "bare", b"bare", "container_name", b"container_name", "depends_on", b"depends_on", "disruption", b"disruption", "docker", b"docker", "endpoint", b"endpoint", "global", b"global", "global_job", b"global_job", "job", b"job", "kind", b"kind", "labels", b"labels", "mode", b"mode", "name", b"name", "no_resolve_image", b"no_resolve_image", "replace_unhealthy", b"replace_unhealthy", "replicated", b"replicated", "replicated_job", b"replicated_job", "revisions_kept", b"revisions_kept", "rollback", b"rollback", "stateful", b"stateful", "task", b"task", "update", b"update"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__revisions_kept: _TypeAlias = _typing.Literal["revisions_kept"]  # noqa: Y015
     _WhichOneofArgType__revisions_kept: _TypeAlias = _typing.Literal["_revisions_kept", b"_revisions_kept"]  # noqa: Y015

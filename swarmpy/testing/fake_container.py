@@ -10,13 +10,14 @@ fake.exit_after_s        it exits this long after starting                     n
 fake.exit_code           exit code                                             0
 fake.oom = yes           the exit is an out-of-memory kill
 fake.healthy_after_s     the health check passes from this time on             0
-fake.unhealthy_after_s   the health check fails permanently from this time on  never
+fake.unhealthy_after_s   the health check fails from this time on              never
+fake.recovers_after_s    that failure ends at this time                        never
 fake.ports               the TCP ports it listens on, separated by commas      the awaited ones
 fake.listens_after_s     it listens on them from this time on                  0
 fake.stop_s              time to exit after the stop signal                    0
 fake.unreadable = WHY    reading its logs fails
 fake.log, fake.log_err   lines that it prints on start
-fake.bad_runs            only this many initial runs exit on their own         all
+fake.bad_runs            only this many initial runs exit or become unhealthy  all
 fake.volumes             the image's VOLUME paths, separated by commas
 
 Probes in a pod:
@@ -38,6 +39,7 @@ from dataclasses import dataclass, field
 
 from swarmpy.core.container.state import Container, Exit, Listeners
 from swarmpy.core.container.step import stop_grace_period_s
+from swarmpy.core.health.check import schedule_of
 from swarmpy.errors import TaskRefused
 from swarmpy.pb.dispatcher_pb2 import LogLine, LogOptions
 from swarmpy.pb.objects_pb2 import Task
@@ -142,6 +144,7 @@ class FakeContainer:
             exit=self.exit if self.started_at is not None and not running else None,
             healthy=healthy,
             unhealthy=unhealthy,
+            health_schedule=schedule_of(self.spec.health_check),
             ports=self.ports if running else (),
             loopback_targets=loopback_targets(self.task) if running else (),
             name=self.name,
@@ -187,6 +190,7 @@ class FakeContainer:
         times = [self.ended_at]
         if self.has_check:
             times += [self.started_at + self._healthy_s(), self.started_at + self._unhealthy_s()]
+            times.append(self.started_at + self._recovery_s())
         later = [time - now for time in times if now < time < math.inf]
         return min(later, default=None)
 
@@ -208,7 +212,10 @@ class FakeContainer:
         return self.seconds("healthy_after_s", 0.0)
 
     def _unhealthy_s(self) -> float:
-        return self.seconds("unhealthy_after_s", math.inf)
+        return self.seconds("unhealthy_after_s", math.inf) if self.is_bad_run else math.inf
+
+    def _recovery_s(self) -> float:
+        return self.seconds("recovers_after_s", math.inf)
 
     def _health(self, now: float) -> tuple[bool | None, bool]:
         """Return the `healthy` and `unhealthy` fields of `Container`."""
@@ -218,5 +225,6 @@ class FakeContainer:
             return False, False
         # These are the sums of `_next_change_s`. A difference would be rounded differently.
         unhealthy = min(now, self.ended_at) >= self.started_at + self._unhealthy_s()
+        unhealthy &= min(now, self.ended_at) < self.started_at + self._recovery_s()
         has_passed = now >= self.started_at + self._healthy_s()
         return self.is_running(now) and has_passed and not unhealthy, unhealthy

@@ -25,6 +25,7 @@ from swarmpy.core.auth.pod_security import RESTRICTED
 from swarmpy.core.auth.service_accounts import AUTOMOUNTED, with_account_files
 from swarmpy.core.container.projected_files import expand_task
 from swarmpy.core.container.unsupported import DOCKER, PROCESS, Unsupported
+from swarmpy.core.health.check import schedule_of
 from swarmpy.core.model.pod import all_containers, needs_sandbox
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.errors import TaskRefused
@@ -36,7 +37,6 @@ from swarmpy.runtime import task_files
 from swarmpy.runtime.docker.client import Engine
 from swarmpy.runtime.docker.containers import Containers
 from swarmpy.runtime.docker.images.pull import Puller
-from swarmpy.runtime.health import schedule_of
 from swarmpy.runtime.process import cgroup
 from swarmpy.runtime.process.runtime import ProcessRuntime
 from swarmpy.runtime.process.state import stop_signal_of, warnings_of

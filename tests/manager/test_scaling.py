@@ -48,7 +48,7 @@ SIZES = (10, 100)
 REPLICAS = 2
 CREATE_LINES_MAX = 18_300
 STARTING_LINES_MAX = 3_700
-RUNNING_LINES_MAX = 4_750
+RUNNING_LINES_MAX = 4800
 """Budgets of executed lines, with 10% of headroom. Raising one takes a reason in the commit."""
 
 

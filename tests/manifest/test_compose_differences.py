@@ -54,7 +54,11 @@ EXAMPLES = {
             "healthcheck: {test: x, interval: 10s, start_period: 1m}",
             f"{AWAIT_DB} | healthcheck: {{test: x, interval: 1s}}",
         ],
-        ["healthcheck: {disable: true}", "healthcheck: {test: x}, deploy: {mode: global}"],
+        [
+            "healthcheck: {disable: true}",
+            "healthcheck: {test: x}, deploy: {mode: global}",
+            "healthcheck: {test: x}, x-swarmpy: {replace_unhealthy: never}",
+        ],
     ),
     "`restart`, without a volume": Example(
         [], ["restart: always"], ["restart: always, volumes: [data:/data]", "restart: 'no'"]

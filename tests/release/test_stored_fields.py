@@ -29,7 +29,12 @@ RELEASED = {
     "0.4.0": RELEASE_0_4,
     "0.5.0": RELEASE_0_5,
 }
-SAFE_TO_IGNORE: dict[str, str] = {}
+SAFE_TO_IGNORE: dict[str, str] = {
+    "ServiceSpec.replace_unhealthy": "new tasks are replaced at once, as in that release",
+    "Task.health_rule": "the task keeps running, and keeps its readiness",
+    "TaskStatus.failing_checks": "it judges the task by its readiness",
+    "TaskStatus.check_time_s": "the progress deadline is not extended, as in that release",
+}
 """New fields and enum values that a manager of the latest release may ignore -> why.
 
 Such a manager keeps an unknown field when it edits a row, and drops it when it rebuilds the

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
+from collections.abc import Callable, Collection, Mapping
 
 import structlog
 
@@ -40,9 +40,9 @@ class GossipSync:
         keeper: AssignmentKeeper,
         dns: DnsSync | None = None,
         *,
-        node_endpoints: Collection[GossipEndpoint] = (),
+        node_endpoints: Callable[[], Collection[GossipEndpoint]],
     ) -> None:
-        """`node_endpoints` describe the node itself, and are announced whatever tasks it runs."""
+        """`node_endpoints` returns what the node announces besides the endpoints of its tasks."""
         self._membership = membership
         self._worker = worker
         self._keeper = keeper
@@ -77,7 +77,7 @@ class GossipSync:
             endpoints += self._task_ports.endpoints(tasks)
         endpoints += self._keeper.announcements()
         self._membership.put_all(
-            [*self._node_endpoints, *endpoints, *self._overlays.announcements(tasks)]
+            [*self._node_endpoints(), *endpoints, *self._overlays.announcements(tasks)]
         )
 
     async def _apply_snapshots(self) -> None:

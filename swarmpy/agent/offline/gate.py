@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable, Iterable, Iterator
 from typing import Final
 
@@ -21,6 +22,7 @@ class OfflineGate:
     def __init__(self, dependencies: DependencyCache, now_ms: int) -> None:
         self.lost_at_ms: int | None = now_ms
         """Since when there is no session. None during one, and if the node is not a member."""
+        self.leader_lost = asyncio.Event()
         self.has_leader = False
         self.had_leader = False
         """This daemon has received a full assignment set."""

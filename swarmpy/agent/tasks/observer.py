@@ -16,7 +16,12 @@ import structlog
 
 from swarmpy.agent.swarm_time import SwarmTime
 from swarmpy.core.container.messages import SHUT_DOWN
-from swarmpy.core.container.port_readiness import PortCheck, check_ports, needs_check
+from swarmpy.core.container.port_readiness import (
+    PortCheck,
+    check_ports,
+    check_unhealthy,
+    needs_check,
+)
 from swarmpy.core.container.state import Container, Listeners
 from swarmpy.core.container.step import (
     RETRY_MAX_S,
@@ -26,6 +31,7 @@ from swarmpy.core.container.step import (
     should_stop,
 )
 from swarmpy.core.findings.causes import cause_in, coded
+from swarmpy.core.health.observation import apply_health_rule
 from swarmpy.core.model.pod import all_containers, needs_sandbox
 from swarmpy.core.model.requests import limits_of
 from swarmpy.errors import ImageMissing, SwarmPyError, TaskRefused
@@ -117,7 +123,14 @@ class TaskObserver:
 
     async def _check_ports(self, task: Task) -> PortCheck:
         status, container = self.observed.status, self.observed.container
-        if container is None or should_stop(task) or not needs_check(task, status, container):
+        is_failing = bool(apply_health_rule(task, self.observed, self.now_ms()).failing_checks)
+        if status.failing_checks and not is_failing:
+            self._port_wait_since_ms = None  # the wait of a healthy task begins now
+        if (
+            container is None
+            or should_stop(task)
+            or not (container.running if is_failing else needs_check(task, status, container))
+        ):
             self._port_wait_since_ms = None
             return PortCheck()
         found = await self._runtime.listeners(container)
@@ -128,12 +141,15 @@ class TaskObserver:
         waited_ms = self.now_ms() - self._port_wait_since_ms
         found = found or Listeners()  # they were readable before, so it has just exited
         found = replace(found, fallback_port=container.fallback_port)
+        if is_failing:
+            return check_unhealthy(task, status, found, waited_ms)
         return check_ports(task, status, found, waited_ms, is_healthy=bool(container.healthy))
 
     async def _inspect_container(self) -> None:
         container = await self.call_engine("inspect", self._runtime.inspect(self._task_id))
         if container and self.healthy_run_id and container.run_id == self.healthy_run_id:
-            container = replace(container, healthy=container.running and not container.unhealthy)
+            is_outdated = container.unhealthy or container.has_check_error
+            container = replace(container, healthy=container.running and not is_outdated)
         self.update(container=container and self._with_cause(container))
 
     async def _inspect_pod(self) -> None:

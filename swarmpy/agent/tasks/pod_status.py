@@ -13,6 +13,7 @@ from swarmpy.core.container.pod_container import (
 )
 from swarmpy.core.container.step import ObservedState, Report
 from swarmpy.core.findings.causes import add_warnings, set_message
+from swarmpy.core.health.observation import record_health
 from swarmpy.core.model.pod import SANDBOX, all_containers, follows_kubernetes_rules
 from swarmpy.core.network.loopback import loopback_targets
 from swarmpy.pb.causes_pb2 import CAUSE_OUT_OF_MEMORY
@@ -161,9 +162,13 @@ def status_of(
         unready = offline is not None or not all(
             entry.ready or (ignores_done and is_done(task.spec, entry)) for entry in mains
         )
+        unready |= observed.is_withheld
         if status.state != before.state or unready != before.unready:
             status.readiness_since_ms = now_ms
         status.unready = unready
+        containers = (observed.pod.containers.get(entry.name) for entry in mains)
+        status.has_health_check = any(one and one.health_schedule for one in containers)
+    record_health(status, observed, now_ms)
     if tuple(status.ports) != ports:
         del status.ports[:]
         status.ports.extend(ports)

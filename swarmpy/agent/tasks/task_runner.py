@@ -486,6 +486,8 @@ class TaskRunner:
             container = self._observer.observed.container
             if container is None or container.health_probe is None or container.healthy:
                 return
+            if container.unhealthy or container.has_check_error:
+                return  # it may stay so for months
             may_initialize = has_mount or container.has_anonymous_volumes
             may_initialize &= context.clock.monotonic() < initialized_s
             if may_initialize and not context.is_held(self._task.service_id):

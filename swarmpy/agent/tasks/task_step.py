@@ -8,7 +8,8 @@ The only persistent state is the last checkpointed status. A restarted agent res
 learns everything else by inspecting the container.
 
 A task is STARTING until it passes its health check and listens on one of its awaited ports
-(core/container/port_readiness.py).
+(core/container/port_readiness.py). With a health rule, it can also run with a failing check
+(core/health/observation.py).
 
 While the agent has no leader, an exit may lead to a restart in place instead of a terminal state
 (core/container/offline_restart.py).
@@ -46,6 +47,7 @@ from swarmpy.core.container.step import (
     wait_for_policies,
 )
 from swarmpy.core.findings.causes import add_warnings, cause_in
+from swarmpy.core.health.observation import apply_health_rule, record_health
 from swarmpy.core.model.clock_steps import is_delayed
 from swarmpy.core.model.pod import needs_sandbox
 from swarmpy.core.model.requests import has_gpus
@@ -71,7 +73,7 @@ from swarmpy.pb.types_pb2 import (
 def next_step(task: Task, observed: ObservedState, now_ms: int) -> Step:
     """Return the next step for a task. Reported task states never go backwards."""
     decide = next_pod_step if needs_sandbox(task.spec) else _step
-    step = decide(task, observed, now_ms)
+    step = decide(task, apply_health_rule(task, observed, now_ms), now_ms)
     if now_ms < observed.retry_at_ms and isinstance(step, ENGINE_STEPS):
         return Wait(observed.retry_at_ms)
     return _with_anonymous_volumes(task, observed, _with_memory_kill(observed, step))
@@ -162,18 +164,20 @@ def _while_running(task: Task, observed: ObservedState, container: Container, no
     status, state, check = observed.status, observed.status.state, observed.port_check
     if reason := container.unhealthy_reason or observed.failed or check.error:
         return Stop(_grace_s(task), reason=reason)
+    has_new_health = tuple(status.failing_checks) != observed.failing_checks
     if state < TASK_STATE_RUNNING and _is_starting(observed, container):
         report = _report(observed, TASK_STATE_STARTING, now_ms)
         if check.is_waiting:
             ports = task.awaited_ports or task.previous_listening.other_ports
             report.status.message = f"not listening on {describe_ports(ports)} yet"
         is_new = state < TASK_STATE_STARTING or (check.is_waiting and not status.message)
-        return report if is_new else AwaitExit()
+        return report if is_new or has_new_health else AwaitExit()
     targets = loopback_targets(task, container)
     has_changed = (
         tuple(status.ports) != container.ports
         or tuple(status.loopback_targets) != targets
-        or (status.unready and not _is_starting(observed, container))
+        or status.unready != _is_unready(observed, container)
+        or has_new_health
         or check.listening is not None
     )
     if state < TASK_STATE_RUNNING or has_changed:
@@ -187,6 +191,11 @@ def _while_running(task: Task, observed: ObservedState, container: Container, no
 
 def _is_starting(observed: ObservedState, container: Container) -> bool:
     return container.healthy is False or observed.port_check.is_waiting
+
+
+def _is_unready(observed: ObservedState, container: Container) -> bool:
+    is_restarting = observed.status.unready and _is_starting(observed, container)
+    return not container.running or is_restarting or observed.is_withheld
 
 
 def _once_exited(
@@ -268,11 +277,11 @@ def _report(
     if before.HasField("listening"):
         status.listening.CopyFrom(before.listening)
     if state == TASK_STATE_RUNNING and container is not None:
-        is_restarting = before.unready and _is_starting(observed, container)
-        status.unready = not container.running or is_restarting
-        status.has_health_check = container.healthy is not None
+        status.unready = _is_unready(observed, container)
+        status.has_health_check = container.healthy is not None or bool(container.health_schedule)
     has_flipped = status.unready != before.unready
     status.readiness_since_ms = now_ms if has_flipped else before.readiness_since_ms
+    record_health(status, observed, now_ms)
     if container is not None:
         status.container_id = container.container_id
         status.image_digests.update(container.image_digests)

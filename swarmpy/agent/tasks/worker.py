@@ -20,6 +20,7 @@ from swarmpy.agent.tasks.task_runner import RunnerContext, TaskRunner
 from swarmpy.core.container.state import Container
 from swarmpy.errors import SwarmPyError, Unavailable
 from swarmpy.pb.dispatcher_pb2 import Assignment, AssignmentDiff, AssignmentRemoval, AssignmentSet
+from swarmpy.pb.health_pb2 import HealthRule
 from swarmpy.pb.http_pb2 import TaskTraffic
 from swarmpy.pb.objects_pb2 import Network, Task, TaskStatus
 from swarmpy.pb.specs_pb2 import TaskSpec
@@ -129,6 +130,13 @@ class Worker:
         for runner in self._runners.values():
             runner.wake()
 
+    def set_health_rule(self, task_id: str, rule: HealthRule) -> None:
+        """Apply a decision that the node has taken itself. The next leader's rule replaces it."""
+        runner = self._runners[task_id]
+        task = runner.task
+        task.health_rule.CopyFrom(rule)
+        runner.assign(task)
+
     # --- input from the managers
 
     def apply_set(self, assigned: AssignmentSet) -> None:
@@ -189,6 +197,7 @@ class Worker:
             self.on_denied()
         elif self._context.offline.has_leader:
             self._context.offline.lost_at_ms = self._context.time.now_ms()
+            self._context.offline.leader_lost.set()
             for runner in map(self._runners.__getitem__, self.wanted_ids()):
                 if not runner.is_wanted:
                     runner.wake()  # it has ended, and now gets no replacement

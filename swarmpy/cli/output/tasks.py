@@ -12,7 +12,7 @@ from swarmpy.cli.local.locate import resolve_self
 from swarmpy.cli.output import render, time
 from swarmpy.cli.output.serialize import enum_value_name, plain
 from swarmpy.cli.output.table import Columns
-from swarmpy.core.model.events import task_name, termination_reason
+from swarmpy.core.model.events import describe_failing_check, task_name, termination_reason
 from swarmpy.core.model.node import is_down
 from swarmpy.core.model.service import update_pause_reason
 from swarmpy.core.model.task import (
@@ -41,6 +41,8 @@ class _Row:
         task = self.task
         if is_down(self.node) and is_live(task):
             return f"{self.hostname} is down; showing the last reported state"
+        if task.status.failing_checks and not task.status.error:
+            return describe_failing_check(task.status)
         if is_ready(task):
             return f"outdated: {self.pause_reason}" if self.pause_reason else ""
         if has_failed(task):

@@ -373,6 +373,12 @@ TRUSTED_PROXIES: Final = _register(
     "trusted-proxies", "trust an HTTP proxy", fields=("ClusterSpec.trusted_proxies",)
 )
 UNDECLARED_PORTS: Final = _register("undeclared-ports", "forward a port that is not declared")
+UNHEALTHY_POLICIES: Final = _register(
+    "unhealthy-policies",
+    "set x-swarmpy.replace_unhealthy",
+    fields=("UnhealthyPolicy.wait_s",),
+    values={"services": lambda row: row.spec.replace_unhealthy.never},
+)
 USERS: Final = _register("users", "add a user", fields=("Account.user",))
 VOLUME_BACKUPS: Final = _register(
     "volume-backups",

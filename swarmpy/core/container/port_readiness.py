@@ -138,6 +138,25 @@ def check_ports(  # noqa: PLR0911
     )
 
 
+def check_unhealthy(task: Task, status: TaskStatus, found: Listeners, waited_ms: int) -> PortCheck:
+    """Judge the sockets of a task with a failing health check. It is ready only while it listens.
+
+    It fails only if its deployment ignores the check, and then as a task without one does.
+    """
+    may_fail = task.health_rule.is_waived and status.state < TASK_STATE_RUNNING
+    waiting = status if may_fail else TaskStatus(state=TASK_STATE_RUNNING, unready=True)
+    check = check_ports(task, waiting, found, waited_ms, is_healthy=False)
+    if check.listening is None:
+        return check
+    result, known = check.listening, status.listening
+    is_server = task.awaited_ports or task.previous_listening.other_ports
+    if is_server and not result.found:
+        return _wait(waited_ms)
+    is_same = (result.found, result.fallback_port) == (known.found, known.fallback_port)
+    is_reported = is_same and status.HasField("listening")
+    return PortCheck(listening=None if is_reported else result, next_s=LATE_POLL_S)
+
+
 def _check_fallback(task: Task, status: TaskStatus, result: Listening, waited_ms: int) -> PortCheck:
     """Accept the fallback port, and keep checking for a while whether port 80 opens after all."""
     previous = task.previous_listening

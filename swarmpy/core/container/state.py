@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 
 from swarmpy.core.findings.causes import coded
+from swarmpy.core.health.check import Schedule
 from swarmpy.pb.causes_pb2 import CAUSE_UNHEALTHY
 from swarmpy.pb.types_pb2 import PortBinding, Probe
 
@@ -76,6 +77,9 @@ class Container:
     image_id: str = ""
     health_probe: Probe | None = field(default=None, compare=False)
     """Its health check as a command that the agent can run, until the check first passes."""
+    health_schedule: Schedule | None = field(default=None, compare=False)
+    has_check_error: bool = False
+    """The engine could not run its latest health checks, so its health is unknown."""
 
     @property
     def unhealthy_reason(self) -> str:

@@ -12,6 +12,7 @@ from swarmpy.core.container.requests import DRAIN_TIMEOUT_S
 from swarmpy.core.container.state import Container
 from swarmpy.core.model.pod import follows_kubernetes_rules
 from swarmpy.core.storage.model import data_keys
+from swarmpy.pb.health_pb2 import FailingCheck
 from swarmpy.pb.objects_pb2 import Task, TaskStatus
 from swarmpy.pb.specs_pb2 import ContainerSpec, EndpointSpec
 from swarmpy.pb.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_RUNNING
@@ -84,6 +85,10 @@ class ObservedState:
     """Since when the agent has no session; None unless it may restart this task for that reason."""
     pod: PodObservation = field(default_factory=PodObservation)
     """The state of a pod's containers. For a pod, `container` is None."""
+    failing_checks: tuple[FailingCheck, ...] = ()
+    """Set by `apply_health_rule`, like the next field."""
+    is_withheld: bool = False
+    """Because of those checks, the task must not get traffic."""
 
 
 # --- steps

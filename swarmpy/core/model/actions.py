@@ -8,6 +8,7 @@ from typing import TypeAlias
 
 from swarmpy.core.model.events import RecordEvent
 from swarmpy.core.model.volumes import NO_AFFINITY, VolumeAffinity
+from swarmpy.pb.health_pb2 import HealthRule
 from swarmpy.pb.http_pb2 import RouteBackend
 from swarmpy.pb.objects_pb2 import (
     DependencyStatus,
@@ -63,6 +64,14 @@ class StartAt:
 
     task_id: str
     at_ms: int
+
+
+@dataclass(frozen=True, slots=True)
+class SetHealthRule:
+    """Replace a task's health rule, or remove it."""
+
+    task_id: str
+    rule: HealthRule | None
 
 
 @dataclass(frozen=True, slots=True)
@@ -430,6 +439,7 @@ Action: TypeAlias = (
     | SetNodeNeeds
     | AdoptTask
     | CompareData
+    | SetHealthRule
     | AllocateTask
     | AssignTask
     | SetPendingReason

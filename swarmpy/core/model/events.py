@@ -17,6 +17,7 @@ from swarmpy.pb.objects_pb2 import (
     Route,
     Service,
     Task,
+    TaskStatus,
     Volume,
 )
 from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER
@@ -118,6 +119,18 @@ def removal_commands(node: Node) -> str:
 def port_name(protocol: int, number: int) -> str:
     """Format a port: "8080/tcp"."""
     return f"{number}/{format_protocol(protocol)}"
+
+
+def describe_failing_check(status: TaskStatus) -> str:
+    """Name a task's failing health check, its origin and its last output; "" if it has none."""
+    if not status.failing_checks:
+        return ""
+    check = status.failing_checks[0]
+    owner = "the image's" if check.is_from_image else "the"
+    container = check.container and f" of container {check.container}"
+    result = "failed" if check.since_ms else "has not passed"
+    output = check.output and f": {check.output}"
+    return f"{owner} health check{container} {result} ({check.command}){output}"
 
 
 def termination_reason(task: Task) -> str:

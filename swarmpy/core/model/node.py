@@ -114,6 +114,11 @@ def can_restart_tasks(node: Node) -> bool:
     return is_ready(node) and not node.status.engine_silence and has_addresses
 
 
+def can_replace_tasks(node: Node) -> bool:
+    """Return whether a running task may be stopped, because its replacement could start here."""
+    return is_schedulable(node) and not needs_repair(node)
+
+
 def keeps_quorum(
     members: Collection[str], reachable: Collection[str], removed: Collection[str] = ()
 ) -> bool:

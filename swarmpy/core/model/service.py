@@ -297,7 +297,8 @@ def restart_hint(service: Service, task: Task) -> str:
     """Return the advice for a restart that `docker compose up` would not have made, or ""."""
     cause = cause_of(task.status if is_terminated(task) else task.previous)
     has_recovered = task.status.state == TASK_STATE_RUNNING
-    if cause == CAUSE_UNHEALTHY and not (has_recovered or follows_kubernetes_rules(task.spec)):
+    has_own_rules = task.HasField("health_rule") or follows_kubernetes_rules(task.spec)
+    if cause == CAUSE_UNHEALTHY and not (has_recovered or has_own_rules):
         return (
             f"{service.spec.name} is replaced when its health check, or its image's, fails; if it "
             "starts slowly, raise healthcheck.start_period (--health-start-period), and otherwise "
@@ -322,6 +323,12 @@ def reports_rollback(service: Service) -> bool:
 def is_stalled(rollout: RolloutStatus) -> bool:
     """Return whether an update is paused only until its new tasks are ready or have a node."""
     return rollout.state == ROLLOUT_STATE_PAUSED and bool(rollout.stalled_at_ms)
+
+
+def awaits_health(service: Service) -> bool:
+    """Return whether its update was paused only for tasks that may yet become healthy."""
+    rollout = service.rollout
+    return rollout.state == ROLLOUT_STATE_PAUSED and rollout.cause == CAUSE_UNHEALTHY
 
 
 def is_rolled_out(service: Service) -> bool:

@@ -60,9 +60,7 @@ def is_live(task: Task) -> bool:
 
 
 def is_running(task: Task) -> bool:
-    """Return whether the task is RUNNING. With a health check, it has been healthy at
-    least once.
-    """
+    """Return whether the task is RUNNING. It has passed its check, or has a failing one."""
     return task.status.state == TASK_STATE_RUNNING
 
 
@@ -116,6 +114,60 @@ def awaits_delayed_restart(task: Task) -> bool:
 def is_ready(task: Task) -> bool:
     """Return whether the task is running and its containers report that they are ready."""
     return is_running(task) and not task.status.unready
+
+
+def is_healthy(task: Task) -> bool:
+    """Return whether the task is ready and passes its check. An unhealthy one can be ready too."""
+    return is_ready(task) and not task.status.failing_checks
+
+
+def is_working(task: Task) -> bool:
+    """Return whether a deployment counts the task as ready: it is healthy, or need not be."""
+    return is_ready(task) and not fails_check(task)
+
+
+def is_available(task: Task) -> bool:
+    """Return whether its clients can be expected to work: it is healthy, or wrongly checked."""
+    is_broken = task.status.failing_checks and task.health_rule.version_was_healthy
+    return is_serving(task) and not is_broken
+
+
+def fails_check(task: Task) -> bool:
+    """Return whether it has a failing check that deployments do not ignore."""
+    if not task.status.failing_checks:
+        return False
+    waived = task.health_rule.failed_digests if task.health_rule.is_waived else ()
+    return any(check.digest not in waived for check in task.status.failing_checks)
+
+
+def may_become_healthy(task: Task) -> bool:
+    """Return whether a task with a health rule keeps running although it does not work yet."""
+    is_started = TASK_STATE_STARTING <= task.status.state <= TASK_STATE_RUNNING
+    if not (is_started and should_run(task) and task.HasField("health_rule")):
+        return False
+    is_crash_loop = task.previous.failures > 1 and not task.status.failing_checks
+    return bool(task.status.check_time_s) and not (is_working(task) or is_crash_loop)
+
+
+def has_check(task: Task) -> bool:
+    """Return whether its node has reported a result of a health check."""
+    return task.status.has_health_check or bool(task.status.failing_checks)
+
+
+def has_passed_check(task: Task) -> bool:
+    """Return whether its status shows that its latest run has been healthy."""
+    status = task.status
+    if status.failing_checks:
+        return all(check.was_healthy for check in status.failing_checks)
+    return status.has_health_check and not status.unready
+
+
+def unhealthy_since_ms(task: Task) -> int:
+    """Return when its check had used up its retries, limited as in `since_ms`; 0 if it has not."""
+    checks = task.status.failing_checks
+    if not checks or not checks[0].since_ms:
+        return 0
+    return max(task.created_at_ms, min(checks[0].since_ms, task.updated_at_ms))
 
 
 def has_failed(task: Task) -> bool:

@@ -88,9 +88,13 @@ def are_peers(one: ServiceSpec, other: ServiceSpec, stack: str) -> bool:
         return True
     first, second = one.task.containers[0], other.task.containers[0]
     return first.image == second.image and (
-        bool(first.hostname and second.hostname)
-        or all(_mentions(_settings(a.task), b, stack) for a, b in pairs)
+        bool(first.hostname and second.hostname) or all(refers_to(a, b, stack) for a, b in pairs)
     )
+
+
+def refers_to(one: ServiceSpec, other: ServiceSpec, stack: str) -> bool:
+    """Return whether a service's check, command or environment names another one of its stack."""
+    return _mentions(_settings(one.task), other, stack)
 
 
 def _applies(spec: TaskSpec) -> bool:

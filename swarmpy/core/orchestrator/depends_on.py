@@ -35,6 +35,7 @@ from swarmpy.core.model.service import (
 from swarmpy.core.model.slots import slots_of
 from swarmpy.core.model.task import (
     has_completed,
+    is_healthy,
     is_serving,
     occupies_slot,
     should_run,
@@ -308,7 +309,7 @@ def _is_met(
     if dependency.condition == DEPENDENCY_CONDITION_STARTED:
         completed = (task for task in tasks if has_completed(task) and is_updated(other, task))
         return any(map(_has_started, up)) or any(completed)
-    return any(map(is_serving, up))
+    return any(is_healthy(task) and should_run(task) for task in up)
 
 
 def _is_being_updated(service: Service, tasks: Iterable[Task]) -> bool:

@@ -4,16 +4,17 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from swarmpy.core.model.events import RecordEvent, task_event
+from swarmpy.core.model.events import RecordEvent, describe_failing_check, task_event
 from swarmpy.pb.objects_pb2 import Task, TaskStatus
-from swarmpy.pb.types_pb2 import ContainerStatus
+from swarmpy.pb.types_pb2 import TASK_STATE_RUNNING, ContainerStatus
 
 
 def pod_events(task: Task, status: TaskStatus) -> Iterator[RecordEvent]:
-    """Yield an event for each engine warning, restart or kill that is new in `status`."""
+    """Yield an event for each engine warning, change of health, restart or kill in `status`."""
     for warning in status.warnings:
         if warning not in task.status.warnings:
             yield task_event(task, "EngineWarning", warning, warning=True)
+    yield from _health_events(task, status)
     offline = status.offline_restarts
     if (restarts := offline.count - task.status.offline_restarts.count) > 0:
         times = "once" if restarts == 1 else f"{restarts} times"
@@ -31,3 +32,11 @@ def pod_events(task: Task, status: TaskStatus) -> Iterator[RecordEvent]:
         elif current.killed_because and not previous.killed_because:
             message = f"container {current.name} was killed: {current.killed_because}"
             yield task_event(task, "ContainerUnhealthy", message, warning=True)
+
+
+def _health_events(task: Task, status: TaskStatus) -> Iterator[RecordEvent]:
+    if not any(check.since_ms for check in task.status.failing_checks):
+        if any(check.since_ms for check in status.failing_checks):
+            yield task_event(task, "TaskUnhealthy", describe_failing_check(status), warning=True)
+    elif status.state == TASK_STATE_RUNNING and not (status.failing_checks or status.unready):
+        yield task_event(task, "TaskHealthy", "the health check has passed")

@@ -36,6 +36,7 @@ from swarmpy.core.model.service import (
 )
 from swarmpy.core.model.slots import Slot, occupied_slots
 from swarmpy.core.model.task import (
+    fails_check,
     has_completed,
     has_failed,
     has_node,
@@ -47,6 +48,7 @@ from swarmpy.core.model.task import (
     readiness_since_ms,
     should_run,
     since_ms,
+    unhealthy_since_ms,
 )
 from swarmpy.core.orchestrator.previous_version import previous_version
 from swarmpy.core.orchestrator.restart import BACKOFF_RESET_MS
@@ -117,7 +119,8 @@ def fall_back(
     has_worked = not rollout.has_crash_loop and any(_was_stable(task, now_ms) for task in current)
     if has_worked or not rules_of(service.spec).reverts_failures:
         return NO_ACTION  # an outage after the new version has worked has another cause
-    is_down_now = not any(is_up(task, nodes.get(task.node_id)) for task in tasks)
+    up = (task for task in tasks if is_up(task, nodes.get(task.node_id)))
+    is_down_now = all(fails_check(task) and is_current(service, task) for task in up)
     failing = [
         slot
         for slot in _reachable_slots(tasks, nodes)
@@ -221,6 +224,9 @@ def _replace(
 
 def _was_stable(task: Task, now_ms: int) -> bool:
     """Return whether a task has been ready for long enough to rule out a crash loop."""
+    if fails_check(task):
+        healthy_ms = unhealthy_since_ms(task) - task.status.started_at_ms
+        return task.status.failing_checks[0].was_healthy and healthy_ms >= BACKOFF_RESET_MS
     if not is_running(task):
         return not task.status.unready and ran_ms(task) >= BACKOFF_RESET_MS
     if task.status.unready:

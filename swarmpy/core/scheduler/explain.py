@@ -10,6 +10,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from swarmpy.core.model.events import (
+    describe_failing_check,
     format_ms_as_seconds,
     removal_commands,
     task_name,
@@ -110,8 +111,8 @@ def _wait_reasons(
         yield task.pending_reason
     if task.status.message and not is_ready(task):
         yield task.status.message
-    if task.status.error:
-        yield task.status.error
+    if error := task.status.error or describe_failing_check(task.status):
+        yield error
     if task.start_after_ms > now_ms and task.status.state <= TASK_STATE_READY:
         wait = format_ms_as_seconds(task.start_after_ms - now_ms)
         if is_held_indefinitely(task):

@@ -10,10 +10,11 @@ from dataclasses import replace
 from typing import Final, NamedTuple
 
 from swarmpy.core.model.service import dependency_wait, is_job, runs_to_completion
-from swarmpy.core.model.task import should_run
+from swarmpy.core.model.task import may_become_healthy, should_run
 from swarmpy.core.orchestrator.depends_on import has_run_to_completion, run_failure
 from swarmpy.core.stack.plan import StackPlan
 from swarmpy.core.status.replicas import Replicas, ReplicaState
+from swarmpy.core.storage.model import writes_data
 from swarmpy.pb.control_pb2 import FieldChange, StackChange
 from swarmpy.pb.objects_pb2 import (
     REVISION_OUTCOME_FAILED,
@@ -67,7 +68,7 @@ def with_reruns(
         tasks, spec = list(tasks_of(service.id)), ServiceSpec()
         spec.CopyFrom(updates.get(service.id, service.spec))
         if spec.task == service.spec.task and (state := _state_to_retry(service, tasks, reruns)):
-            spec.task.force_update += state not in {_PAUSED, _UNPLACED}
+            spec.task.force_update += state not in {_PAUSED, _UNPLACED, _UNHEALTHY}
             updates[service.id], change.action = spec, "updated"
             change.fields.append(FieldChange(field="run", before=state, after="repeated"))
         elif (
@@ -81,7 +82,7 @@ def with_reruns(
     return replace(planned, update_services=tuple(updates.items()), changes=tuple(changes))
 
 
-_PAUSED, _UNPLACED = "paused", "pending"
+_PAUSED, _UNPLACED, _UNHEALTHY = "paused", "pending", "unhealthy"
 """In these states the version is tried again as it is, so that its working tasks keep running."""
 
 
@@ -95,6 +96,8 @@ def _state_to_retry(service: Service, tasks: Sequence[Task], reruns: Reruns) -> 
         return _PAUSED
     verdict, slots = reruns.verdict_of(service), Replicas(service, tasks, {}).slots
     has_failed = verdict.outcome == REVISION_OUTCOME_FAILED and not dependency_wait(service)
+    if has_failed and any(may_become_healthy(task) and writes_data(task) for task in tasks):
+        return _UNHEALTHY  # it may be in the middle of an import
     if any(one.state is ReplicaState.ABANDONED for one in slots) or (
         has_failed and not (verdict.is_unplaceable or service.paused)
     ):

@@ -32,6 +32,7 @@ from swarmpy.core.model.events import port_name, service_event
 from swarmpy.core.model.node import is_down
 from swarmpy.core.model.service import desired_replicas, runs_to_completion
 from swarmpy.core.model.task import (
+    fails_check,
     has_node,
     is_live,
     is_serving,
@@ -316,13 +317,14 @@ def _describe_failure(name: str, stack: str, state: Retirement) -> str:
 
 
 def _should_return(handover: Handover, revision: StackRevision, now_ms: int) -> bool:
-    """A successor that has started is kept, unless it crashes as part of the failed deployment."""
+    """A successor that has started is kept, unless it fails as part of the failed deployment."""
     tasks = handover.successors
     if not any(map(may_have_started, tasks)):
         return True
-    has_crashed = any(task.status.state == TASK_STATE_FAILED for task in tasks)
+    has_crashed = any(task.status.state == TASK_STATE_FAILED or fails_check(task) for task in tasks)
+    has_working = any(is_serving(task) and not fails_check(task) for task in tasks)
     is_recent = now_ms < revision.updated_at_ms + RETURN_WITHIN_MS
-    return has_crashed and is_recent and not any(map(is_serving, tasks))
+    return has_crashed and is_recent and not has_working
 
 
 def _make_way(handover: Handover, state: Retirement, place: TryPlacement) -> None:

@@ -21,6 +21,7 @@ from swarmpy.core.model.actions import Action, SetDesiredState, SetRollout, SetV
 from swarmpy.core.model.references import networks_of
 from swarmpy.core.model.service import (
     MANUAL_ROLLBACK,
+    awaits_health,
     dependency_wait,
     is_job,
     is_restored,
@@ -29,7 +30,7 @@ from swarmpy.core.model.service import (
     runs_to_completion,
 )
 from swarmpy.core.model.slots import occupied_slots
-from swarmpy.core.model.task import is_serving, may_have_started, should_run
+from swarmpy.core.model.task import is_serving, may_become_healthy, may_have_started, should_run
 from swarmpy.core.model.volumes import VolumeLookup
 from swarmpy.core.orchestrator.depends_on import dependencies_of
 from swarmpy.core.orchestrator.previous_version import previous_version
@@ -136,6 +137,17 @@ class Rollback:
             if any(one.service == service.spec.name for one in needs):
                 yield entry, row
 
+    def _awaited_to_recover(self, service: Service) -> Iterator[tuple[ChangedService, Service]]:
+        """Yield the failed services that may yet become healthy, if `service` waits for them."""
+        if not dependency_wait(service):
+            return
+        names = {one.service for one in dependencies_of(service, self._state.services.get)}
+        for entry, row in self._changed:
+            may_recover = awaits_health(row) or (self._is_failing(row) and not row.proven_version)
+            is_running = any(map(may_become_healthy, self._new_tasks(row)))
+            if entry.name in names and may_recover and is_running:
+                yield entry, row
+
     def _obstacle(self, entry: ChangedService, service: Service) -> str:
         """Return why a service must keep its new version, or ""."""
         tasks, target = self._state.tasks[service.id], self._stored(service, service.proven_version)
@@ -143,6 +155,9 @@ class Rollback:
         has_started = any(map(may_have_started, self._new_tasks(service)))
         if not target.number or service.proven_version in {0, service.spec_version}:
             return "it has no previous version"
+        for other, _ in self._awaited_to_recover(service):
+            if other.kept_because:
+                return f"the new one starts when {other.name} is healthy"
         if runs_to_completion(service):  # a restored migration does not run
             return "migrations are not undone" if has_started and not has_failed else ""
         if is_job(service):
@@ -195,6 +210,8 @@ class Rollback:
         return ""
 
     def _roll_back(self, entry: ChangedService, service: Service) -> Iterator[Action]:
+        if any(self._awaited_to_recover(service)):
+            return  # until it is known whether that service stays
         tasks, cause = self._state.tasks[service.id], ""
         verdict = deepcopy(self._stored(service, service.spec_version).verdict)
         if self._has_failed(entry, service):
@@ -281,6 +298,7 @@ class Rollback:
             serving = {x.spec_version for x in self._state.tasks[service.id] if is_serving(x)}
             is_done = is_job(service) or runs_to_completion(service)
             is_new = entry.kept_because and (is_done or service.spec_version in serving)
+            is_new = is_new and not dependency_wait(service)
             text = "the new version" if is_new else "the previous version"
             text = text if serving or is_done else "no ready task"
             because = entry.kept_because and f" ({entry.kept_because})"

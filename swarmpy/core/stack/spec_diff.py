@@ -38,8 +38,10 @@ def differences(
                 else [
                     FieldChange(
                         field=field_path,
-                        before=_format_value(old, names),
-                        after=_format_value(new, names),
+                        before=_format_value(old, names) if _is_set(before, field) else "",
+                        after=_format_value(new, names)
+                        if _is_set(after, field) or old != new
+                        else "",
                     )
                 ]
             )

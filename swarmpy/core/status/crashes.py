@@ -16,7 +16,7 @@ from swarmpy.core.model.node import is_ready, needs_repair
 from swarmpy.core.model.pod import all_containers
 from swarmpy.core.model.requests import limits_of
 from swarmpy.core.model.service import is_job, runs_to_completion
-from swarmpy.core.model.task import has_failed, is_serving, ran_ms, readiness_since_ms
+from swarmpy.core.model.task import has_failed, is_available, ran_ms, readiness_since_ms
 from swarmpy.core.status.problem import Problem
 from swarmpy.core.status.replicas import Replicas
 from swarmpy.pb.causes_pb2 import (
@@ -135,7 +135,7 @@ def _may_be_the_cause(neighbor: Neighbor, now_ms: int) -> bool:
     is_done = other.completed and not other.desired
     if is_done or (is_job(other.service) and not neighbor.is_declared):
         return False
-    up = (x for x in other.tasks if is_serving(x) and is_healthy_node(other.nodes.get(x.node_id)))
+    up = (x for x in other.tasks if is_available(x) and is_healthy_node(other.nodes.get(x.node_id)))
     is_up = any(not _is_within(readiness_since_ms(task), now_ms, INCIDENT_MS) for task in up)
     if is_up and not runs_to_completion(other.service):
         return False

@@ -10,14 +10,23 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable, Mapping
 from typing import NamedTuple
 
-from swarmpy.core.findings.catalogue.fallback import STAYS_DOWN
+from swarmpy.core.findings.catalogue.fallback import KEEPS_RUNNING, STAYS_DOWN
 from swarmpy.core.model.actions import CompareData
 from swarmpy.core.model.node import is_down
 from swarmpy.core.model.pod import follows_kubernetes_rules
+from swarmpy.core.model.service import awaits_health, is_current_version
 from swarmpy.core.model.slots import oldest_first
-from swarmpy.core.model.task import is_being_stopped, is_serving, is_terminated, may_have_started
+from swarmpy.core.model.task import (
+    fails_check,
+    is_being_stopped,
+    is_serving,
+    is_terminated,
+    may_become_healthy,
+    may_have_started,
+)
 from swarmpy.core.orchestrator.stop_first import may_be_running
 from swarmpy.core.status.replicas import Replicas
+from swarmpy.core.storage.model import writes_data
 from swarmpy.pb.findings_pb2 import Finding
 from swarmpy.pb.objects_pb2 import (
     DATA_CHECK_FINAL,
@@ -56,7 +65,7 @@ def assess(service: Service, tasks: Iterable[Task], nodes: Mapping[str, Node]) -
 
 def assess_tasks(tasks: Collection[Task], find_node: Callable[[str], Node | None]) -> Fallback:
     is_pending, requests = False, []
-    for task in sorted(filter(_writes_data, tasks), key=oldest_first):
+    for task in sorted(filter(writes_data, tasks), key=oldest_first):
         status, changes = task.status, None
         if is_terminated(task):
             changes = final_changes(task)
@@ -79,7 +88,7 @@ def assess_tasks(tasks: Collection[Task], find_node: Callable[[str], Node | None
 def may_still_write(service: Service, tasks: Iterable[Task]) -> bool:
     """Return whether a task of a version after the proven one can yet change the data."""
     unproven = (task for task in tasks if task.spec_version > service.proven_version)
-    return any(not is_terminated(task) and _writes_data(task) for task in unproven)
+    return any(not is_terminated(task) and writes_data(task) for task in unproven)
 
 
 def final_changes(task: Task) -> DataChanges | None:
@@ -87,7 +96,7 @@ def final_changes(task: Task) -> DataChanges | None:
     status = task.status
     if status.data_check == DATA_CHECK_FINAL:
         return status.data_changes if status.data_changes.ByteSize() else None
-    is_unknown = (may_have_started(task) or may_be_running(task)) and _writes_data(task)
+    is_unknown = (may_have_started(task) or may_be_running(task)) and writes_data(task)
     return DataChanges(error="its node has not compared them") if is_unknown else None
 
 
@@ -96,13 +105,6 @@ def last_started(service: Service, tasks: Iterable[Task]) -> Task | None:
     unproven = (task for task in tasks if task.spec_version > service.proven_version)
     started = filter(may_have_started, unproven)
     return max(started, key=oldest_first, default=None)
-
-
-def _writes_data(task: Task) -> bool:
-    from swarmpy.core.storage.model import data_of  # noqa: PLC0415  slow to import
-
-    has_anonymous = task.status.has_anonymous_volumes or any(task.anonymous_volumes.values())
-    return has_anonymous or any(data.is_written for data in data_of(task.spec))
 
 
 def describe_changes(changes: DataChanges) -> str:
@@ -157,7 +159,25 @@ def stays_down(replicas: Replicas) -> Finding | None:
     return STAYS_DOWN(service.spec.name, changes=describe_changes(changes), command=command)
 
 
+def keeps_running(replicas: Replicas) -> Finding | None:
+    """Return the finding for a failed version that is left running, since no other one can."""
+    service = replicas.service
+    tasks = [x for x in replicas.tasks if may_become_healthy(x) and is_current_version(service, x)]
+    if tasks and awaits_health(service) and (changes := blocking_changes(replicas)):
+        reason = f"it may have changed its data: {describe_changes(changes)}"
+    elif any(map(fails_check, tasks)) and service.proven_version in {0, service.spec_version}:
+        reason = "there is no previous version"
+    else:
+        return None
+    return KEEPS_RUNNING(service.spec.name, reason=reason)
+
+
+def aftermath(replicas: Replicas) -> Finding | None:
+    """Return what becomes of a failed version if the previous one does not return."""
+    return keeps_running(replicas) or stays_down(replicas)
+
+
 def pause_message(replicas: Replicas) -> str:
     """Return the rollout's message. If a paused update leaves the service down, also say why."""
-    message, finding = replicas.service.rollout.message, stays_down(replicas)
+    message, finding = replicas.service.rollout.message, aftermath(replicas)
     return f"{message}; {finding.message} [{finding.code}]" if finding else message

@@ -35,6 +35,7 @@ from swarmpy.core.model.service import (
 from swarmpy.core.model.slots import SlotKey, oldest_first, slot_key, slots_of
 from swarmpy.core.model.task import (
     awaits_handover,
+    fails_check,
     has_completed,
     has_failed,
     has_node,
@@ -58,7 +59,7 @@ class ReplicaState(Enum):
     READY = auto()
     COMPLETED = auto()
     STARTING = auto()
-    """It is starting, about to be restarted, or running but not ready."""
+    """It is starting, about to be restarted, or running but unready or unhealthy."""
     UNSCHEDULABLE = auto()
     NODE_DOWN = auto()
     ABANDONED = auto()
@@ -67,7 +68,7 @@ class ReplicaState(Enum):
 
 def replica_state(service: Service, task: Task, node: Node | None) -> ReplicaState:
     """Classify a task that occupies its slot. `node` is its node, if that is known."""
-    if is_up(task, node):
+    if _counts_as_ready(service, task, node):
         return ReplicaState.READY
     if has_finished(service, task):
         return ReplicaState.COMPLETED
@@ -76,6 +77,13 @@ def replica_state(service: Service, task: Task, node: Node | None) -> ReplicaSta
     if is_unschedulable(task):
         return ReplicaState.UNSCHEDULABLE
     return ReplicaState.NODE_DOWN if is_down(node) else ReplicaState.STARTING
+
+
+def _counts_as_ready(service: Service, task: Task, node: Node | None) -> bool:
+    """A task that has to complete is judged by its exit code, whatever its health check says."""
+    if task.status.failing_checks and fails_check(task):
+        return is_up(task, node) and (is_job(service) or runs_to_completion(service))
+    return is_up(task, node)
 
 
 def has_finished(service: Service, task: Task) -> bool:
@@ -103,7 +111,7 @@ def failing_task_id(tasks: Iterable[Task], spec_version: int) -> str:
         started,
         key=lambda task: (
             task.status.state != TASK_STATE_REJECTED,
-            has_failed(task),
+            has_failed(task) or fails_check(task),
             has_completed(task) and not occupies_slot(task),
             is_live(task),
             not is_ready(task),
@@ -307,4 +315,4 @@ class Replicas:
         return replica_state(self.service, task, self.nodes.get(task.node_id))
 
     def _is_up(self, task: Task) -> bool:
-        return is_up(task, self.nodes.get(task.node_id))
+        return _counts_as_ready(self.service, task, self.nodes.get(task.node_id))

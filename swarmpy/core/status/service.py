@@ -41,6 +41,7 @@ from swarmpy.core.status.fallback import pause_message
 from swarmpy.core.status.problem import Problem
 from swarmpy.core.status.replicas import Replicas, ReplicaState
 from swarmpy.core.status.retirement import WAITS, removal_problems
+from swarmpy.core.status.unhealthy import unhealthy_problems
 from swarmpy.pb.causes_pb2 import CAUSE_NOT_LISTENING, CAUSE_NOT_PUBLISHED
 from swarmpy.pb.monitoring_pb2 import SEVERITY_CRITICAL, SEVERITY_WARNING
 from swarmpy.pb.objects_pb2 import (
@@ -73,6 +74,7 @@ class ServiceState(StrEnum):
     BLOCKED = "blocked"
     FAILING = "failing"
     PENDING = "pending"
+    UNHEALTHY = "unhealthy"
     NOT_READY = "not ready"
     UPDATE_PAUSED = "update paused"
     ROLLING_BACK = "rolling back"
@@ -187,6 +189,7 @@ _STATE_OF: Final = {
     "VolumeMoveFailed": ServiceState.BLOCKED,
     "TasksFailing": ServiceState.FAILING,
     "TasksPending": ServiceState.PENDING,
+    "Unhealthy": ServiceState.UNHEALTHY,
     "TasksNotReady": ServiceState.NOT_READY,
     "PortNotListening": ServiceState.NOT_READY,
     "RolloutPaused": ServiceState.UPDATE_PAUSED,
@@ -217,7 +220,8 @@ def _problems(replicas: Replicas, now_ms: int, dependency_delay: str = "") -> li
     counts = f"{replicas.ready} of {replicas.desired} replicas are ready"
     if is_job(service) or runs_to_completion(service):
         counts = f"{replicas.completed} of {replicas.size} tasks have completed"
-    failures = (_failure(task, now_ms) for task in replicas.unsteady)
+    failures = (_failure(task, now_ms) for task in replicas.unsteady if not _is_unhealthy(task))
+    problems += () if is_finite else unhealthy_problems(replicas)
     if recorded_job_status(service).state == JOB_STATE_FAILED:
         remedy = f"swarmpy service logs {name}; then update or remove the job"
         problems.append(Problem(severity, "JobFailed", service.job.message, remedy))
@@ -266,6 +270,11 @@ def slow_start_problems(status: ServiceStatus, now_ms: int) -> Iterator[Problem]
             remedy = f"wait, or see: swarmpy service logs {name}"
             yield Problem(SEVERITY_WARNING, "SlowStart", cause, remedy)
             return
+
+
+def _is_unhealthy(task: Task) -> bool:
+    """Such a task has a problem of its own."""
+    return bool(task.status.failing_checks) and not is_terminated(task)
 
 
 def _not_ready(task: Task) -> str:
@@ -330,7 +339,7 @@ def _delay(replicas: Replicas, now_ms: int) -> str:
             return f"the node {node_name(replicas.nodes.get(task.node_id), task.node_id)} is down"
         was_ready = is_running(task) and task.status.readiness_since_ms > task.status.since_ms
         is_late = was_ready or _is_overdue(readiness_since_ms(task), now_ms)
-        if state is ReplicaState.STARTING and is_late:
+        if state is ReplicaState.STARTING and is_late and not _is_unhealthy(task):
             return _not_ready(task)
     if is_bare(service) and replicas.all_tasks and not replicas.occupied:
         return "its task was stopped, and a bare pod is not replaced"

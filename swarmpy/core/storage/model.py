@@ -143,6 +143,12 @@ def data_keys(spec: TaskSpec, find: VolumeLookup = no_volume) -> set[str]:
     return {one.key for one in data_of(spec, find) if one.location is not Location.NOWHERE} - {""}
 
 
+def writes_data(task: Task) -> bool:
+    """Return whether a task can change data, also in a volume that its image declares."""
+    has_anonymous = task.status.has_anonymous_volumes or any(task.anonymous_volumes.values())
+    return has_anonymous or any(data.is_written for data in data_of(task.spec))
+
+
 def keeps_data_on_node(task: Task) -> bool:
     """Return whether a task may have data on its node. A pod's host paths do not count."""
     if task.status.has_anonymous_volumes or task.volumes:

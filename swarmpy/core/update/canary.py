@@ -188,7 +188,10 @@ def _task_failure(update: Update) -> str:
     if failed:
         last = max(failed, key=oldest_first)
         return f"{events.task_name(last)}: {events.termination_reason(last)}"
-    return "a new task did not become ready" if update.progress.at(UpdateStage.FAILED) else ""
+    for slot in update.progress.at(UpdateStage.FAILED):
+        failure = events.describe_failing_check(slot.holders[-1].status)
+        return failure or "a new task did not become ready"
+    return ""
 
 
 def _fail(update: Update, message: str) -> Step:

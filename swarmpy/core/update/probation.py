@@ -8,6 +8,8 @@ A false rollback is worse than a late one. A crash therefore does not count if
 - a service that it may need was unavailable at any time while the task ran; or
 - the previous version crashed too, and did not stay up at least twice as long.
 
+An unhealthy task counts as crashed, also while it keeps running.
+
 The rest fail the version only if one replica has crashed twice or is not restarted, most replicas
 and every node have crashed, and the managers have had time to notice another cause. An unfinished
 update waits meanwhile, and fails as soon as one replica has failed the deployment.
@@ -21,12 +23,13 @@ from functools import cached_property
 from math import inf
 
 from swarmpy.core.findings.causes import cause_of
+from swarmpy.core.health.deployment import as_crashed
 from swarmpy.core.model.events import task_name, termination_reason
 from swarmpy.core.model.pod import crash_loop_message
 from swarmpy.core.model.service import is_current_version, is_job, rules_of, runs_to_completion
 from swarmpy.core.model.slots import oldest_first, slot_key
 from swarmpy.core.model.task import (
-    is_serving,
+    is_available,
     is_terminated,
     ran_ms,
     readiness_since_ms,
@@ -71,7 +74,7 @@ def available_since_ms(other: Replicas, needed_since_ms: int) -> float:
         return 0
     started = [task for task in other.all_tasks if task.status.started_at_ms]
     changes_ms = [since_ms(x) if is_terminated(x) else readiness_since_ms(x) for x in started]
-    if any(is_serving(x) and is_healthy_node(other.nodes.get(x.node_id)) for x in other.tasks):
+    if any(is_available(x) and is_healthy_node(other.nodes.get(x.node_id)) for x in other.tasks):
         return max(changes_ms, default=0)
     nodes = (other.nodes.get(task.node_id) for task in started)
     changes_ms += (node.status.since_ms for node in nodes if node is not None)
@@ -111,7 +114,7 @@ class Probation:
         found = sorted(
             (
                 task
-                for task in replicas.all_tasks
+                for task in map(as_crashed, replicas.all_tasks)
                 if has_crashed(task)
                 and is_current_version(service, task)
                 and since_ms(task) >= from_ms
@@ -191,7 +194,7 @@ class Probation:
         """Return since when all the replicas that have crashed are ready again."""
         keys = set(map(slot_key, crashes))
         tasks = [one.task for one in self._replicas.slots if slot_key(one.task) in keys]
-        return max((readiness_since_ms(t) if is_serving(t) else inf for t in tasks), default=0)
+        return max((readiness_since_ms(t) if is_available(t) else inf for t in tasks), default=0)
 
     def _previous_uptime_ms(self) -> float:
         """Return how long the previous version stayed up between crashes; infinite without any."""

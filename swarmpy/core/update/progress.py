@@ -3,8 +3,8 @@
 OUTDATED     the slot is occupied only by tasks of an older spec
 IN_PROGRESS  the new task is not running and ready yet, or not for long enough
 DONE         the new task stayed ready for the monitor period, or completed where that is allowed
-FAILED       a new task terminated before that, missed the progress deadline, or is a pod in a
-             crash loop
+FAILED       a new task terminated before that, is unhealthy, missed the progress deadline, or is a
+             pod in a crash loop
 
 With the default monitor period, only the first tasks wait it out. Once one has, or with a health
 check, a task is DONE after a second, but still fails the update if it terminates within the period.
@@ -22,23 +22,28 @@ from dataclasses import dataclass, replace
 from enum import StrEnum
 
 from swarmpy.core.findings.causes import cause_of
+from swarmpy.core.health.deployment import check_deadline_ms, failure_due_ms
 from swarmpy.core.model.pod import crash_loop_message, follows_kubernetes_rules
 from swarmpy.core.model.service import may_complete
 from swarmpy.core.model.slots import Slot, occupied_slots
 from swarmpy.core.model.task import (
     awaits_delayed_restart,
+    fails_check,
     has_completed,
     has_failed,
-    is_ready,
+    has_passed_check,
     is_running,
     is_terminated,
+    is_working,
     ran_ms,
     readiness_since_ms,
     should_run,
     since_ms,
+    unhealthy_since_ms,
 )
 from swarmpy.core.orchestrator.stop_first import is_held_indefinitely
 from swarmpy.core.orchestrator.task_factory import is_current
+from swarmpy.core.storage.model import writes_data
 from swarmpy.pb.causes_pb2 import CAUSE_INTERRUPTED
 from swarmpy.pb.objects_pb2 import Node, Service, Task
 from swarmpy.pb.types_pb2 import TASK_STATE_COMPLETE
@@ -116,12 +121,14 @@ class ProgressCriteria:
     """Whether a slot is DONE once its newest task is stable, whatever failed before it."""
     is_stalled: bool = False
     """Whether new pods have been failing, so that being ready for a moment proves nothing."""
+    has_explicit_deadline: bool = False
+    """The default deadline is extended by a health check that allows more time."""
 
 
 def progress_of(tasks: Iterable[Task], criteria: ProgressCriteria) -> UpdateProgress:
     """Return the progress of each occupied slot. `tasks` are all tasks of the service."""
     slots = occupied_slots(tasks).values()
-    ready = (task for slot in slots for task in slot.holders if is_ready(task))
+    ready = (task for slot in slots for task in slot.holders if is_working(task))
     first_ms = min(
         (
             readiness_since_ms(task) + monitor_ms(criteria.monitor_ms, task)
@@ -135,6 +142,8 @@ def progress_of(tasks: Iterable[Task], criteria: ProgressCriteria) -> UpdateProg
 
 def has_health_check(task: Task) -> bool:
     """Return whether its spec or its image has one. A pod counts, because it has its own rules."""
+    if task.status.failing_checks and not fails_check(task):
+        return False
     return (
         task.status.has_health_check
         or follows_kubernetes_rules(task.spec)
@@ -171,7 +180,7 @@ def _progress_of_newest(
     progress: SlotProgress, task: Task, criteria: ProgressCriteria, first_ms: int
 ) -> SlotProgress:
     """Return the slot's progress based only on its newest task."""
-    if is_ready(task):
+    if is_working(task):
         stable_at_ms = max(
             first_ms,
             readiness_since_ms(task) + (criteria.monitor_ms or SHORT_MONITOR_MS),
@@ -196,6 +205,10 @@ def _progress_of_newest(
             start_ms, _last_ready_ms(task), _node_up_since_ms(criteria.nodes.get(task.node_id))
         )
     limit_ms = start_ms + criteria.deadline_ms
+    if not criteria.has_explicit_deadline:
+        limit_ms = max(limit_ms, check_deadline_ms(task))
+    unhealthy_ms = failure_due_ms(task, max(criteria.started_ms, criteria.calm_since_ms))
+    limit_ms = int(min(limit_ms, unhealthy_ms))
     if limit_ms <= criteria.now_ms or crash_loop_message(task.status.containers):
         return replace(progress, stage=UpdateStage.FAILED)
     return replace(progress, next_ms=limit_ms)
@@ -223,9 +236,11 @@ def _node_up_since_ms(node: Node | None) -> int:
 
 def _is_ignored_failure(criteria: ProgressCriteria, task: Task) -> bool:
     """A task that waits out the back-off of such a failure is replaced as well."""
-    return task.created_at_ms < criteria.ignore_failures_before_ms and (
-        _did_not_stay_up(criteria, task) or awaits_delayed_restart(task)
-    )
+    if task.created_at_ms >= criteria.ignore_failures_before_ms:
+        return False
+    if fails_check(task) and 0 < unhealthy_since_ms(task) < criteria.ignore_failures_before_ms:
+        return is_terminated(task) or not writes_data(task)
+    return _did_not_stay_up(criteria, task) or awaits_delayed_restart(task)
 
 
 def _failed_early(criteria: ProgressCriteria, task: Task) -> bool:
@@ -249,6 +264,5 @@ def _did_not_stay_up(criteria: ProgressCriteria, task: Task) -> bool:
     was_server = task.previous_listening.found and task.awaited_ports
     may_end = may_complete(criteria.service, task) and not was_server
     ended = has_failed(task) or (has_completed(task) and not may_end)
-    return ended and (
-        not task.status.started_at_ms or ran_ms(task) < (criteria.monitor_ms or DEFAULT_MONITOR_MS)
-    )
+    has_worked = task.status.started_at_ms and (has_passed_check(task) or not fails_check(task))
+    return ended and (not has_worked or ran_ms(task) < (criteria.monitor_ms or DEFAULT_MONITOR_MS))

@@ -17,6 +17,7 @@
     failure  a new task terminates before it is stable, or is not RUNNING within the progress
              deadline (ten minutes by default). When more than `max_failure_ratio` of the slots
              have failed, the failure action applies: pause (default), rollback or continue
+    health   an update that was paused for tasks which keep running continues once they are healthy
     pods     a failure only stalls a Kubernetes workload's update: it is reported as paused, but
              continues within its budgets, which its failing pods use up until they are ready
 
@@ -44,9 +45,14 @@ from swarmpy.core.model.actions import (
     batch_steps,
 )
 from swarmpy.core.model.canary import has_active_canary
-from swarmpy.core.model.service import SETTLED_ROLLOUT_STATES, awaits_dependencies, is_stalled
+from swarmpy.core.model.service import (
+    SETTLED_ROLLOUT_STATES,
+    awaits_dependencies,
+    awaits_health,
+    is_stalled,
+)
 from swarmpy.core.model.slots import slot_key
-from swarmpy.core.model.task import has_failed, is_live, occupies_slot
+from swarmpy.core.model.task import fails_check, has_failed, is_live, occupies_slot
 from swarmpy.core.orchestrator.stop_first import start_steps
 from swarmpy.core.orchestrator.task_factory import can_create_tasks, is_current
 from swarmpy.core.update.canary import canary_steps, is_canary_due, start_canary
@@ -58,7 +64,13 @@ from swarmpy.core.update.image_pull import (
     required_pull,
 )
 from swarmpy.core.update.progress import UpdateProgress
-from swarmpy.core.update.status import complete_update, end_stall, fail_update, review_stall
+from swarmpy.core.update.status import (
+    complete_update,
+    end_stall,
+    fail_update,
+    has_recovered,
+    review_stall,
+)
 from swarmpy.core.update.strategies import (
     Replacement,
     due_replacements,
@@ -113,7 +125,8 @@ def roll_out(
         return NO_ACTION
     if not can_create_tasks(service):
         return batch_steps(start_steps(all_tasks, nodes, now_ms))
-    calm_ms = lookup.calm_since_ms(service) if any(map(has_failed, all_tasks)) else 0
+    has_failures = any(has_failed(task) or fails_check(task) for task in all_tasks)
+    calm_ms = lookup.calm_since_ms(service) if has_failures else 0
     update = current_update(service, all_tasks, nodes, now_ms, calm_ms)
     cleanup = (*start_steps(all_tasks, nodes, now_ms), *_adopt(service, all_tasks))
     if has_active_canary(service):
@@ -160,8 +173,11 @@ def _hold(
             return _await_node(update, fit, cleanup)
         if update.status.unplaceable:
             cleanup = (*cleanup, *_record_status(_with_obstacle(update, "")))
+    if has_recovered(update):
+        return batch_steps((*cleanup, (end_stall(update),)))
     has_superseded = any(entry.superseded for entry in update.progress.slots)
-    return batch_steps(cleanup, update.progress.next_ms if has_superseded else None)
+    is_watched = has_superseded or awaits_health(service)
+    return batch_steps(cleanup, update.progress.next_ms if is_watched else None)
 
 
 def _await_node(update: Update, fit: Fit, cleanup: Iterable[tuple[Action, ...]]) -> Decision:

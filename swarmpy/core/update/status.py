@@ -7,15 +7,27 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
-from swarmpy.core.findings.causes import set_message
+from swarmpy.core.findings.causes import coded, set_message
+from swarmpy.core.health.deployment import DEADLINE_REMEDY
 from swarmpy.core.model import events
 from swarmpy.core.model.actions import Action, Decision, SetRollout
 from swarmpy.core.model.pod import crash_loop_message
-from swarmpy.core.model.service import SETTLED_ROLLOUT_STATES, recorded_job_status
-from swarmpy.core.model.task import has_completed, has_failed, is_ready, is_running, occupies_slot
+from swarmpy.core.model.service import SETTLED_ROLLOUT_STATES, awaits_health, recorded_job_status
+from swarmpy.core.model.slots import Slot
+from swarmpy.core.model.task import (
+    fails_check,
+    has_completed,
+    has_failed,
+    is_ready,
+    is_running,
+    is_working,
+    may_become_healthy,
+    occupies_slot,
+)
 from swarmpy.core.orchestrator.task_factory import is_current
 from swarmpy.core.update.progress import UpdateProgress, UpdateStage
 from swarmpy.core.update.update import Update, deadline_ms, waits_for_pods
+from swarmpy.pb.causes_pb2 import CAUSE_UNHEALTHY
 from swarmpy.pb.objects_pb2 import (
     JOB_STATE_FAILED,
     REVISION_OUTCOME_FAILED,
@@ -34,6 +46,8 @@ from swarmpy.pb.objects_pb2 import (
 )
 from swarmpy.pb.types_pb2 import FAILURE_ACTION_CONTINUE, FAILURE_ACTION_ROLLBACK
 
+_LATE = f"not ready within the progress deadline; {DEADLINE_REMEDY}"
+
 
 def is_known_good(service: Service, tasks: Iterable[Task], verdict: Verdict) -> bool:
     """Return whether the current revision is known to be good. `tasks` are all the service's.
@@ -50,11 +64,13 @@ def is_known_good(service: Service, tasks: Iterable[Task], verdict: Verdict) -> 
 
 
 def has_working_task(service: Service, tasks: Iterable[Task]) -> bool:
-    """Return whether a task of the current version is ready or has completed."""
+    """Return whether a task of the current version is ready or has completed.
+
+    A first version that serves counts even if it is unhealthy, because there is no better one.
+    """
+    works = is_working if service.proven_version else is_ready
     return any(
-        occupies_slot(task)
-        and is_current(service, task)
-        and (is_ready(task) or has_completed(task))
+        occupies_slot(task) and is_current(service, task) and (works(task) or has_completed(task))
         for task in tasks
     )
 
@@ -64,9 +80,11 @@ def is_known_bad(service: Service, tasks: Sequence[Task], verdict: Verdict) -> b
 
     Without a final verdict, that includes a version that has crashed and has no working task.
     """
+    may_be_wrongly_checked = any(task.health_rule.failed_digests for task in tasks)
+    is_excusable = verdict.is_unplaceable or (may_be_wrongly_checked and not service.proven_version)
     if verdict.crashes or (
         verdict.outcome == REVISION_OUTCOME_FAILED
-        and not (verdict.is_unplaceable and has_working_task(service, tasks))
+        and not (is_excusable and has_working_task(service, tasks))
     ):
         return True
     if verdict.outcome == REVISION_OUTCOME_SUCCEEDED:
@@ -139,6 +157,18 @@ def review_stall(update: Update) -> Decision:
     return Decision((SetRollout(service.id, overdue),))
 
 
+def has_recovered(update: Update) -> bool:
+    """Return whether the tasks for whose health an update was paused are all healthy now."""
+    service, progress = update.service, update.progress
+    if not awaits_health(service) or service.paused or not progress.at(UpdateStage.DONE):
+        return False
+    if progress.at(UpdateStage.FAILED) or progress.at(UpdateStage.IN_PROGRESS):
+        return False
+    tried = (task for slot in progress.at(UpdateStage.OUTDATED) for task in slot.tasks)
+    has_fallen_back = any(task.spec_version == service.spec_version for task in tried)
+    return not has_fallen_back
+
+
 def end_stall(update: Update) -> Action:
     return SetRollout(update.service.id, _with_state(update, ROLLOUT_STATE_UPDATING, ""))
 
@@ -172,6 +202,11 @@ def _with_state(update: Update, state: RolloutState.ValueType, message: str) -> 
 
 def _failure_message(progress: UpdateProgress) -> str:
     failed = progress.at(UpdateStage.FAILED)
+    if _are_still_starting(failed):
+        task = failed[-1].holders[-1]
+        reason = events.describe_failing_check(task.status) or _LATE
+        count = f"{len(failed)} of {len(progress.slots)} tasks did not become healthy"
+        return coded(CAUSE_UNHEALTHY, f"{count}; {events.task_name(task)}: {reason}")
     ended = [
         task for slot in failed for task in slot.tasks if has_failed(task) or has_completed(task)
     ]
@@ -180,6 +215,18 @@ def _failure_message(progress: UpdateProgress) -> str:
     )
     pods = [task for slot in failed for task in slot.holders[-1:] if task.status.containers]
     restarts = sum(one.restarts for task in pods for one in task.status.containers)
+    if not (ended or pods):
+        last = f"; {events.task_name(failed[-1].holders[-1])}: {_LATE}"
     is_unready = pods and all(map(is_running, pods)) and not (ended or restarts)
     outcome = "did not become ready" if is_unready else "failed to start or stay running"
     return f"{len(failed)} of {len(progress.slots)} tasks {outcome}{last}"
+
+
+def _are_still_starting(failed: Sequence[Slot]) -> bool:
+    """Return whether these slots have failed only by their health checks or the deadline."""
+    for slot in failed:
+        task = slot.holders[-1]
+        has_crashed = task.previous.failures or crash_loop_message(task.status.containers)
+        if not may_become_healthy(task) or (has_crashed and not fails_check(task)):
+            return False
+    return bool(failed)

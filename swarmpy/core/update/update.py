@@ -15,7 +15,7 @@ from swarmpy.core.model.service import (
     rules_of,
 )
 from swarmpy.core.model.slots import Slot, slot_key
-from swarmpy.core.model.task import is_ready, readiness_since_ms
+from swarmpy.core.model.task import is_working, readiness_since_ms
 from swarmpy.core.storage.model import data_keys
 from swarmpy.core.update.progress import (
     DEFAULT_MONITOR_MS,
@@ -125,10 +125,10 @@ class Update:
             for stage in (UpdateStage.DONE, UpdateStage.IN_PROGRESS)
         )
         since_ms = self.now_ms - DEFAULT_MONITOR_MS
-        proven = {x.node_id for x in done if is_ready(x) and readiness_since_ms(x) <= since_ms}
+        proven = {x.node_id for x in done if is_working(x) and readiness_since_ms(x) <= since_ms}
         serving = sum(one.slot.is_available for one in slots) - len(monitored) - batch_size(config)
         return 2 * serving > len(slots) and all(
-            is_ready(task) and task.node_id in proven and not task.status.has_anonymous_volumes
+            is_working(task) and task.node_id in proven and not task.status.has_anonymous_volumes
             for task in monitored
         )
 
@@ -157,6 +157,7 @@ def current_update(
         calm_since_ms,
         may_recover=waits_for_pods(service, config),
         is_stalled=is_stalled(status),
+        has_explicit_deadline=bool(config.progress_deadline_s),
     )
     progress = progress_of((task for task in tasks if not _is_on_down_node(task, nodes)), criteria)
     outdated = tuple(

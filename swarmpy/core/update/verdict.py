@@ -15,7 +15,9 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, replace
+from math import inf
 
+from swarmpy.core.health.deployment import DEADLINE_REMEDY, check_deadline_ms, failure_due_ms
 from swarmpy.core.model import events
 from swarmpy.core.model.actions import NO_ACTION, Action, Decision, SetRollout, SetVerdict
 from swarmpy.core.model.events import format_ms_as_seconds, task_name
@@ -31,7 +33,13 @@ from swarmpy.core.model.service import (
     rules_of,
     runs_to_completion,
 )
-from swarmpy.core.model.task import is_ready, ran_ms, readiness_since_ms, since_ms
+from swarmpy.core.model.task import (
+    is_ready,
+    ran_ms,
+    readiness_since_ms,
+    since_ms,
+    unhealthy_since_ms,
+)
 from swarmpy.core.orchestrator.task_factory import can_create_tasks
 from swarmpy.core.status.crashes import Neighbor, has_crashed
 from swarmpy.core.status.replicas import Replica, Replicas, ReplicaState
@@ -267,10 +275,13 @@ class Convergence:
         reason = f"waiting for {', '.join(wait.waiting_for)}"
         if wait.failure:
             return Assessment(REVISION_OUTCOME_FAILED, f"{name} was not deployed: {wait.failure}")
-        others = map(self.find, wait.waiting_for)
-        if any(row and (runs_to_completion(row) or has_unfinished_update(row)) for row in others):
+        if any(map(self._is_being_deployed, filter(None, map(self.find, wait.waiting_for)))):
             return Assessment(REVISION_OUTCOME_IN_PROGRESS, f"{name} was still {reason}")
         return self._waiting(reason)
+
+    def _is_being_deployed(self, other: Service) -> bool:
+        is_new = other.created_at_ms == self.since_ms
+        return is_new or runs_to_completion(other) or has_unfinished_update(other)
 
     def _tasks(self) -> Assessment:
         replicas = self.replicas
@@ -296,7 +307,20 @@ class Convergence:
         reason = task.pending_reason or f"{task_name(task)} is not ready"
         if replica.state is ReplicaState.READY:  # a running migration has no deadline
             return Assessment(REVISION_OUTCOME_IN_PROGRESS, reason, steady_at_ms)
-        return self._waiting(reason)
+        return worst([self._health(task), self._waiting(reason, check_deadline_ms(task))])
+
+    def _health(self, task: Task) -> Assessment:
+        """A version that has worked before gets time to recover, whenever its check has failed."""
+        service = self.replicas.service
+        is_new = self.verdict is not None
+        start_ms = self.since_ms if is_new else max(self.since_ms, unhealthy_since_ms(task) + 1)
+        due_ms = failure_due_ms(task, start_ms)
+        if due_ms == inf or runs_to_completion(service):
+            return SUCCEEDED
+        message = f"{task_name(task)}: {events.describe_failing_check(task.status)}"
+        if self.now_ms < due_ms:
+            return Assessment(REVISION_OUTCOME_IN_PROGRESS, message, int(due_ms))
+        return Assessment(REVISION_OUTCOME_FAILED, message)
 
     def _steady_ms(self, crashes: Sequence[Task]) -> int:
         """A task must clearly outlive those that have crashed during the deployment."""
@@ -347,18 +371,26 @@ class Convergence:
             return [Assessment(REVISION_OUTCOME_IN_PROGRESS, message, at_ms)]
         return [Assessment(REVISION_OUTCOME_FAILED, message, is_unplaceable=True)]
 
-    def _waiting(self, reason: str) -> Assessment:
-        """Return "in progress" until the service's progress deadline, and "failed" after it."""
+    def _waiting(self, reason: str, allowed_until_ms: int = 0) -> Assessment:
+        """Return "in progress" until the service's progress deadline, and "failed" after it.
+
+        The default deadline is not before `allowed_until_ms`.
+        """
         service = self.replicas.service
         name, limit_ms = service.spec.name, deadline_ms(service.spec.update)
         at_ms = limit_ms + max(
             self.since_ms, service.rollout.completed_at_ms, service.dependencies.met_at_ms
         )
+        if not service.spec.update.progress_deadline_s and at_ms < allowed_until_ms:
+            limit_ms += allowed_until_ms - at_ms
+            at_ms = allowed_until_ms
         if self.now_ms < at_ms or service.paused:
             message = f"{name} was not ready yet: {reason}"
             requeue_at_ms = None if service.paused else at_ms
             return Assessment(REVISION_OUTCOME_IN_PROGRESS, message, requeue_at_ms)
         message = f"{name} did not become ready within {format_ms_as_seconds(limit_ms)}: {reason}"
+        if not rules_of(service.spec).is_kubernetes:
+            message += f"; {DEADLINE_REMEDY}"
         return Assessment(REVISION_OUTCOME_FAILED, message)
 
 

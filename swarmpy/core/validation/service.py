@@ -130,6 +130,7 @@ def check_service(spec: ServiceSpec, errors: ErrorList) -> None:
     _check_loopback_ports(spec.endpoint.loopback_ports, errors.under("endpoint.loopback_ports"))
     for field in ("drain_s", "drain_timeout_s", "hold_s"):
         errors.check_duration(f"endpoint.{field}", getattr(spec.endpoint, field))
+    errors.check_duration("replace_unhealthy.wait_s", spec.replace_unhealthy.wait_s)
     check_updates(spec, errors)
     _check_depends_on(spec, errors)
     check_disruption(spec.disruption, errors.under("disruption"))

@@ -41,6 +41,7 @@ from swarmpy.core.model.actions import (
     SetAwaitedToCompletion,
     SetDependencyStatus,
     SetDesiredState,
+    SetHealthRule,
     SetJobStatus,
     SetMaintenance,
     SetNodeNeeds,
@@ -141,6 +142,8 @@ def apply_actions(  # noqa: C901, PLR0912  # one case per group of actions
                 | SetMaintenance()
             ):
                 _edit_other(tx, action)
+            case SetHealthRule():
+                _set_health_rule(tx, action)
             case EndReboot():
                 _end_reboot(tx, action, now_ms)
             case (
@@ -445,6 +448,13 @@ def _edit_task(  # noqa: C901  one case for each action
             case EndTask(_, state, error):
                 set_message(task.status, error)
                 _set_state(task, state, now_ms)
+
+
+def _set_health_rule(tx: Transaction, action: SetHealthRule) -> None:
+    with tx.tasks.edit(action.task_id) as task:
+        task.ClearField("health_rule")
+        if action.rule is not None:
+            task.health_rule.CopyFrom(action.rule)
 
 
 def _end_reboot(tx: Transaction, action: EndReboot, now_ms: int) -> None:

@@ -9,6 +9,7 @@ from __future__ import annotations
 from swarmpy.manager.controllers.allocator import Allocator
 from swarmpy.manager.controllers.base import Controller
 from swarmpy.manager.controllers.dependencies import DependencyController
+from swarmpy.manager.controllers.health import HealthController
 from swarmpy.manager.controllers.nodes import (
     MaintenanceController,
     PreemptionController,
@@ -55,6 +56,7 @@ ORCHESTRATION_CONTROLLERS: tuple[type[Controller], ...] = (
     JobController,
     CronController,
     RestartController,
+    HealthController,
     RolloutController,
     StopController,
     OrphanController,

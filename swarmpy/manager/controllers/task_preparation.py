@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from swarmpy.core.container.port_readiness import awaited_ports, inherited_readiness
 from swarmpy.core.container.template import STACK_LABEL, may_use_service_labels
+from swarmpy.core.health.rule import initial_rule
 from swarmpy.core.model.file_versions import following_references, newest_id, newest_of
 from swarmpy.core.model.kubernetes.pod_identity import (
     ID_SUFFIX_LENGTH,
@@ -80,6 +81,7 @@ class TaskCreator:
         _copy_stack_name(tx, task)
         _mark_one_off(tx, task)
         _copy_service_labels(tx, task)
+        _set_health_rule(tx.view, task)
         watch_data(tx.view, task, self._now_ms)
         _set_awaited_ports(tx, task, self._readiness, self._now_ms)
         self._last = given, task.SerializeToString()
@@ -89,6 +91,13 @@ def _copy_stack_name(tx: Transaction, task: Task) -> None:
     service = tx.view.services.find(task.service_id)
     stack = None if service is None else tx.view.stacks.find(service.stack_id)
     task.stack_name = "" if stack is None else stack.name
+
+
+def _set_health_rule(view: View, task: Task) -> None:
+    service = view.services.find(task.service_id)
+    if service is not None and service.spec.HasField("replace_unhealthy"):
+        tasks = view.tasks.by("service_id", service.id)
+        task.health_rule.CopyFrom(initial_rule(service, task, tasks))
 
 
 def _name_data(tx: Transaction, task: Task) -> None:

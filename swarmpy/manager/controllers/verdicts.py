@@ -80,7 +80,7 @@ class VerdictController(_OpenKeyController):
     def __init__(self, store: Store, clock: Clock, ids: IdSource) -> None:
         super().__init__(store, clock, ids)
         self._quiet: set[str] = set()
-        """Open keys that have succeeded, and that only a terminated task can change."""
+        """Open keys that have succeeded. Only a terminated or unhealthy task can change them."""
         self._starting: set[str] = set()
         """New keys whose tasks are all starting, so that only a deadline can decide them."""
         self._neighbor_ids: dict[str, set[str]] = {}
@@ -109,7 +109,9 @@ class VerdictController(_OpenKeyController):
         if service_id in self._open and (
             service_id not in self._quiet
             or any(
-                just_terminated(old, new) or crash_loop_message(new.status.containers)
+                just_terminated(old, new)
+                or new.status.failing_checks
+                or crash_loop_message(new.status.containers)
                 for _, _, old, new in changes
             )
         ):
@@ -167,7 +169,7 @@ def _is_starting(task: Task | None) -> bool:
         task is not None
         and task.status.state < TASK_STATE_RUNNING
         and should_run(task)
-        and not task.status.containers
+        and not (task.status.containers or task.status.failing_checks)
     )
 
 

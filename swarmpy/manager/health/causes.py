@@ -20,7 +20,7 @@ def mark_consequences(snapshot: Snapshot, problems: Sequence[HealthProblem]) -> 
         if problem.reason == "TasksPending":
             causes.update(key for key in troubled if needs_repair(snapshot.view.nodes.get(key)))
         problem.caused_by = min(causes.intersection(_nodes_behind(snapshot, problem)), default="")
-    failing = {one.id for one in problems if one.reason == "TasksFailing"}
+    failing = {one.id for one in problems if one.reason in {"TasksFailing", "Unhealthy"}}
     for problem in problems:
         if problem.reason == "RolloutPaused" and problem.id in failing:
             problem.caused_by = problem.id

@@ -25,6 +25,7 @@ _CAUSES: Final[Mapping[int, str]] = {
 }
 _EXPLAINING: Final = frozenset({
     ServiceState.FAILING, ServiceState.NOT_READY, ServiceState.UPDATING, ServiceState.ROLLING_BACK,
+    ServiceState.UNHEALTHY,
 })  # fmt: skip
 
 

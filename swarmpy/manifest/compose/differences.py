@@ -204,7 +204,8 @@ def _health_check(service: Service, project: Project) -> Iterator[Finding]:
     check = service.container.health_check
     if project.is_for_swarm or not check.ListFields() or check.test[:1] == ["NONE"]:
         return
-    yield service.finding("healthcheck", codes.HEALTH_CHECK_ENFORCED)
+    if not service.spec.replace_unhealthy.never:
+        yield service.finding("healthcheck", codes.HEALTH_CHECK_ENFORCED)
 
 
 def _writable_layer(service: Service, project: Project) -> Iterator[Finding]:

@@ -27,6 +27,7 @@ from swarmpy.manifest.export.formatting import (
     size,
     take,
 )
+from swarmpy.pb.health_pb2 import UnhealthyPolicy
 from swarmpy.pb.specs_pb2 import CronJobSpec, NetworkAttachment, Placement, ServiceSpec, TaskSpec
 from swarmpy.pb.types_pb2 import PortConfig, Resources, RestartPolicy, UpdateConfig
 
@@ -288,6 +289,7 @@ def _policies(rest: ServiceSpec, task: TaskSpec, extension: dict[str, Any]) -> N
         extension["disruption"] = {which: budget(getattr(disruption, which))}
     extension["priority"] = take(task, "priority")
     extension["never_preempts"] = take(task, "never_preempts")
+    extension["replace_unhealthy"] = _replace_unhealthy(take(rest, "replace_unhealthy"))
     extension["revisions_kept"] = take(rest, "revisions_kept")
     extension["resolve_image"] = "never" if take(rest, "no_resolve_image") else ""
 
@@ -341,3 +343,11 @@ def _placement(placement: Placement, short: ShortName) -> dict[str, Any]:
             ],
         }
     )
+
+
+def _replace_unhealthy(policy: UnhealthyPolicy | None) -> str:
+    if policy is None:
+        return "immediately"
+    if policy.never:
+        return "never"
+    return (duration(policy.wait_s) or "0s") if policy.HasField("wait_s") else ""

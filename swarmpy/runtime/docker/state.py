@@ -9,6 +9,7 @@ from typing import Any
 
 from swarmpy.core.container.probe import HEALTH_RETRIES
 from swarmpy.core.container.state import Container, Exit
+from swarmpy.core.health.check import INTERVAL_S, Schedule, schedule_of
 from swarmpy.core.model.protocol import PROTOCOLS
 from swarmpy.errors import EngineUnavailable
 from swarmpy.interfaces import Usage
@@ -23,7 +24,6 @@ from swarmpy.runtime.docker.config import (
     TASK_LABEL,
 )
 from swarmpy.runtime.docker.pod.pods import CONTAINER_LABEL
-from swarmpy.runtime.health import INTERVAL_S, schedule_of
 
 SAMPLE_TIMEOUT_S = 10.0
 """An engine samples once a second."""
@@ -72,6 +72,9 @@ NEVER = "0001-01-01"
 HOST_KERNEL_RUNTIMES = ("runc", "crun", "nvidia", "youki")
 HEALTH_OUTPUT_MAX_CHARS = 200
 """The maximum number of characters of health check output in a status message."""
+EXEC_FAILED = "OCI runtime exec failed"
+CHECK_FAULTS = ("Health check exceeded timeout", 'exec: "', 'exec: \\"', "executable file")
+"""What the engine, runc and crun say if the check itself is at fault."""
 
 
 def container_of(inspected: dict[str, Any]) -> Container:
@@ -79,6 +82,7 @@ def container_of(inspected: dict[str, Any]) -> Container:
     state, config = inspected["State"], inspected["Config"]
     running = bool(state["Running"])
     healthy, unhealthy = _health(state, config)
+    has_check_error = unhealthy and _has_check_error(state, config)
     oci_runtime = (inspected.get("HostConfig") or {}).get("Runtime") or "runc"
     ports = _ports(inspected) if running else ()
     fallback = config["Labels"].get(FALLBACK_PORT_LABEL)
@@ -88,7 +92,9 @@ def container_of(inspected: dict[str, Any]) -> Container:
         running=running,
         exit=None if running else _exit(state),
         healthy=healthy,
-        unhealthy=unhealthy,
+        unhealthy=unhealthy and not has_check_error,
+        has_check_error=has_check_error,
+        health_schedule=_schedule(config),
         health_probe=health_probe(config) if healthy is False else None,
         health_output=_health_output(state) if unhealthy else "",
         ports=ports,
@@ -153,6 +159,20 @@ def _health(state: dict[str, Any], config: dict[str, Any]) -> tuple[bool | None,
     return False, has_passed or not is_starting
 
 
+def _has_check_error(state: dict[str, Any], config: dict[str, Any]) -> bool:
+    """Return whether errors of the engine are among the failures that used up the retries."""
+    retries = config["Healthcheck"].get("Retries") or HEALTH_RETRIES
+    return any(map(_is_engine_error, (state["Health"].get("Log") or [])[-retries:]))
+
+
+def _is_engine_error(result: dict[str, Any]) -> bool:
+    """The engine has one exit code for its own errors, a timeout and a program that cannot run."""
+    output = str(result.get("Output", ""))
+    if result.get("ExitCode") != -1 and not output.startswith(EXEC_FAILED):
+        return False
+    return not any(text in output for text in CHECK_FAULTS)
+
+
 def _check_results(state: dict[str, Any]) -> list[tuple[float, bool]]:
     """Return the last checks of this run: the uptime at their start, and whether they passed."""
     results = [
@@ -178,14 +198,26 @@ def is_check_overdue(inspected: dict[str, Any], now_s: float) -> bool:
 
 
 def health_probe(config: dict[str, Any]) -> Probe | None:
+    """Return one run of the container's health check."""
+    schedule = _schedule(config)
+    return None if schedule is None else schedule.probe()
+
+
+def _schedule(config: dict[str, Any]) -> Schedule | None:
     """Return the container's health check, which may come from its image."""
     check = config.get("Healthcheck") or {}
     test = check.get("Test") or ["NONE"]
     if test[0] == "CMD-SHELL" and config.get("Shell"):
         test = ["CMD", *config["Shell"], *test[1:]]
-    timeout_s = (check.get("Timeout") or 0) / NANOSECONDS
-    schedule = schedule_of(HealthCheck(test=test, timeout_s=timeout_s))
-    return None if schedule is None else schedule.probe()
+    return schedule_of(
+        HealthCheck(
+            test=test,
+            interval_s=(check.get("Interval") or 0) / NANOSECONDS,
+            timeout_s=(check.get("Timeout") or 0) / NANOSECONDS,
+            retries=max(check.get("Retries") or 0, 0),
+            start_period_s=(check.get("StartPeriod") or 0) / NANOSECONDS,
+        )
+    )
 
 
 def _health_output(state: dict[str, Any]) -> str:

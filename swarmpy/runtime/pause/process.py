@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator, Collection
 from contextlib import asynccontextmanager
 from pathlib import Path
 
-from swarmpy.runtime.health import Health
+from swarmpy.core.health.check import Health
 from swarmpy.runtime.pause.holder import PROCESS_GROUPS, Holder
 from swarmpy.runtime.process.state import container_of
 from swarmpy.runtime.process.task_directory import directories_of, task_directories

@@ -23,6 +23,7 @@ import structlog
 
 from swarmpy import __version__
 from swarmpy.core.container.state import Container, Exit, Listeners
+from swarmpy.core.health.check import Health, schedule_of
 from swarmpy.core.model.pod import follows_kubernetes_rules, needs_sandbox
 from swarmpy.core.model.standby import is_subvolume
 from swarmpy.core.model.volumes import engine_name, mounted_volumes
@@ -47,7 +48,6 @@ from swarmpy.pb.types_pb2 import MOUNT_TYPE_EPHEMERAL, MOUNT_TYPE_VOLUME, Platfo
 from swarmpy.runtime import task_files
 from swarmpy.runtime.architecture import go_architecture
 from swarmpy.runtime.disk_space import disk_space, tree_bytes
-from swarmpy.runtime.health import Health, schedule_of
 from swarmpy.runtime.host_resources import host_generic_resources
 from swarmpy.runtime.listeners import process_listeners
 from swarmpy.runtime.pause.pauses import Pauses

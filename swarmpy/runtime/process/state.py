@@ -13,11 +13,11 @@ from swarmpy.core.container.messages import SHUT_DOWN
 from swarmpy.core.container.state import Container, Exit
 from swarmpy.core.container.step import stop_grace_period_s
 from swarmpy.core.container.unsupported import PROCESS
+from swarmpy.core.health.check import Health, schedule_of
 from swarmpy.core.model.requests import limits_of
 from swarmpy.interfaces import Usage
 from swarmpy.linux import pidfd_open
 from swarmpy.pb.specs_pb2 import ContainerSpec, TaskSpec
-from swarmpy.runtime.health import Health, schedule_of
 from swarmpy.runtime.process import cgroup
 from swarmpy.runtime.process.task_directory import (
     Started,
@@ -122,6 +122,7 @@ def container_of(directory: TaskDirectory, health: Health) -> Container:
         exit=ended,
         healthy=(health.healthy and running) if schedule else None,
         health_probe=schedule.probe() if schedule and not health.healthy else None,
+        health_schedule=schedule,
         unhealthy=health.unhealthy,
         ports=tuple(one for one in bindings if not one.address),
         loopback_targets=tuple(one for one in bindings if one.address),

@@ -1,6 +1,7 @@
 import asyncio
 from dataclasses import replace
 
+from swarmpy.core.health.check import schedule_of
 from swarmpy.interfaces import Dependencies
 from swarmpy.pb.dispatcher_pb2 import LeftTasks, ManagerMessage
 from swarmpy.pb.objects_pb2 import Config, Secret, Task
@@ -19,7 +20,6 @@ from swarmpy.pb.types_pb2 import (
     FileReference,
     HealthCheck,
 )
-from swarmpy.runtime.health import schedule_of
 from tests.agent.harness import STATE, AgentHarness, agent_test, task
 
 

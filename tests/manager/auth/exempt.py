@@ -364,8 +364,10 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
         "ServiceCare": "autoscale disruption",
         "ServiceSpec": (
             "replicated global replicated_job global_job stateful bare task update rollback "
-            "endpoint job revisions_kept autoscale depends_on disruption no_resolve_image"
+            "endpoint job revisions_kept autoscale depends_on disruption no_resolve_image "
+            "replace_unhealthy"
         ),
+        "UnhealthyPolicy": "wait_s never",
         "StackSpec": (
             "services configs secrets cron_jobs volumes load_balancers routes network_policies "
             "accounts networks"

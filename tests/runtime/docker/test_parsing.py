@@ -149,6 +149,28 @@ def test_the_last_line_of_a_failed_health_check_is_reported() -> None:
     assert container.unhealthy_reason == "health check failed: wget: 404 Not Found"
 
 
+EXEC_FAILED = "OCI runtime exec failed: exec failed: "
+
+
+@pytest.mark.parametrize(
+    ("code", "output", "is_failure"),
+    [
+        (1, "write error: no space left on device", True),
+        (-1, "Health check exceeded timeout (5s)", True),
+        (-1, EXEC_FAILED + 'exec: "curl": executable file not found in $PATH', True),
+        (127, EXEC_FAILED + 'exec: "/bin/sh": stat /bin/sh: no such file or directory', True),
+        (-1, EXEC_FAILED + "write /tmp/runc-process1: no space left on device", False),
+        (128, EXEC_FAILED + "error executing setns process: exit status 1", False),
+        (-1, "timed out starting health check for container 1f", False),
+    ],
+)
+def test_an_error_of_the_engine_is_no_failed_check(code, output, is_failure) -> None:
+    log = [{"ExitCode": code, "Output": output}] * 2 + [{"ExitCode": 1}]
+    unhealthy = health("unhealthy", 3) | {"Log": log}
+    container = container_of(inspected({"Test": ["CMD", "x"]}, Running=True, Health=unhealthy))
+    assert (container.unhealthy, container.has_check_error) == (is_failure, not is_failure)
+
+
 @pytest.mark.parametrize("cache", ["total_inactive_file", "inactive_file"])
 def test_usage_excludes_reclaimable_cache(cache: str) -> None:
     sample = {

@@ -8,9 +8,8 @@ _detail = partial(note, verbose=True)
 
 HEALTH_CHECK_ENFORCED = _detail(
     "HealthCheckEnforced",
-    "{objects}: a container that does not pass it gets no traffic and is replaced, where Compose "
-    "leaves it running",
-    "set start_period to the longest time that a start can take",
+    "{objects}: a starting container gets no traffic, and an unhealthy one can be replaced",
+    "to keep it running, set x-swarmpy.replace_unhealthy: never",
 )
 WRITABLE_LAYER_RESET = _detail(
     "WritableLayerReset",

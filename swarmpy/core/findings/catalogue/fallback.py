@@ -7,6 +7,12 @@ STAYS_DOWN = warning(
     "{object} stays down, because the failed version may have converted its data: {changes}",
     "if the previous version can use that data, run: {command}",
 )
+KEEPS_RUNNING = warning(
+    "KeepsRunning",
+    "{object} keeps running although it is not healthy, because {reason}",
+    "if it is still starting, wait: once it is healthy, the deployment continues by itself; "
+    "otherwise see swarmpy status",
+)
 OLD_VERSION_ON_CHANGED_DATA = risk(
     "OldVersionOnChangedData",
     "an earlier version of {object} starts on data that the failed version may have converted: "

@@ -70,6 +70,9 @@ REASONS: Final = {one.code: one for one in (
     Reason("TasksNotReady", "by replicas", "A task has lost readiness, is on a node that is "
         "down, or waits for a service that has a problem; or a replica has been missing for 2 "
         "minutes.", stage_of="TasksFailing"),
+    Reason("Unhealthy", "by replicas", "A task [keeps running](../guides/health-checks.md) "
+        "with a failing health check. It is only a warning if the task gets traffic and its "
+        "version has never passed the check.", stage_of="TasksFailing"),
     Reason("SlowStart", "warning", "A service that takes requests has had no ready replica for "
         "40 s. It is neither a notification nor a metric."),
     Reason("ProxyOnOtherNode", "warning", "A service runs apart from [the proxy that reads its "

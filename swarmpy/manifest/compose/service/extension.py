@@ -36,6 +36,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from swarmpy.core.container.docker_socket import ENGINE, SOCKET_LABEL, SWARM
+from swarmpy.core.model.durations import duration_s
 from swarmpy.core.model.pod import all_containers
 from swarmpy.core.model.service import AUTOSCALABLE_MODES, resize
 from swarmpy.core.scheduler.constraint import HOSTNAME
@@ -170,6 +171,7 @@ def read_extension(
     `services` maps names in the file to swarm-wide names. `read_container` reads the pod's
     additional containers.
     """
+    spec.replace_unhealthy.SetInParent()
     section = service.section(EXTENSION)
     if section is None:
         return
@@ -187,6 +189,7 @@ def read_extension(
     if autoscale:
         _read_autoscale(autoscale, spec)
     _read_drain_and_hold(section, spec)
+    _read_replace_unhealthy(section, spec)
     if section.has("revisions_kept"):
         spec.revisions_kept = section.integer("revisions_kept")
     read_pod(section, spec.task, read_container)
@@ -209,6 +212,21 @@ def _read_drain_and_hold(section: Reader, spec: ServiceSpec) -> None:
         spec.endpoint.drain_timeout_s = section.duration_s("drain")
     if section.has("hold"):
         spec.endpoint.hold_s = section.duration_s("hold")
+
+
+def _read_replace_unhealthy(section: Reader, spec: ServiceSpec) -> None:
+    key = "replace_unhealthy"
+    if not section.has(key):
+        return
+    value = section.value(key)
+    keyword = value.text if isinstance(value, Scalar) else ""
+    if keyword == "immediately":
+        spec.ClearField("replace_unhealthy")
+    elif keyword == "never":
+        spec.replace_unhealthy.never = True
+    else:
+        expected = "a duration such as 5m, never or immediately"
+        spec.replace_unhealthy.wait_s = section.scalar(key, expected, duration_s, 0.0)
 
 
 def _read_docker_socket(section: Reader, spec: ServiceSpec) -> None:

@@ -25,6 +25,11 @@ class Schedule:
     start_period_s: float
     start_interval_s: float
 
+    @property
+    def allowed_s(self) -> float:
+        """The longest time from a container's start until it is either healthy or unhealthy."""
+        return self.start_period_s + (self.retries + 1) * (self.interval_s + self.timeout_s)
+
     def delay_s(self, uptime_s: float) -> float:
         """Return how long to wait before the next check."""
         return self.start_interval_s if uptime_s < self.start_period_s else self.interval_s

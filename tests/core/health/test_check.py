@@ -1,7 +1,7 @@
 import pytest
 
+from swarmpy.core.health.check import Health, schedule_of
 from swarmpy.pb.types_pb2 import HealthCheck
-from swarmpy.runtime.health import Health, schedule_of
 
 
 def check(**fields: float) -> HealthCheck:

@@ -1,0 +1,1 @@
+"""Health checks, and what happens to a task that fails one. See README.md."""

@@ -1,0 +1,61 @@
+"""Decides when a task that keeps running with a failing health check fails its deployment."""
+
+from __future__ import annotations
+
+from copy import deepcopy
+from math import inf
+from typing import Final
+
+from swarmpy.core.findings.causes import coded, set_message
+from swarmpy.core.model.events import describe_failing_check
+from swarmpy.core.model.task import (
+    fails_check,
+    is_live,
+    is_working,
+    should_run,
+    since_ms,
+    unhealthy_since_ms,
+)
+from swarmpy.pb.causes_pb2 import CAUSE_UNHEALTHY
+from swarmpy.pb.objects_pb2 import Task
+from swarmpy.pb.types_pb2 import TASK_STATE_FAILED, TASK_STATE_STARTING
+
+GRACE_MS: Final = 150_000
+"""For a failure that may not be the deployment's. A hung task is replaced within this time."""
+DEADLINE_REMEDY: Final = (
+    "to allow more time, set x-swarmpy.update.progress_deadline (--update-progress-deadline)"
+)
+
+
+def failure_due_ms(task: Task, start_ms: float) -> float:
+    """Return when a live task's check fails a deployment that began at `start_ms`, or infinity."""
+    failure_ms = unhealthy_since_ms(task)
+    if not failure_ms or not is_live(task) or is_working(task):
+        return inf
+    if failure_ms >= start_ms and fails_check(task):
+        return failure_ms
+    return max(failure_ms, start_ms) + GRACE_MS
+
+
+def check_deadline_ms(task: Task) -> int:
+    """Return until when a starting task's health check lets it start; 0 if that does not apply."""
+    if task.status.state != TASK_STATE_STARTING or not task.status.check_time_s:
+        return 0
+    return since_ms(task) + int(task.status.check_time_s * 1000)
+
+
+def as_crashed(task: Task) -> Task:
+    """Return an unhealthy task as if it had been stopped at once, and any other one as it is.
+
+    Probation then counts it, however long its replacement is put off.
+    """
+    failure_ms = unhealthy_since_ms(task)
+    is_counted = should_run(task) or task.health_rule.replaced_failure_ms
+    if not (failure_ms and is_counted and task.health_rule.version_was_healthy):
+        return task
+    crashed = deepcopy(task)
+    crashed.status.state, crashed.status.since_ms = TASK_STATE_FAILED, failure_ms
+    if not task.status.failing_checks[0].was_healthy:
+        crashed.status.started_at_ms = 0
+    set_message(crashed.status, coded(CAUSE_UNHEALTHY, describe_failing_check(task.status)))
+    return crashed
