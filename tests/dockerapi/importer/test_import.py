@@ -119,6 +119,11 @@ def test_a_service_keeps_its_settings(load):
     assert result.warnings == compose_problems(result) == []
 
 
+def test_an_unhealthy_task_is_still_replaced_at_once(load):
+    [stack] = load(rendered(service("shop_web"))).values()
+    assert not stack.services[0].HasField("replace_unhealthy")
+
+
 def test_resources_keep_their_names_whatever_their_prefix(load):
     mounts = [
         volume("shop_data", "shop", "/a"),

@@ -19,8 +19,8 @@ services:
 ---
 - up: {}
 - {in: proxy, run: "wc -l </tmp/upstream", prints: "1"}
-- {in: proxy, run: "get slow | cut -d' ' -f1", prints: slow, swarm: "", warning: does not pass it gets no traffic}
-- {in: "@client", run: "get $HOST:8080 | cut -d' ' -f1", prints: slow, swarm: "", warning: does not pass it gets no traffic}
+- {in: proxy, run: "get slow | cut -d' ' -f1", prints: slow, swarm: "", warning: a starting container gets no traffic}
+- {in: "@client", run: "get $HOST:8080 | cut -d' ' -f1", prints: slow, swarm: "", warning: a starting container gets no traffic}
 - {in: slow, run: "touch /tmp/ready && echo ready", prints: ready}
 - {in: proxy, run: "get $(cat /tmp/upstream) | cut -d' ' -f1", prints: slow}
 - {in: proxy, run: "get rare | cut -d' ' -f1", prints: rare}
