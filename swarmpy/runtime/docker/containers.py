@@ -56,6 +56,7 @@ from swarmpy.runtime.docker.config import (
 from swarmpy.runtime.docker.gpus import GpuAllocator
 from swarmpy.runtime.docker.images.ensure import Images
 from swarmpy.runtime.docker.images.records import PullRecords
+from swarmpy.runtime.docker.listing import is_running
 from swarmpy.runtime.docker.log_limits import LogLimits
 from swarmpy.runtime.docker.networks import Networks, connect, creates_with_all_networks
 from swarmpy.runtime.docker.pod.pod_volumes import PodVolumes
@@ -170,8 +171,9 @@ def check_stack_mounts(client: APIClient, inspected: Json) -> None:
     )
     for other in client.containers(filters={"label": TASK_LABEL}):
         written = (mount.get("Source", "") for mount in other["Mounts"] or () if mount["RW"])
+        is_restricted = is_confined or CONFINED_LABEL in other["Labels"]
         for parent, source in product(written, sources):
-            if is_below(source, parent) and (is_confined or CONFINED_LABEL in other["Labels"]):
+            if is_restricted and is_below(source, parent) and is_running(client, other):
                 raise TaskRefused(
                     f"cannot mount {source} while task {other['Labels'][TASK_LABEL]} can write to "
                     f"{parent}",

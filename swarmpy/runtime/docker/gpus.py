@@ -13,17 +13,18 @@ from contextlib import asynccontextmanager
 from dataclasses import replace
 from itertools import count, islice
 
+from docker import APIClient
+
 from swarmpy.core.container.devices import CDI, GPU
 from swarmpy.core.model.pod import SANDBOX
 from swarmpy.pb.objects_pb2 import Task
 from swarmpy.runtime.docker.client import Engine
 from swarmpy.runtime.docker.config import NODE_LABEL, TASK_LABEL, ContainerPlan, Json
+from swarmpy.runtime.docker.listing import STOPPED, confirmed
 from swarmpy.runtime.docker.pod.pods import CONTAINER_LABEL
 
 GPUS_LABEL = "swarmpy.gpus"
 """The indexes of a container's GPUs, such as "0,2"."""
-
-IDLE = {"created", "exited", "dead"}
 
 
 class GpuAllocator:
@@ -42,12 +43,15 @@ class GpuAllocator:
         if not any(map(_is_for_gpus, plan.body["HostConfig"].get("DeviceRequests", ()))):
             yield plan
             return
-        filters = {"label": [f"{NODE_LABEL}={self._node_id}"]}
         async with self._lock:
-            existing: list[Json] = await self._engine.call(
-                "list containers", lambda client: client.containers(all=True, filters=filters)
-            )
+            existing = await self._engine.call("list containers", self._holders)
             yield with_gpus(plan, gpus_in_use(existing, task, name))
+
+    def _holders(self, client: APIClient) -> list[Json]:
+        """Return the containers of this node's tasks that have been assigned a GPU."""
+        listed = client.containers(all=True, filters={"label": [f"{NODE_LABEL}={self._node_id}"]})
+        tasks = {one["Labels"].get(TASK_LABEL) for one in listed if GPUS_LABEL in one["Labels"]}
+        return [confirmed(client, one) for one in listed if one["Labels"].get(TASK_LABEL) in tasks]
 
 
 def with_gpus(plan: ContainerPlan, unavailable: Collection[str]) -> ContainerPlan:
@@ -91,7 +95,7 @@ def gpus_in_use(existing: Iterable[Json], task: Task, name: str) -> set[str]:
 
 def _is_alive(container: Json) -> bool:
     is_first = container["Labels"].get(CONTAINER_LABEL, "") in {"", SANDBOX}
-    return container["State"] not in IDLE or (container["State"] == "created" and is_first)
+    return container["State"] not in STOPPED or (container["State"] == "created" and is_first)
 
 
 def _is_for_gpus(request: Json) -> bool:

@@ -16,6 +16,7 @@ from swarmpy.pb.storage_pb2 import ComposeVolume
 from swarmpy.runtime.docker.anonymous_volumes.records import anonymous_mounts
 from swarmpy.runtime.docker.client import Engine
 from swarmpy.runtime.docker.config import NODE_LABEL, SERVICE_LABEL, SLOT_LABEL, TASK_LABEL, Json
+from swarmpy.runtime.docker.listing import is_running
 from swarmpy.runtime.docker.volumes import LOCAL, inspect_volume
 
 PROJECT_LABEL = "com.docker.compose.project"
@@ -36,7 +37,8 @@ def find_mount_conflicts(client: APIClient, own: list[Json]) -> list[MountConfli
             continue
         if not slots_overlap(int(labels[SLOT_LABEL]), int(other_labels[SLOT_LABEL])):
             continue
-        if source := shared_source(sources, set(_sources(other["Mounts"]))):
+        source = shared_source(sources, set(_sources(other["Mounts"])))
+        if source and is_running(client, other):
             node_id = other_labels.get(NODE_LABEL, "")
             conflicts.append(MountConflict(other_labels[TASK_LABEL], node_id, other["Id"], source))
     return conflicts
@@ -65,15 +67,18 @@ async def written_paths(engine: Engine, spec: TaskSpec, inspected: Json) -> list
     return found
 
 
-def outside_writers(running: Iterable[Json], key: str) -> Iterator[tuple[str, str]]:
-    """Yield the name and the Compose project of each container, except tasks, that writes to a
-    volume, or to a host path or below it.
+def outside_writers(client: APIClient, listed: Iterable[Json], key: str) -> dict[str, str]:
+    """Return the name and the Compose project of each running container, except tasks, that
+    writes to a volume, or to a host path or below it.
     """
-    for container in running:
+    writers = {}
+    for container in listed:
         labels = container["Labels"] or {}
         written = _sources(mount for mount in container["Mounts"] or () if mount["RW"])
-        if TASK_LABEL not in labels and any(f"{one}/".startswith(f"{key}/") for one in written):
-            yield container["Names"][0].lstrip("/"), labels.get(PROJECT_LABEL, "")
+        can_write = any(f"{one}/".startswith(f"{key}/") for one in written)
+        if can_write and TASK_LABEL not in labels and is_running(client, container):
+            writers[container["Names"][0].lstrip("/")] = labels.get(PROJECT_LABEL, "")
+    return writers
 
 
 def compose_volumes(

@@ -36,6 +36,7 @@ from swarmpy.interfaces import Bridge, Clock, Dependencies, NameServer
 from swarmpy.pb.objects_pb2 import Network, Task
 from swarmpy.runtime.docker.client import Engine
 from swarmpy.runtime.docker.config import NODE_LABEL, ContainerPlan, Json
+from swarmpy.runtime.docker.listing import confirmed
 from swarmpy.runtime.docker.network_config import (
     BRIDGE_OPTION,
     NETWORK_LABEL,
@@ -417,7 +418,8 @@ def _free_subnets(
                 continue  # another task has just created it
             if _attached(client, network):
                 return _Subnet.USED_BY_OTHERS
-        users = [item for item in _attached(client, network) if _needs_network(item, node_id)]
+        attached = (confirmed(client, item) for item in _attached(client, network))
+        users = [item for item in attached if _needs_network(item, node_id)]
         if users:
             are_own = all(item["Labels"].get(NODE_LABEL) == node_id for item in users)
             return _Subnet.USED_BY_THIS_NODE if are_own else _Subnet.USED_BY_OTHERS

@@ -15,6 +15,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+from docker import APIClient
 from docker.errors import APIError, NotFound
 
 from swarmpy import __version__
@@ -64,7 +65,6 @@ from swarmpy.runtime.docker.storage import EngineStorage
 from swarmpy.runtime.docker.usage import UsageSampler
 from swarmpy.runtime.docker.volume_directories import EngineVolumeDirectories
 from swarmpy.runtime.docker.volumes import (
-    STOPPED,
     is_removable,
     remove_volume,
     stopped_tasks_using,
@@ -403,11 +403,15 @@ class DockerRuntime:
         names = [key for key in keys if key not in paths]
         found = await survey_volumes(self._engine, names) if names else {}
         found |= await self._surveyor.survey(paths) if self._engine.is_local else {}
-        listed = await self._engine.call("list containers", lambda api: api.containers(all=True))
-        running = [one for one in listed if one["State"] not in STOPPED]
-        for key, facts in found.items():
-            facts.writers.update(outside_writers(running, key))
-            facts.compose_volumes.extend(compose_volumes(listed, {*facts.writers.values()} - {""}))
+
+        def add_writers(client: APIClient) -> None:
+            listed = client.containers(all=True)
+            for key, facts in found.items():
+                facts.writers.update(outside_writers(client, listed, key))
+                projects = set(facts.writers.values()) - {""}
+                facts.compose_volumes.extend(compose_volumes(listed, projects))
+
+        await self._engine.call("list containers", add_writers)
         return found
 
     def remove_files(self, task_id: str) -> None:

@@ -33,7 +33,7 @@ from swarmpy.runtime.docker.client import Engine
 from swarmpy.runtime.docker.config import NODE_LABEL, TASK_LABEL, Json
 from swarmpy.runtime.docker.images.pull import engine_url, error_text
 from swarmpy.runtime.docker.images.records import PullRecord, PullRecords
-from swarmpy.runtime.docker.volumes import STOPPED
+from swarmpy.runtime.docker.listing import STOPPED
 
 MEASURE_TIMEOUT_S = 10
 """The engine reads every volume and writable layer to measure them. This time includes listing the

@@ -33,6 +33,7 @@ from swarmpy.pb.specs_pb2 import VolumeSpec
 from swarmpy.pb.storage_pb2 import DataFacts
 from swarmpy.runtime.docker.client import Engine
 from swarmpy.runtime.docker.config import NODE_LABEL, TASK_LABEL, Json
+from swarmpy.runtime.docker.listing import STOPPED, confirmed, is_running
 from swarmpy.runtime.storage.btrfs.support import POOLS_DIRECTORY
 
 VOLUME_LABEL = "swarmpy.volume"
@@ -41,7 +42,6 @@ IDENTITY_LABEL = "swarmpy.identity"
 STAGING_LABEL = "swarmpy.staging"
 """The id of the node that owns a staging copy."""
 LOCAL = "local"
-STOPPED = ("created", "exited", "dead")
 _IN_POOL = re.compile(rf"(/.*/{POOLS_DIRECTORY}/\w[\w.-]*/mnt/live/([\w-]+))/data")
 
 IsPresent = Callable[[Json], Awaitable[bool]]
@@ -171,11 +171,15 @@ async def volume_identity(engine: Engine, name: str, is_present: IsPresent) -> s
 
 async def is_in_use(engine: Engine, volume: Volume) -> bool:
     """Return whether a container that has not stopped mounts a volume."""
-    found = await engine.call(
-        "list the containers that use a volume",
-        lambda client: client.containers(all=True, filters={"volume": engine_name(volume)}),
-    )
-    return any(item["State"] not in STOPPED for item in found)
+    return any(item["State"] not in STOPPED for item in await _users(engine, volume))
+
+
+async def _users(engine: Engine, volume: Volume) -> list[Json]:
+    def find(client: APIClient) -> list[Json]:
+        listed = client.containers(all=True, filters={"volume": engine_name(volume)})
+        return [confirmed(client, item) for item in listed]
+
+    return await engine.call("list the containers that use a volume", find)
 
 
 def _inspect(client: APIClient, name: str) -> Json | None:
@@ -216,11 +220,7 @@ async def stopped_tasks_using(engine: Engine, volume: Volume, node_id: str) -> l
     Raises:
         WrongState: a running container uses it.
     """
-    filters = {"volume": engine_name(volume)}
-    found: list[Any] = await engine.call(
-        "list the containers that use a volume",
-        lambda client: client.containers(all=True, filters=filters),
-    )
+    found = await _users(engine, volume)
     running = [item["Names"][0].lstrip("/") for item in found if item["State"] not in STOPPED]
     if running:
         raise WrongState(
@@ -249,12 +249,13 @@ async def remove_volume(engine: Engine, volume: Volume) -> None:
 
     Those are of other nodes that share the engine, or of a previous identity of this machine.
     """
-    filters = {"volume": engine_name(volume), "label": TASK_LABEL, "status": list(STOPPED)}
+    filters = {"volume": engine_name(volume), "label": TASK_LABEL}
 
     def remove(client: APIClient) -> None:
         for item in client.containers(all=True, filters=filters):
-            with suppress(NotFound):
-                client.remove_container(item["Id"])
+            if not is_running(client, item):
+                with suppress(NotFound):
+                    client.remove_container(item["Id"])
         with suppress(NotFound):
             client.remove_volume(engine_name(volume))
 

@@ -8,7 +8,8 @@ from swarmpy.pb.objects_pb2 import Volume
 from swarmpy.pb.specs_pb2 import VolumeSpec
 from swarmpy.pb.storage_pb2 import StoredPool
 from swarmpy.runtime.docker.config import TASK_LABEL
-from swarmpy.runtime.docker.volumes import STOPPED, subvolume_of
+from swarmpy.runtime.docker.listing import STOPPED
+from swarmpy.runtime.docker.volumes import subvolume_of
 from swarmpy.runtime.storage.btrfs.host import PoolHost
 from swarmpy.runtime.storage.btrfs.pool import Pool
 from swarmpy.runtime.storage.btrfs.volumes import in_pool
