@@ -11,6 +11,7 @@ from enum import Flag, auto
 from pathlib import Path
 
 from tests.e2e import hosts
+from tests.journeys import small_disk
 from tests.journeys.client import SITE_NAME, Client
 from tests.journeys.judge import (
     Availability,
@@ -21,7 +22,16 @@ from tests.journeys.judge import (
     check_sample,
     judge,
 )
-from tests.journeys.sites import INGRESS_PORT, PUBLISHED_PORT, ComposeSite, Site, SwarmSite
+from tests.journeys.sites import (
+    INGRESS_PORT,
+    PROJECT,
+    PUBLISHED_PORT,
+    ComposeSite,
+    Images,
+    Site,
+    SwarmSite,
+    deploy_successfully,
+)
 
 RECOVERY_S = 90
 """How long after the event the site may take to serve."""
@@ -47,6 +57,17 @@ class Promise(Flag):
 
 
 @dataclass(frozen=True)
+class Application:
+    project: Path
+    """A directory whose compose.yaml publishes PUBLISHED_PORT."""
+    client: type[Client]
+    has_worker: bool = False
+
+
+SHOP = Application(PROJECT, Client, has_worker=True)
+
+
+@dataclass(frozen=True)
 class Journey:
     name: str
     event: Callable[[Site], None]
@@ -55,12 +76,17 @@ class Journey:
     swarmpy: Outcome
     compose: Outcome | None
     """None if Compose has no such event."""
+    application: Application = SHOP
     cause: str | None = None
     """The reason or object that `status` names in the end. With None, it must be quiet."""
     edits: Sequence[Edit] = ()
     """Changes to the project before its first deployment."""
     prepare: Callable[[Site], None] = lambda _site: None
     """Changes the running hosts before the first deployment."""
+    first_deployment: Callable[[Site], None] = deploy_successfully
+    """The site must serve soon after it."""
+    small_disk: bool = False
+    """Gives the first host a disk that the event can fill. It needs images from a registry."""
     other_nodes: Sequence[str] = ()
     """The roles of further nodes."""
     known_violations: set[Violation] = field(default_factory=set)
@@ -71,6 +97,7 @@ class Journey:
 @contextlib.contextmanager
 def create_sites(journey: Journey, directory: Path) -> Iterator[dict[Site, Outcome]]:
     """Create the hosts. Yield SwarmPy's site and then Compose's, with their expected outcomes."""
+    application = journey.application
     count = 1 + len(journey.other_nodes)
     with contextlib.ExitStack() as stack:
         stack.callback(hosts.down)
@@ -78,35 +105,43 @@ def create_sites(journey: Journey, directory: Path) -> Iterator[dict[Site, Outco
         for host in created:
             stack.callback(host.power_off)  # faster than an orderly stop
         port = INGRESS_PORT if ROUTE in journey.edits else PUBLISHED_PORT
-        client = _client(created[0], port, journey.swarmpy)
-        swarm = SwarmSite(created[:count], directory / "swarmpy", client, journey.other_nodes)
+        client = _client(application, created[0], port, journey.swarmpy)
+        swarm = SwarmSite(
+            created[:count], directory / "swarmpy", client, journey.other_nodes, application.project
+        )
         sites: dict[Site, Outcome] = {swarm: journey.swarmpy}
         if journey.compose is not None:
-            client = _client(created[count], PUBLISHED_PORT, journey.compose)
-            sites[ComposeSite(created[count:], directory / "compose", client)] = journey.compose
+            client = _client(application, created[count], PUBLISHED_PORT, journey.compose)
+            compose = ComposeSite(
+                created[count:], directory / "compose", client, application.project
+            )
+            sites[compose] = journey.compose
+        if journey.small_disk:
+            for site in sites:
+                small_disk.attach(site.host)
         yield sites
 
 
-def run(journey: Journey, sites: dict[Site, Outcome], engine_data: Path) -> dict[Violation, str]:
+def run(journey: Journey, sites: dict[Site, Outcome], images: Images) -> dict[Violation, str]:
     """Return the violations. A site that does not serve before the event raises an error."""
     with ThreadPoolExecutor() as pool:
-        list(pool.map(lambda site: _run_on(site, journey, sites[site], engine_data), sites))
+        list(pool.map(lambda site: _run_on(site, journey, sites[site], images), sites))
     swarm, *compose = ((site.record, outcome) for site, outcome in sites.items())
     return judge(*swarm, *compose)
 
 
-def _client(host: hosts.Host, port: int, expected: Outcome) -> Client:
+def _client(application: Application, host: hosts.Host, port: int, expected: Outcome) -> Client:
     # Where requests may fail, a short timeout makes the client notice the recovery sooner.
     timeout_s = 60 if expected.availability is Availability.UNINTERRUPTED else 5
-    return Client(host.address, port, timeout_s)
+    return application.client(host.address, port, timeout_s)
 
 
-def _run_on(site: Site, journey: Journey, expected: Outcome, engine_data: Path) -> None:
+def _run_on(site: Site, journey: Journey, expected: Outcome, images: Images) -> None:
     for edit in journey.edits:
         site.edit(*edit)
-    site.install(engine_data, journey.prepare)
+    site.install(images, journey.prepare, journey.first_deployment)
     with site.client.running():
-        initial = Outcome(Availability.RECOVERS)
+        initial = Outcome(Availability.RECOVERS, has_worker=journey.application.has_worker)
         first = _wait_for(site, initial, time.monotonic())
         problems = dict(check_sample(first, initial))
         assert not problems, f"{type(site).__name__} before the event: {problems}"

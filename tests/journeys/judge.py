@@ -54,8 +54,8 @@ class Outcome:
 @dataclass(frozen=True)
 class Page:
     release: int
-    config: int
-    started: str
+    config: int = 1
+    started: str = ""
     """When the web server and the database started."""
 
 
@@ -75,8 +75,8 @@ class Orders:
 
     rows: Mapping[str, int | None]
     """Order id -> the release of the worker that has processed it."""
-    uploads: Mapping[str, str]
-    """Order id -> the content of its file, which should be that id."""
+    uploads: Mapping[str, str] | None
+    """Order id -> the content of its file, which should be that id. None if orders have no file."""
 
 
 @dataclass(frozen=True)
@@ -229,5 +229,7 @@ def _check_data(record: Record) -> Findings:
     stored = record.final.orders
     if lost := [order for order in acknowledged if order not in stored.rows]:
         yield Violation.LOST_ROWS, f"{len(lost)} rows are missing, first {lost[0]}"
+    if stored.uploads is None:
+        return
     if lost := [order for order in acknowledged if stored.uploads.get(order) != order]:
         yield Violation.LOST_UPLOADS, f"{len(lost)} uploads are missing or differ, first {lost[0]}"

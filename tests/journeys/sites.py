@@ -21,9 +21,11 @@ from tests.e2e.cluster import Cluster, until
 from tests.e2e.command_line import CommandResult
 from tests.e2e.hosts import FABRIC_FILE, Host, run
 from tests.e2e.kubernetes.real_clients import tool
+from tests.journeys import small_disk
 from tests.journeys.client import Client
 from tests.journeys.images import copy_engine_data
 from tests.journeys.judge import Command, Plan, Record, Status, check_status
+from tests.journeys.registry import Registry
 
 PROJECT = Path(__file__).parent / "project"
 STACK = "shop"
@@ -33,14 +35,24 @@ WAIT_S = 240
 STATUS_S = 60
 LOG_LINES = 120
 
+Images = Path | Registry
+"""An engine's data directory that each host starts with, or a registry that it pulls from."""
+
+
+def deploy_successfully(site: Site) -> None:
+    site.deploy()
+    assert site.record.commands.pop().exit_code == 0, "the first deployment failed"
+
 
 class Site(ABC):
     """The application starts on `host`. Operations that only SwarmPy has do nothing here."""
 
-    def __init__(self, hosts: Sequence[Host], directory: Path, client: Client) -> None:
+    def __init__(
+        self, hosts: Sequence[Host], directory: Path, client: Client, project: Path = PROJECT
+    ) -> None:
         self.hosts, self.directory, self.client = hosts, directory, client
         self.host, *self.other_hosts = hosts
-        self.project = Path(shutil.copytree(PROJECT, directory / STACK))
+        self.project = Path(shutil.copytree(project, directory / STACK))
         self.advertised = {host: host.address for host in hosts}
         self.record = Record()
         self._notes: list[tuple[float, str]] = []
@@ -53,18 +65,24 @@ class Site(ABC):
             "NO_COLOR": "1",
         }
 
-    def install(self, engine_data: Path, prepare: Callable[[Site], None] = lambda _: None) -> None:
+    def install(
+        self,
+        images: Images,
+        prepare: Callable[[Site], None] = lambda _: None,
+        deploy: Callable[[Site], None] = deploy_successfully,
+    ) -> None:
         """Start the hosts and deploy the project for the first time."""
         self.note("install")
-        self._engine_data = engine_data
+        self.images = images
         for host in self.hosts:
             self.prepare_host(host)
         prepare(self)
-        self._first_deployment()
+        self._first_deployment(deploy)
 
     def prepare_host(self, host: Host) -> None:
         """Start a host whose disk is empty, with the base images."""
-        copy_engine_data(self._engine_data, host)
+        if isinstance(self.images, Path):
+            copy_engine_data(self.images, host)
         self._start_host(host)
 
     def edit(self, file: str, old: str, new: str) -> None:
@@ -94,10 +112,27 @@ class Site(ABC):
     def start_daemon(self) -> None:  # noqa: B027
         """Start SwarmPy's daemon, without waiting for it."""
 
+    def containers(self, service: str) -> list[str]:
+        return self.host.docker("ps", "-qf", f"label={self._label(service)}").split()
+
+    def container(self, service: str) -> str:
+        """Return the id of a service's only running container."""
+        found = self.containers(service)
+        assert len(found) == 1, f"{service} has {len(found)} running containers"
+        return found[0]
+
+    def inspect(self, service: str, field: str) -> str:
+        return self.host.docker(
+            "inspect", "-f", "{{" + field + "}}", self.container(service)
+        ).strip()
+
+    def exec(self, service: str, *argv: str) -> str:
+        self.note(f"in {service}: {' '.join(argv)}")
+        return self.host.docker("exec", self.container(service), *argv)
+
     def kill_container(self, service: str) -> None:
         """Kill the main process. `docker kill` would turn the restart policy off."""
-        [container] = self.host.docker("ps", "-qf", f"label={self._label(service)}").split()
-        pid = int(self.host.docker("inspect", "-f", "{{.State.Pid}}", container))
+        pid = int(self.inspect(service, ".State.Pid"))
         assert pid > 1, f"{service} is not running"
         self.note(f"kill {service}")
         os.kill(pid, signal.SIGKILL)
@@ -152,6 +187,10 @@ class Site(ABC):
         )
 
     def _start_host(self, host: Host) -> None:
+        if small_disk.is_attached(host):
+            small_disk.mount_tmp(host, self.directory)
+        if isinstance(self.images, Registry):
+            self.images.serve(host)
         self.start_engine(host)
 
     def _record_command(self, name: str, result: CommandResult, code: int | None) -> None:
@@ -159,9 +198,8 @@ class Site(ABC):
         if code is not None:
             self.record.commands.append(Command(name, result.returncode, code))
 
-    def _first_deployment(self) -> None:
-        self.deploy()
-        assert self.record.commands.pop().exit_code == 0, "the first deployment failed"
+    def _first_deployment(self, deploy: Callable[[Site], None]) -> None:
+        deploy(self)
 
     @abstractmethod
     def _label(self, service: str) -> str:
@@ -196,10 +234,15 @@ class SwarmSite(Site):
     """Commands run on a workstation whose project no host sees, and build on the first host."""
 
     def __init__(
-        self, hosts: Sequence[Host], directory: Path, client: Client, roles: Sequence[str] = ()
+        self,
+        hosts: Sequence[Host],
+        directory: Path,
+        client: Client,
+        roles: Sequence[str] = (),
+        project: Path = PROJECT,
     ) -> None:
         """The other hosts join in `roles` after the first deployment, so they start empty."""
-        super().__init__(hosts, directory, client)
+        super().__init__(hosts, directory, client, project)
         self.cluster = Cluster(list(hosts))
         self._roles = roles
         self.joins_first = False
@@ -278,7 +321,7 @@ class SwarmSite(Site):
             host.mount_own_directory(path)
         super()._start_host(host)
 
-    def _first_deployment(self) -> None:
+    def _first_deployment(self, deploy: Callable[[Site], None]) -> None:
         self._add_node(self.host, "init")
         if self.joins_first:
             self._join_others()
@@ -288,7 +331,7 @@ class SwarmSite(Site):
             self.swarmpy(
                 "service", "create", *options, "--", "localhost:5000/python:3", "-mhttp.server"
             )
-        super()._first_deployment()
+        super()._first_deployment(deploy)
         if not self.joins_first:
             self._join_others()
 

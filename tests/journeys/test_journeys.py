@@ -26,11 +26,15 @@ def row(journey):
     return pytest.param(journey, id=journey.name, marks=marks)
 
 
+def require_sandbox():
+    if os.geteuid() != 0 or "SWARMPY_HOSTS_ROOT" not in os.environ:
+        pytest.skip("journeys need root and a sandbox: run scripts/test --ci as root")
+
+
 @pytest.fixture(scope="session")
 def engine_data():
     packages = Path(tool("SWARMPY_TEST_JOURNEY_PACKAGES")).resolve()
-    if os.geteuid() != 0 or "SWARMPY_HOSTS_ROOT" not in os.environ:
-        pytest.skip("journeys need root and a sandbox: run scripts/test --ci as root")
+    require_sandbox()
     # Hard links need the file system of the hosts.
     with tempfile.TemporaryDirectory(dir=hosts.ROOT.parent) as directory:
         yield build_engine_data(Path(directory), packages)
@@ -38,11 +42,15 @@ def engine_data():
 
 @pytest.mark.parametrize("journey", [row(journey) for journey in JOURNEYS])
 def test_journey(journey, engine_data, tmp_path, monkeypatch):
+    check_journey(journey, engine_data, tmp_path, monkeypatch)
+
+
+def check_journey(journey, images, tmp_path, monkeypatch):
     monkeypatch.setenv("SWARMPY_KEY_DIR", str(tmp_path / "keys"))
     violations = None
     with create_sites(journey, tmp_path) as sites:
         try:
-            violations = run(journey, sites, engine_data)
+            violations = run(journey, sites, images)
         finally:
             print("", *(site.timeline() for site in sites), sep="\n")
             if violations is None or violations.keys() != journey.known_violations:

@@ -10,6 +10,7 @@ from tests.tiers.stage import ROOT, Access, Pytest, Stage, cores
 
 NEWER_PYTHONS = ("3.14", "3.15")
 JOURNEYS = "tests/journeys/test_journeys.py"
+APPLICATIONS = "tests/journeys/applications/test_applications.py"
 LOOPBACK_SWARM = (
     "tests/e2e/workloads/test_quickstart.py::test_hello_process_runs_as_processes_without_an_engine"
 )
@@ -19,7 +20,7 @@ FEATURES = tuple(
     for test in tests.values()
 )
 GUARDS = ("tests/guards", "tests/operator_sim/test_guards.py")
-NOT_UNIT = ("tests/e2e", "tests/guest", JOURNEYS)
+NOT_UNIT = ("tests/e2e", "tests/guest", JOURNEYS, APPLICATIONS)
 ONLY_UNIT = tuple(f"--ignore={path}" for path in NOT_UNIT)
 FEW_EXAMPLES = (*ONLY_UNIT, "--hypothesis-profile=quick")
 SLOWER = "slow or system or engine or hosts"
@@ -107,7 +108,7 @@ def _ci_stages() -> Iterator[Stage]:
         "unit tests that are slow, or need root or other programs",
         (Pytest(("tests",), f"({SLOWER}) and not long", options=FEW_EXAMPLES),),
     )
-    yield _journeys("journeys", "not long")
+    yield _journeys("journeys", "not long", JOURNEYS, APPLICATIONS)
     yield Stage(
         "features",
         "one end-to-end test of each feature",
@@ -180,7 +181,8 @@ def _other_shards() -> Iterator[Stage]:
         (Pytest(GUARDS, options=("--maxschedchunk=1",), distribution="load"),),
     )
     yield _kernel("all-kernel", "")
-    yield _journeys("all-journeys", "")
+    yield _journeys("all-journeys", "", JOURNEYS)
+    yield _journeys("applications", "", APPLICATIONS)
 
 
 def _end_to_end_shards() -> Iterator[Stage]:
@@ -239,9 +241,9 @@ def _kernel(name: str, markers: str) -> Stage:
     )
 
 
-def _journeys(name: str, markers: str) -> Stage:
-    rows = Pytest((JOURNEYS,), markers, options=("--maxschedchunk=1",), distribution="load")
-    return Stage(name, "an application under SwarmPy and Docker Compose", (rows,), needs=HOSTS)
+def _journeys(name: str, markers: str, *files: str) -> Stage:
+    rows = Pytest(files, markers, options=("--maxschedchunk=1",), distribution="load")
+    return Stage(name, "applications under SwarmPy and Docker Compose", (rows,), needs=HOSTS)
 
 
 def _seeds(default: int) -> int:
