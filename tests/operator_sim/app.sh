@@ -10,12 +10,14 @@ write
 [ -z "$NEEDS" ] || [ -e "$NEEDS" ] || exit 1
 [ "$EXIT_AFTER_S" != 0 ] || exit "${EXIT_CODE:-0}"
 echo "$id" | tee /tmp/health >/tmp/index.html
+[ -z "$FAILS_CHECK" ] || rm /tmp/health
 if [ "$STATUS" ]; then
   rm /tmp/index.html; mkdir -p /tmp/cgi-bin
   printf '#!/bin/sh\nprintf "HTTP/1.0 %s Error\r\n\r\n"\n' "$STATUS" >/tmp/cgi-bin/index.cgi
   chmod +x /tmp/cgi-bin/index.cgi
 fi
-(sleep "${START_S:-0}"; httpd -p "${PORT:-80}" -h /tmp) &
+(sleep "${START_S:-0}"; exec httpd -f -p "${PORT:-80}" -h /tmp) &
+echo $! >/tmp/server.pid
 while sleep 1; do write; done &
 sleep "${EXIT_AFTER_S:-1d}" & wait $!
 exit "${EXIT_CODE:-0}"

@@ -25,6 +25,15 @@ PROJECT_FILES = {"app.sh": APP, f"{SEEDED_PATH}/app.ini": "a=1\n", "./site/index
 PROJECT_FILES[f"{CODE_PATH}/version"] = "0\n"
 START_INTERVAL_S = 1
 """The first health check that can pass comes this long after a server has begun to listen."""
+SHORT_CHECK = {"start_period": "12s", "interval": "5s", "timeout": "3s"}
+MISSING_PROGRAM = "curl"
+HANG = "kill -STOP $(cat /tmp/server.pid)"
+"""Run in a container, it makes the server of app.sh hang."""
+FLAW_VARIABLES = {
+    "dependency": {"NEEDS": "/ready/flag"},
+    "errors": {"STATUS": 500},
+    "never-healthy": {"FAILS_CHECK": 1},
+}
 STANDBY_EVERY_S = 10
 FAILOVER_AFTER_S = 20
 HEADER = """\
@@ -74,7 +83,9 @@ def _service(service: Service, migrations: list[str]) -> dict:
         mounts.append("./confg.yml:/etc/app.yml:ro")
     if service.flaw == "dependency":
         mounts.append(f"{READY_PATH}:/ready:ro")
-    awaited = {"condition": "service_completed_successfully"}
+    awaited = {name: {"condition": "service_completed_successfully"} for name in migrations}
+    if service.awaits:
+        awaited[service.awaits] = {"condition": "service_healthy"}
     route = _given(host=service.host, path=service.path, port=service.target_port)
     return {
         "restart": "always" if is_server else None,
@@ -82,7 +93,7 @@ def _service(service: Service, migrations: list[str]) -> dict:
         "volumes": mounts,
         "ports": [_port(service)] if service.published else None,
         "healthcheck": _health_check(service) if service.has_health_check else None,
-        "depends_on": dict.fromkeys(migrations, awaited) if is_server else None,
+        "depends_on": awaited if is_server else None,
         "profiles": [service.profile] if service.profile else None,
         "mem_reservation": "640g" if service.flaw == "too-big" else None,
         "deploy": _deploy(service),
@@ -99,10 +110,7 @@ def _environment(service: Service) -> dict:
         variables["START_S"] = service.start_s
     if service.flaw in CRASH_AFTER_S:
         variables |= {"EXIT_AFTER_S": CRASH_AFTER_S[service.flaw], "EXIT_CODE": 1}
-    if service.flaw == "dependency":
-        variables["NEEDS"] = "/ready/flag"
-    if service.flaw == "errors":
-        variables["STATUS"] = 500
+    variables |= FLAW_VARIABLES.get(service.flaw, {})
     if service.only_reads:
         variables["ONLY_READS"] = 1
     if service.needs:
@@ -127,8 +135,10 @@ def _port(service: Service) -> str | dict:
 
 
 def _health_check(service: Service) -> dict:
-    test = ["CMD", "wget", "-qO-", f"http://127.0.0.1:{service.port}/health"]
-    return {"test": test, "start_period": "1m", "start_interval": f"{START_INTERVAL_S}s"}
+    program = [MISSING_PROGRAM, "-f"] if service.flaw == "wrong-check" else ["wget", "-qO-"]
+    test = ["CMD", *program, f"http://127.0.0.1:{service.port}/health"]
+    schedule = SHORT_CHECK if service.has_short_check else {"start_period": "1m"}
+    return {"test": test, **schedule, "start_interval": f"{START_INTERVAL_S}s"}
 
 
 def _deploy(service: Service) -> dict:

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Protocol
 
 from tests.operator_sim import commands
-from tests.operator_sim.compose import PROJECT_FILES, WORKLOAD, compose_text, edited_files
+from tests.operator_sim.compose import HANG, PROJECT_FILES, WORKLOAD, compose_text, edited_files
 from tests.operator_sim.following import Following
 from tests.operator_sim.observations import (
     LEFTOVER,
@@ -27,16 +27,17 @@ REQUEST_TIMEOUT_S = 60
 """As long as nginx waits for a connection."""
 STATUS_INTERVAL_S = 10
 FAULTS = {
-    "power-cut": "cut the power of {node} for {seconds} s",
-    "stop": "run swarmpy stop on {node}, and swarmpy start after {seconds} s",
+    "power-cut": "cut the power of {node} for {number} s",
+    "stop": "run swarmpy stop on {node}, and swarmpy start after {number} s",
     "restart": "run swarmpy restart on {node}",
-    "unplug": "disconnect {node} from the network for {seconds} s",
-    "engine": "kill the dockerd of {node}, and start it after {seconds} s",
-    "firewall": "drop the packets between {node} and other nodes' tasks for {seconds} s",
-    "flush": "flush the firewall of {node}, and restart its dockerd after {seconds} s",
+    "unplug": "disconnect {node} from the network for {number} s",
+    "engine": "kill the dockerd of {node}, and start it after {number} s",
+    "firewall": "drop the packets between {node} and other nodes' tasks for {number} s",
+    "flush": "flush the firewall of {node}, and restart its dockerd after {number} s",
     "lose": "switch {node} off permanently",
     "kill": "kill the container of {name}",
-    "chaos": "inject random host, network and disk faults for {seconds} s",
+    "hang": f"run sh -c '{HANG}' in {{number}} of the containers of {{name}}",
+    "chaos": "inject random host, network and disk faults for {number} s",
 }
 
 
@@ -76,6 +77,8 @@ class Swarm(Protocol):
     async def repair_node(self, fault: str, node: str) -> None: ...
 
     async def kill(self, task: Task) -> None: ...
+
+    async def hang(self, task: Task) -> None: ...
 
     async def chaos(self, seconds: float) -> None:
         """Inject random faults for that long, and return when all have ended."""
@@ -146,7 +149,9 @@ class Driver:
             result.what_if = await swarm.swarmpy(
                 ["node", "what-if", "--format", "json", result.node]
             )
-        if step.action in FAULTS:
+        if step.action == "hang":
+            await self._hang(step)
+        elif step.action in FAULTS:
             await asyncio.gather(*(self._inject(step, node) for node in result.node.split(", ")))
         elif step.action == "leftover":
             await swarm.leave_volume(result.node, f"{step.stack}_{step.name}", LEFTOVER)
@@ -177,6 +182,14 @@ class Driver:
             result.history_at_exit = await self._listing("stack", "history", step.stack)
         if step.action == "invite" and result.command.exit_code == 0:
             await swarm.accept(result.command.argv[-1], result.command.stdout)
+
+    async def _hang(self, step: Step) -> None:
+        swarm = self._swarm
+        own = (one for one in swarm.tasks if (one.stack, one.service) == (step.stack, step.name))
+        responsive = [one for one in own if min(one.ended_s, one.hung_s) > swarm.now()]
+        for task in responsive[: step.number]:
+            task.hung_s = swarm.now()
+            await swarm.hang(task)
 
     async def _inject(self, step: Step, node: str) -> None:
         swarm, fault = self._swarm, Fault(step.action, node, self._swarm.now())

@@ -9,6 +9,7 @@ from __future__ import annotations
 import random
 from dataclasses import replace
 
+from tests.operator_sim.health_incidents import HealthIncident
 from tests.operator_sim.scenario import (
     CODE_PATH,
     OTHER_STACK,
@@ -63,6 +64,8 @@ ERRORS_SHARE = 0.1
 """Of all seeds, those that end with a release that answers with 500."""
 DIRECTORIES_SHARE = 0.12
 """Of all seeds, those that end with edits to a project directory and a backup of the stack."""
+HEALTH_SHARE = 0.2
+"""Of all seeds, those that end with a slow start, a failing check or a server that hangs."""
 FOLLOWING_SHARE = 0.25
 """Of all seeds, those in which the main stack follows a repository."""
 
@@ -106,7 +109,10 @@ def without_commits(seed: int) -> Scenario:
     history = list(_Operator(rng, scenario).history())
     history += _release_with_errors(random.Random(f"errors {seed}"), history)
     history += _use_directories(random.Random(f"directories {seed}"), history[:])
-    steps = (_with_variants(seed, step) for step in history)
+    steps = [_with_variants(seed, step) for step in history]
+    if (health_rng := random.Random(f"health {seed}")).random() < HEALTH_SHARE:
+        last = [step for step in steps if (step.action, step.stack) == ("deploy", STACK)][-1]
+        steps += HealthIncident(health_rng, last).steps()
     return with_versions(replace(scenario, steps=tuple(steps)))
 
 

@@ -70,6 +70,8 @@ class Task:
     """What it found at each mount path, before its first write."""
     writes_s: list[float] = field(default_factory=list)
     """When it added a record at each of its writable paths."""
+    hung_s: float = math.inf
+    """From then on, its server accepts connections and answers none."""
 
 
 @dataclass

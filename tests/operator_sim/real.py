@@ -27,6 +27,7 @@ from tests.e2e.cluster import Cluster, until
 from tests.e2e.hosts import Host
 from tests.e2e.paths import REPO_ROOT
 from tests.operator_sim import sdk_deploy
+from tests.operator_sim.compose import HANG
 from tests.operator_sim.driver import Driver
 from tests.operator_sim.observations import Command, Line, Records, Run, Task
 from tests.operator_sim.scenario import HOST_PATHS, READY_PATH, Scenario
@@ -256,6 +257,9 @@ class RealSwarm:
     async def kill(self, task: Task) -> None:
         await self._engines[task.node].kill(task)
 
+    async def hang(self, task: Task) -> None:
+        await self._engines[task.node].hang(task)
+
     # --- requests
 
     async def routing_change(self) -> str:
@@ -411,6 +415,11 @@ class _Engine:
         for container_id, container in list(self._containers.items()):
             if container.running is task:
                 await asyncio.to_thread(self._host.docker, "kill", container_id, check=False)
+
+    async def hang(self, task: Task) -> None:
+        for container_id, container in list(self._containers.items()):
+            if container.running is task:
+                await asyncio.to_thread(self._host.docker, "exec", container_id, "sh", "-c", HANG)
 
     def end_all(self) -> None:
         """Record that the host has lost power."""

@@ -24,6 +24,11 @@ CODE_PATH = "./code"
 
 CRASH_AFTER_S = {"crash": 0, "early-crash": 4, "late-crash": 20, "rare-crash": 75}
 """Flaw -> how long a task with it runs."""
+CHECK_FLAWS = ("slow-start", "wrong-check", "never-healthy")
+"""With these flaws a task becomes unhealthy: its `start_s` outlasts its check, the check's program
+is missing, or it listens but fails a correct check."""
+UNHEALTHY_AFTER_S = 25
+"""A short check has used up its retries this long after a start or a hang."""
 
 
 @dataclass(frozen=True)
@@ -61,8 +66,8 @@ class Service:
     """Identifies everything that its tasks run with. `with_versions` assigns it."""
     flaw: str = ""
     """One of `CRASH_AFTER_S`; "dependency", which exits at once until that is provided; "too-big"
-    or "missing-bind", which start no container; "wrong-port": healthy, but unreachable; or
-    "errors": healthy, but it answers with 500."""
+    or "missing-bind", which start no container; "wrong-port": healthy, but unreachable;
+    "errors": healthy, but it answers with 500; or one of `CHECK_FLAWS`."""
     only_reads: bool = False
     """It writes no records, although its mounts are writable."""
     needs: str = ""
@@ -71,6 +76,10 @@ class Service:
     """How long a server takes to listen, or a job to complete."""
     stop_s: int = 0
     has_health_check: bool = False
+    has_short_check: bool = False
+    """Its health check gives up after `UNHEALTHY_AFTER_S`."""
+    awaits: str = ""
+    """The name of a service that it depends on with `service_healthy`."""
     replicas: int = 1
     published: int = 0
     port: int = 80
@@ -147,7 +156,7 @@ class Step:
     """A node's name, "@lost", "@drained", or "@db" for where the service with that key ran last.
     "@cut" is the first node without power, and "@managers" are all managers that have it."""
     number: int = 0
-    """Replicas, a revision, or the seconds that a fault lasts."""
+    """Replicas, a revision, the tasks that hang, or the seconds that a fault lasts."""
     client: str = ""
     """Who deploys: an administrator's CLI by default, "member" or "sdk"."""
     commit: str = ""

@@ -118,7 +118,7 @@ def _by_hand(result: StepResult) -> str:
         return f"run on {node}: docker run --rm -v {name}:/d busybox sh -c 'echo >/d/{LEFTOVER}'"
     if step.action == "provide":
         return f"run on every node: touch {READY_PATH}/flag"
-    action = FAULTS[step.action].format(node=node, seconds=step.number, name=name)
+    action = FAULTS[step.action].format(node=node, number=step.number, name=name)
     return f"begin to {action}" if step.in_background else action
 
 

@@ -5,11 +5,19 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from dataclasses import MISSING, fields, replace
 
-from tests.operator_sim.scenario import File, Scenario, Service, Step, Volume, with_versions
+from tests.operator_sim.scenario import (
+    UNHEALTHY_AFTER_S,
+    File,
+    Scenario,
+    Service,
+    Step,
+    Volume,
+    with_versions,
+)
 
 SIZES = ((1, 0), (1, 1), (2, 0), (1, 2), (3, 0))
 STEP_SETTINGS = {"has_plan": False, "client": "", "in_background": False, "commit": ""}
-KEPT_SETTINGS = {"renamed_from", "role", "version", "mounts"}
+KEPT_SETTINGS = {"renamed_from", "role", "version", "mounts", "has_short_check"}
 
 
 def shrink(scenario: Scenario, fails: Callable[[Scenario], bool]) -> Scenario:
@@ -38,9 +46,20 @@ def _is_valid(scenario: Scenario) -> bool:
     needs_three = any(one.standby == "auto" for file in files for one in file.declared)
     return (
         all(file.active for file in files)
+        and all(_has_valid_checks(file) for file in files)
         and named <= {"", *scenario.nodes}
         and (scenario.managers >= 3 or not needs_three)
     )
+
+
+def _has_valid_checks(file: File) -> bool:
+    for service in file.services:
+        if service.awaits and file.service(service.awaits) is None:
+            return False
+        is_slow = service.start_s > UNHEALTHY_AFTER_S
+        if service.has_short_check and is_slow != (service.flaw == "slow-start"):
+            return False
+    return all(one.has_health_check for one in file.services if one.has_short_check)
 
 
 def _fewer_steps(scenario: Scenario) -> Iterator[Scenario]:

@@ -27,10 +27,10 @@ from swarmpy.testing.workload_specs import TAINT
 from tests.ingress.counting import CountingIngress
 from tests.operator_sim import sdk_deploy
 from tests.operator_sim.commands import GIT_URL
-from tests.operator_sim.compose import START_INTERVAL_S
+from tests.operator_sim.compose import MISSING_PROGRAM, START_INTERVAL_S
 from tests.operator_sim.driver import Driver
 from tests.operator_sim.observations import Command, Records, Run, Task, record_file
-from tests.operator_sim.scenario import HOST_PATHS, READY_PATH, STACK, Scenario
+from tests.operator_sim.scenario import HOST_PATHS, READY_PATH, STACK, UNHEALTHY_AFTER_S, Scenario
 from tests.operator_sim.virtual_cli import cli, run_program, virtual_clients
 
 POLL_S = 0.25
@@ -154,6 +154,12 @@ class SimulatedSwarm:
             settings["exit_after_s"] = str(float(given["EXIT_AFTER_S"]) + _App.STARTUP_S / 2)
         if "NEEDS" in given and not self._is_provided:
             settings |= {"exit_after_s": str(_App.STARTUP_S / 2), "exit_code": "1"}
+        if "FAILS_CHECK" in given or MISSING_PROGRAM in spec.health_check.test:
+            settings["healthy_after_s"] = "inf"
+        is_short = 0 < spec.health_check.start_period_s < UNHEALTHY_AFTER_S
+        if is_short and float(settings["healthy_after_s"]) > UNHEALTHY_AFTER_S:
+            settings["unhealthy_after_s"] = str(UNHEALTHY_AFTER_S)
+            settings["recovers_after_s"] = settings["healthy_after_s"]
         return settings
 
     def _start(self, host, check_invariants, task) -> None:
@@ -193,6 +199,11 @@ class SimulatedSwarm:
             if app.seen is task and task_id in app.host.running():
                 app.host.runtime.kill(task_id)
 
+    async def hang(self, task: Task) -> None:
+        for app in self._running.values():
+            if app.seen is task:
+                app.hang(self.now())
+
     # --- requests
 
     async def _install(self, node: str, install, table):
@@ -212,6 +223,9 @@ class SimulatedSwarm:
             backend, error = await self._route_backend(node, entry)
         app = self._running.get(backend.task_id) if backend else None
         if not (app and app.answers(backend.port, self.now())):
+            return "", error
+        if app.seen.hung_s <= self.now():
+            await app.has_exited.wait()
             return "", error
         if not entry.isdecimal():
             self._hosts[node].ingress.count(backend.task_id, app.status)
@@ -353,6 +367,7 @@ class _App:
 
     def __init__(self, host, task, run_id: str, now_s: float) -> None:
         self.host = host
+        self.has_exited = asyncio.Event()
         self._task_id = task.id
         self._container = host.runtime.container(task.id)
         spec = task.spec.containers[0]
@@ -381,6 +396,16 @@ class _App:
                 name = record_file(self.seen.id, mount.target)
                 files[name] = files.get(name, b"") + b"\n"
 
+    def hang(self, now_s: float) -> None:
+        """Let this run fail its check. A restart of the container ends that."""
+        container = self._container
+        failure = {
+            "unhealthy_after_s": str(now_s - self.seen.started_s + UNHEALTHY_AFTER_S),
+            "bad_runs": str(container.runs),
+        }
+        container._configure({**container._settings, **failure})
+        container.changed.set()
+
     def observe_exit(self, now_s: float) -> bool:
         """Record the end of the container, and return whether it has ended."""
         container = self._container
@@ -388,6 +413,7 @@ class _App:
             return False
         self.seen.ended_s = min(container.ended_at, now_s)
         self.seen.exit_code = container.exit.code if container.ended_at < math.inf else None
+        self.has_exited.set()
         return True
 
     def answers(self, host_port: int, now_s: float) -> bool:

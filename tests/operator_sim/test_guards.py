@@ -3,7 +3,9 @@
 import pytest
 
 from swarmpy.agent.offline.files import AssignmentFiles
+from swarmpy.agent.tasks import task_step
 from swarmpy.core.container import offline_start
+from swarmpy.core.health import decision as health_decision
 from swarmpy.core.orchestrator import replacement
 from swarmpy.core.stack.rollback import Rollback
 from swarmpy.core.status import service as service_status
@@ -22,7 +24,7 @@ from swarmpy.pb.objects_pb2 import VOLUME_BINDING_PER_NODE
 from tests.operator_sim.generate import generate, without_commits
 from tests.operator_sim.known_failures import name_of
 from tests.operator_sim.oracle import check
-from tests.operator_sim.scenario import to_json
+from tests.operator_sim.scenario import File, Mount, Scenario, Service, Step, to_json, with_versions
 from tests.operator_sim.simulated import simulate
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1800)]
@@ -30,6 +32,8 @@ pytestmark = [pytest.mark.slow, pytest.mark.timeout(1800)]
 SEEDS = range(200)
 HOLD = "a risk to data holds a commit"
 remove_stack = stack_changes.StackChanges.remove
+STOP_AT_ONCE = (task_step, "apply_health_rule", lambda _task, observed, _now_ms: observed)
+"""As in release 0.5, a node stops every task as soon as it is unhealthy."""
 
 # Name -> the promise; and for each part of the safeguard its module, name and replacement.
 GUARDS = {
@@ -57,6 +61,8 @@ GUARDS = {
     ),
     "a crash loop fails its revision": (2, probation, "has_crashed", lambda _: False),
     "a lost dependency excuses crashes": (2, probation.Probation, "calm_since_ms", lambda *_: 0),
+    "a slow start keeps running": (1, *STOP_AT_ONCE),
+    "a hung server is replaced": (6, health_decision, "replacement_wait_ms", lambda _: None),
     "retention follows keep": (
         3, retention, "expired_ids", lambda snapshots, _: [one.id for one in snapshots[:-1]],
     ),
@@ -76,6 +82,8 @@ NEEDS = {
     "a node stores its assignments": ['"@managers"'],
     "a crash loop fails its revision": ['"late-crash"'],
     "a lost dependency excuses crashes": ['"needs"'],
+    "a slow start keeps running": ['"slow-start"', '"pages"'],
+    "a hung server is replaced": ['"hang"'],
     "retention follows keep": ['"backup"'],
     "a standby takes over": ['"standby": "auto"'],
     "a stack removes only its own services": ['"apply"'],
@@ -88,6 +96,26 @@ def test_every_part_of_a_safeguard_exists():
     for _, *patches in GUARDS.values():
         for owner, name in zip(patches[::3], patches[1::3], strict=True):
             assert callable(getattr(owner, name))
+
+
+@pytest.mark.parametrize(
+    ("settings", "next_step", "kind"),
+    [
+        (
+            {"flaw": "slow-start", "start_s": 40, "mounts": (Mount("/mnt/data", "data"),)},
+            Step("wait", wait_s=40),
+            "start-interrupted",
+        ),
+        ({"flaw": "wrong-check"}, Step("wait", wait_s=20), "start-interrupted"),
+        ({}, Step("hang", name="web", number=1, wait_s=40), "replaced-early"),
+    ],
+)
+def test_stopping_an_unhealthy_task_at_once_is_a_violation(settings, next_step, kind, monkeypatch):
+    web = Service("web", has_health_check=True, has_short_check=True, published=8080, **settings)
+    scenario = with_versions(Scenario((Step("deploy", file=File((web,))), next_step)))
+    assert check(simulate(scenario)) == []
+    monkeypatch.setattr(*STOP_AT_ONCE)
+    assert kind in {violation.kind for violation in check(simulate(scenario))}
 
 
 @pytest.mark.long

@@ -52,6 +52,7 @@ def _tasks(run: Run) -> Iterator[Event]:
             for target, files in task.found.items()
         )
         yield task.started_s, f"{name} starts on {task.node}{found}"
+        yield task.hung_s, f"{name} hangs"
         yield task.ended_s, f"{name} exits with {task.exit_code} after {len(task.writes_s)} writes"
 
 

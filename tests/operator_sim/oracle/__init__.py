@@ -14,6 +14,7 @@ from tests.operator_sim.oracle import (
     data,
     deployments,
     fallback,
+    health,
     migrations,
     plans,
     protection,
@@ -38,7 +39,7 @@ def check(run: Run, cases: Counter[str] | None = None) -> list[Violation]:
     history = History(run)
     promises = (
         data, deployments, protection, migrations, what_if, status, plans, stops, commits, serving,
-        fallback,
+        fallback, health,
     )  # fmt: skip
     found = (violation for promise in promises for violation in promise.violations(history))
     judged = [(one, history.excusing_code(one.excuse, one.at_s)) for one in found]

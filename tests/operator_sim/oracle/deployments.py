@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import replace
 
+from tests.operator_sim.oracle.health import may_return
 from tests.operator_sim.oracle.history import (
     History,
     Period,
@@ -18,7 +19,14 @@ from tests.operator_sim.oracle.history import (
     was_applied,
 )
 from tests.operator_sim.oracle.violation import Excuse, Violation, circumstances
-from tests.operator_sim.scenario import CRASH_AFTER_S, SEEDED_PATH, STACK, File, Service
+from tests.operator_sim.scenario import (
+    CHECK_FLAWS,
+    CRASH_AFTER_S,
+    SEEDED_PATH,
+    STACK,
+    File,
+    Service,
+)
 
 NOT_HELD = "DirectClientsNotHeld PortsNotHeld TargetPortChanged StartExceedsHold StopsFirst"
 STEADY_S = 3
@@ -137,6 +145,9 @@ def _good(history: History, period: Period) -> Iterator[Violation]:
 
 def _bad(history: History, period: Period, flawed: Service) -> Iterator[Violation]:
     command, flaw = period.command, flawed.flaw
+    if flaw in CHECK_FLAWS and not may_return(history, flawed, period.started_s):
+        yield from _agreement(period)  # health.py judges a version that keeps running
+        return
     facts = _circumstances(history, period, flawed) | {flaw}
     is_late = _fails_late(flawed)
     excuse = _not_listening(flawed)

@@ -2,7 +2,7 @@
 
 A flawed version converts data by writing to it while no working version does. Only a later
 command, or `failure_action: rollback`, may then start an earlier version on it. After
-`StaysDown`, that command must report a risk.
+`StaysDown` or `KeepsRunning`, that command must report a risk.
 """
 
 from __future__ import annotations
@@ -56,7 +56,9 @@ def _requested_returns(history: History, uses: list[Use]) -> Iterator[Violation]
             at_s, names = use.task.started_s, (f"{use.task.stack}_{use.task.service}",)
             is_old = use.service in earlier and not use.service.flaw
             lines = findings_of(failure.result) if period.started_s < at_s < period.ended_s else ()
-            if is_old and any(Excuse(names, "StaysDown").code_in(one.text) for one in lines):
+            if is_old and any(
+                Excuse(names, "StaysDown KeepsRunning").code_in(one.text) for one in lines
+            ):
                 message = f"{use} is the earlier version of a service that had to stay down"
                 excuse = Excuse(names, "OldVersionOnChangedData")
                 yield Violation(1, "old-version-requested", at_s, message, excuse=excuse)

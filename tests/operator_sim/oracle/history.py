@@ -102,6 +102,8 @@ class History:
         }
         self._devices = {one.name for file in self.files for one in file.volumes if one.device}
         self.tasks = {task.id: task for task in run.tasks}
+        hung = (task for task in run.tasks if task.hung_s < math.inf)
+        self._hangs = [Fault("hang", task.node, task.hung_s, task.ended_s) for task in hung]
         self.cases: Counter[str] = Counter()
         """How often a check applied, was excused, or could not judge."""
         self.periods = list(self._periods())
@@ -141,7 +143,7 @@ class History:
 
     def faults(self, from_s: float, until_s: float) -> list[Fault]:
         """Return those that may affect this time."""
-        faults = self.run.faults
+        faults = chain(self.run.faults, self._hangs)
         return [
             one for one in faults if one.started_s < until_s and from_s < one.ended_s + RECOVERY_S
         ]

@@ -12,7 +12,7 @@ from tests.operator_sim.oracle.history import History, State, problems_of
 from tests.operator_sim.oracle.migrations import may_be_undone
 from tests.operator_sim.oracle.protection import NO_FAILOVER
 from tests.operator_sim.oracle.violation import Excuse, Violation, circumstances, mentions
-from tests.operator_sim.scenario import OTHER_STACK, STACK, File, Service
+from tests.operator_sim.scenario import CHECK_FLAWS, OTHER_STACK, STACK, File, Service
 
 WITHIN_S = 60
 SLICE_S = 10
@@ -30,6 +30,7 @@ FAILING = {"TasksFailing", "RolloutPaused", "RolledBack", "JobFailed"}
 WAITING = {"TasksPending", "TasksNotReady", "UpdateBlocked", "VolumeUnreachable", "VolumeMissing"}
 FLAWS = {
     "": {"SlowStart"},
+    **dict.fromkeys(CHECK_FLAWS, {"Unhealthy"} | FAILING),
     "too-big": {"RolloutPaused", "VolumeMoveFailed"},
     "errors": {"ErrorResponses", "SlowStart"} | FAILING,
     "wrong-port": {"PortNotListening", "SlowStart"} | FAILING,
@@ -85,6 +86,8 @@ def _failing_requests(history: History, status: Command) -> Iterator[Violation]:
                     ]
                 elif any(owner.name in state.stopped for state in states):
                     continue
+            if any(fault.kind == "hang" for fault in faults):
+                causes.append((f"{STACK}_{service.name}", {"Unhealthy"}))
             causes += _causes_after_rollback(history, service, entry, at_s)
             if any(one.error == "500" for one in history.requests(entry, from_s, at_s)):
                 # A flawed version can still answer while a slow update replaces it.
