@@ -8,6 +8,9 @@ Each service gets its proven revision again, so no later restart, scale or start
 version. A rollback must not enlarge the failure. A service therefore keeps its new version if its
 data forbids the previous one (status/fallback.py), or if that one would lack something. A healthy
 version comes back if its predecessor fails. Migrations are not undone.
+
+If the failed updates all keep running and may yet become healthy, the working ones stay too, so
+that the deployment can still succeed.
 """
 
 from __future__ import annotations
@@ -148,6 +151,28 @@ class Rollback:
             if entry.name in names and may_recover and is_running:
                 yield entry, row
 
+    def _recoverable_failures(self, service: Service) -> list[ChangedService]:
+        """Return the failed updates if the deployment needs only their tasks to become healthy."""
+        failed = [one for one in self._changed if self._has_failed(*one)]
+        may_recover = all(
+            awaits_health(row) and any(map(may_become_healthy, self._new_tasks(row)))
+            for _, row in failed
+        )
+        if not may_recover or self._is_failing(service):
+            return []
+        return [entry for entry, _ in failed]
+
+    def _recovery_obstacle(self, service: Service) -> str:
+        """Name a failed service that stays, and with which this one completes the deployment."""
+        for other, _ in self._awaited_to_recover(service):
+            if other.kept_because:
+                return f"the new one starts when {other.name} is healthy"
+        failed = self._recoverable_failures(service)
+        outcome = self._stored(service, service.spec_version).verdict.outcome
+        if failed and all(x.kept_because for x in failed) and outcome == REVISION_OUTCOME_SUCCEEDED:
+            return f"{failed[0].name} may yet become healthy"
+        return ""
+
     def _obstacle(self, entry: ChangedService, service: Service) -> str:
         """Return why a service must keep its new version, or ""."""
         tasks, target = self._state.tasks[service.id], self._stored(service, service.proven_version)
@@ -155,9 +180,8 @@ class Rollback:
         has_started = any(map(may_have_started, self._new_tasks(service)))
         if not target.number or service.proven_version in {0, service.spec_version}:
             return "it has no previous version"
-        for other, _ in self._awaited_to_recover(service):
-            if other.kept_because:
-                return f"the new one starts when {other.name} is healthy"
+        if reason := self._recovery_obstacle(service):
+            return reason
         if runs_to_completion(service):  # a restored migration does not run
             return "migrations are not undone" if has_started and not has_failed else ""
         if is_job(service):
@@ -210,8 +234,8 @@ class Rollback:
         return ""
 
     def _roll_back(self, entry: ChangedService, service: Service) -> Iterator[Action]:
-        if any(self._awaited_to_recover(service)):
-            return  # until it is known whether that service stays
+        if any(self._awaited_to_recover(service)) or self._recoverable_failures(service):
+            return  # until it is known whether the failed services stay, and this one works
         tasks, cause = self._state.tasks[service.id], ""
         verdict = deepcopy(self._stored(service, service.spec_version).verdict)
         if self._has_failed(entry, service):
