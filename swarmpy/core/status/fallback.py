@@ -163,7 +163,8 @@ def keeps_running(replicas: Replicas) -> Finding | None:
     """Return the finding for a failed version that is left running, since no other one can."""
     service = replicas.service
     tasks = [x for x in replicas.tasks if may_become_healthy(x) and is_current_version(service, x)]
-    if tasks and awaits_health(service) and (changes := blocking_changes(replicas)):
+    is_awaited = tasks and awaits_health(service)
+    if is_awaited and (changes := assess(service, replicas.all_tasks, replicas.nodes).obstacle):
         reason = f"it may have changed its data: {describe_changes(changes)}"
     elif any(map(fails_check, tasks)) and service.proven_version in {0, service.spec_version}:
         reason = "there is no previous version"
