@@ -115,6 +115,14 @@ def test_kept_data_is_checked_after_a_clean_up_of_another_namespace(monkeypatch)
     assert 1 in {violation.promise for violation in check(simulate(scenario))}
 
 
+def test_the_rollback_of_a_task_without_traffic_does_not_wait_for_a_pull():
+    example = known_failures.EXAMPLES / "rollback-pulls-first.json"
+    lines = simulate(from_json(example.read_text())).results[-1].command.lines
+    progress = [line.text for line in lines if "rolled back" in line.text]
+    assert progress
+    assert not any("pulling" in text for text in progress)
+
+
 def commits(*steps, approves=False):
     """Run `UPDATE`, and then these steps, with each deployment as a commit."""
     steps = (*UPDATE.steps, *steps)

@@ -25,7 +25,7 @@ from swarmpy.core.model.events import format_ms_as_seconds
 from swarmpy.core.model.pod import all_containers
 from swarmpy.core.model.service import is_stateful, rules_of
 from swarmpy.core.model.slots import Slot
-from swarmpy.core.model.task import has_node, is_live
+from swarmpy.core.model.task import fails_check, has_node, is_live, is_ready
 from swarmpy.core.model.template_text import is_template
 from swarmpy.core.model.volumes import VolumeLookup
 from swarmpy.core.scheduler.context import SchedulingContext
@@ -34,7 +34,7 @@ from swarmpy.core.scheduler.node_info import build_node_infos
 from swarmpy.core.scheduler.place import FeasibilityCache, place
 from swarmpy.core.update.fit import pending_task
 from swarmpy.core.update.update import Update, deadline_ms
-from swarmpy.pb.objects_pb2 import ImagePull, Node, Service, Task
+from swarmpy.pb.objects_pb2 import ROLLOUT_STATE_ROLLING_BACK, ImagePull, Node, Service, Task
 from swarmpy.pb.types_pb2 import (
     FAILURE_ACTION_CONTINUE,
     NODE_STATE_READY,
@@ -53,6 +53,8 @@ def required_pull(update: Update, select_nodes: NodeSelector) -> ImagePull | Non
     A Kubernetes workload has none, because its clients expect a pod in ImagePullBackOff.
     """
     started = [slot for slot in update.outdated if any(map(_has_started, slot.holders))]
+    if update.status.state == ROLLOUT_STATE_ROLLING_BACK:
+        started = [slot for slot in started if not all(map(_is_out_of_service, slot.holders))]
     if not started or not rules_of(update.service.spec).pulls_first:
         return None
     stored = update.status.image_pull
@@ -133,6 +135,11 @@ def nodes_to_pull(
 
 def _has_started(task: Task) -> bool:
     return is_live(task) and task.status.state >= TASK_STATE_STARTING
+
+
+def _is_out_of_service(task: Task) -> bool:
+    """Keeping such a task during a pull would only prolong the outage."""
+    return fails_check(task) and not is_ready(task)
 
 
 def as_stopping(task: Task) -> Task:
