@@ -37,8 +37,10 @@ from swarmpy.core.model.task import (
     has_completed,
     is_healthy,
     is_serving,
+    is_working,
     occupies_slot,
     should_run,
+    unhealthy_since_ms,
 )
 from swarmpy.core.status.replicas import Replicas, ReplicaState, failing_task_id, is_updated
 from swarmpy.core.storage.writers import takes_over_data
@@ -243,7 +245,19 @@ def _failure(service: Service, tasks: Sequence[Task]) -> _Failure:
     message = run_failure(service, tasks)
     if not message and service.rollout.state == ROLLOUT_STATE_PAUSED:
         message = f"the update of {service.spec.name} is paused: {service.rollout.message}"
+    if not (message or is_job(service) or runs_to_completion(service)):
+        message = _ignored_check(service, tasks)
     return _Failure(message, failing_task_id(tasks, service.spec_version) if message else "")
+
+
+def _ignored_check(service: Service, tasks: Sequence[Task]) -> str:
+    """Describe a check that all tasks fail, and that their own deployment has ignored."""
+    current = [task for task in tasks if occupies_slot(task)]
+    if not current or _is_being_updated(service, tasks):
+        return ""
+    if not all(is_working(task) and unhealthy_since_ms(task) for task in current):
+        return ""
+    return f"{service.spec.name} is not healthy: {events.describe_failing_check(current[0].status)}"
 
 
 def run_failure(service: Service, tasks: Iterable[Task]) -> str:

@@ -12,7 +12,12 @@ from swarmpy.core.health.deployment import DEADLINE_REMEDY
 from swarmpy.core.model import events
 from swarmpy.core.model.actions import Action, Decision, SetRollout
 from swarmpy.core.model.pod import crash_loop_message
-from swarmpy.core.model.service import SETTLED_ROLLOUT_STATES, awaits_health, recorded_job_status
+from swarmpy.core.model.service import (
+    SETTLED_ROLLOUT_STATES,
+    awaits_health,
+    dependency_wait,
+    recorded_job_status,
+)
 from swarmpy.core.model.slots import Slot
 from swarmpy.core.model.task import (
     fails_check,
@@ -53,14 +58,15 @@ def is_known_good(service: Service, tasks: Iterable[Task], verdict: Verdict) -> 
     """Return whether the current revision is known to be good. `tasks` are all the service's.
 
     Without a final verdict, the rollout state decides. Without a rollout, as for the first version,
-    one working task is enough. A service without tasks counts as good.
+    one working task is enough. A service without tasks counts as good, unless it is still waiting
+    for a dependency.
     """
     if verdict.outcome == REVISION_OUTCOME_SUCCEEDED or service.proven_revision == service.revision:
         return True
     if service.rollout.state != ROLLOUT_STATE_NONE:
         return service.rollout.state in SETTLED_ROLLOUT_STATES
     holders = [task for task in tasks if occupies_slot(task)]
-    return not holders or has_working_task(service, holders)
+    return has_working_task(service, holders) if holders else dependency_wait(service) is None
 
 
 def has_working_task(service: Service, tasks: Iterable[Task]) -> bool:

@@ -17,6 +17,7 @@ from tests.operator_sim.scenario import CHECK_FLAWS, STACK, UNHEALTHY_AFTER_S, S
 
 WAIT_S, DATA_WAIT_S = 120, 600
 """How long a task that was healthy may be unhealthy, without and with data."""
+TIMED_OUT = 5
 REACTION_S = 8
 """The uncertainty of when a check's result is known and has moved the traffic."""
 SETTLE_S = 30
@@ -72,8 +73,11 @@ def has_data(service: Service) -> bool:
 
 
 def may_return(history: History, service: Service, at_s: float) -> bool:
-    """Return whether a version that was healthy by then can take over from this flawed one."""
-    converts_data = has_data(service) and not service.only_reads
+    """Return whether a version that was healthy by then can take over from this flawed one.
+
+    On shared data, the writes of another replica cannot be told from its own.
+    """
+    converts_data = has_data(service) and (service.replicas > 1 or not service.only_reads)
     return not converts_data and _had_good_version(history, service, at_s)
 
 
@@ -103,13 +107,23 @@ def _stops(history: History, tasks: list[Checked]) -> Iterator[Violation]:
         history.cases["judged: stops of unhealthy tasks"] += 1
         if _has_other_cause(history, one) or _has_spare(one, tasks, at_s, at_s):
             continue
-        if is_starting and not may_return(history, service, task.started_s):
+        if is_starting and not _may_be_rolled_back(history, one, tasks):
             promise = 1 if has_data(service) else 6
             yield one.violation(promise, "start-interrupted", at_s, "was stopped before a pass")
         elif not is_starting and at_s < one.fails_s + _wait_s(service) - REACTION_S:
             yield one.violation(6, "replaced-early", at_s, "was stopped before its wait had ended")
         elif not is_starting and _is_replacing_another(history, one, tasks):
             yield one.violation(6, "replaced-together", at_s, "was stopped with another replica")
+
+
+def _may_be_rolled_back(history: History, one: Checked, tasks: list[Checked]) -> bool:
+    """A wrongly checked version has served too, so it can return after a failed deployment."""
+    if may_return(history, one.service, one.task.started_s):
+        return True
+    successors = (other.service for other in tasks if other.task.started_s >= one.task.ended_s)
+    successor = next(successors, one.service)
+    is_earlier = successor.flaw == "wrong-check" and successor.version < one.service.version
+    return is_earlier and not has_data(one.service)
 
 
 def _wait_s(service: Service) -> int:
@@ -190,7 +204,7 @@ def _traffic(history: History, tasks: list[Checked]) -> Iterator[Violation]:
         if len(healthy) + len(unhealthy) < len(running) or not unhealthy:
             target = by_id.get(request.task_id)
             is_failing = target and target.service.flaw and request.ended_s < target.passes_s
-            if is_failing and may_return(history, target.service, at_s):
+            if is_failing and may_return(history, target.service, target.task.started_s):
                 yield target.violation(2, "unhealthy-serves", at_s, "answered before its rollback")
             continue
         history.cases["judged: requests beside an unhealthy task"] += 1
@@ -242,7 +256,11 @@ def _deployments(history: History, tasks: list[Checked]) -> Iterator[Violation]:
         earlier = [one for one in tasks if one.is_unhealthy(period.started_s, period.started_s)]
         if not any(one.service.flaw == service.flaw == "wrong-check" for one in earlier):
             yield from _failure(history, period, new)
-        elif period.command.exit_code and not _needs_a_pass(period, service):
+        elif _needs_a_pass(period, service):
+            if period.command.exit_code == TIMED_OUT:
+                text = "is unhealthy, but its deployment waited until the timeout"
+                yield new.violation(2, "wrong-exit-code", period.command.ended_s, text)
+        elif period.command.exit_code:
             text = "failed its deployment by a check that the previous version never passed"
             yield new.violation(2, "false-failure", period.command.ended_s, text)
 
@@ -290,9 +308,10 @@ def _recoveries(history: History, tasks: list[Checked]) -> Iterator[Violation]:
     history.cases["judged: recoveries after a slow start"] += 1
     versions = {(task.service, task.version) for task in history.running(at_s)}
     dependents = {(x.name, x.version) for x in state.file.active if x.awaits == service.name}
+    is_restarted = last.step.action == "service-restart"  # that version is no revision's
     if len(new) != state.replicas(service):
         yield new[0].violation(2, "no-recovery", at_s, "is healthy, but its update has stopped")
     elif not dependents <= versions:
         yield new[0].violation(2, "no-recovery", at_s, "is healthy, but a dependent still waits")
-    elif (outcome := last.last.history[-1]["outcome"]) != "succeeded":
+    elif (outcome := last.last.history[-1]["outcome"]) != "succeeded" and not is_restarted:
         yield new[0].violation(2, "no-recovery", at_s, f"is healthy, but its revision is {outcome}")
