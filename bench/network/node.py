@@ -21,7 +21,7 @@ from swarmpy.core.dns.answer import answer
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.daemon.gc_tuning import tune_gc
 from swarmpy.dataplane.mesh import MeshRouter
-from swarmpy.dataplane.nftables import NftablesRouter
+from swarmpy.dataplane.nftables.router import NftablesRouter
 from swarmpy.dataplane.overlay.tunnel import Tunnel
 from swarmpy.dataplane.overlay.vxlan import VxlanOverlay
 from swarmpy.gossip.cache import MembershipCache

@@ -20,7 +20,7 @@ from dataclasses import dataclass
 from swarmpy.core.network.routing import RoutingTable, Vip
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.dataplane.mesh import MeshRouter
-from swarmpy.dataplane.nftables import NftablesRouter
+from swarmpy.dataplane.nftables.router import NftablesRouter
 from tests.dataplane.namespaces import NetnsHost
 
 SUBNET = "10.5.0.0/16"

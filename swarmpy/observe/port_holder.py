@@ -8,9 +8,13 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
+from swarmpy.core.network.reserved_ports import RESOLVED, SWARMPY
+
 _PROC: Final = Path("/proc")
 _LISTENS, _UNCONNECTED = "0A", "07"
 """The states of listening TCP and bound UDP sockets in /proc/net; see proc_pid_net(5)."""
+_NAME_LENGTH_MAX: Final = 15
+"""The kernel truncates the name of a process."""
 _UNKNOWN: Final = "another program"
 
 
@@ -37,5 +41,13 @@ def _program(inode: str) -> str:
         with contextlib.suppress(OSError):  # the file was closed, or belongs to another user
             if str(file.readlink()) == f"socket:[{inode}]":
                 process = file.parents[1]
-                return f"{(process / 'comm').read_text().strip()} (pid {process.name})"
+                return f"{_name(process)} (pid {process.name})"
     return _UNKNOWN
+
+
+def _name(process: Path) -> str:
+    """Return the name by which an operator knows a process. Raises OSError."""
+    if b"\0-m\0swarmpy." in (process / "cmdline").read_bytes():
+        return SWARMPY
+    name = (process / "comm").read_text().strip()
+    return RESOLVED if name == RESOLVED[:_NAME_LENGTH_MAX] else name

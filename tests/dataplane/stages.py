@@ -18,7 +18,7 @@ from swarmpy.daemon.clock import SystemClock
 from swarmpy.dataplane.mesh import MeshRouter
 from swarmpy.dataplane.mesh.ports import SOCKETS
 from swarmpy.dataplane.mesh.vip_router import VipMeshRouter
-from swarmpy.dataplane.nftables import NftablesRouter
+from swarmpy.dataplane.nftables.router import NftablesRouter
 from swarmpy.interfaces import Clock, DataPlane
 from swarmpy.testing.conformance.data_plane import NOBODY, TASKS, Held
 from swarmpy.testing.fake_data_plane import FakeDataPlane

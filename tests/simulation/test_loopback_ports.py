@@ -60,7 +60,7 @@ class Scene:
         return None if endpoints is None else {one.task_id for one in endpoints}
 
     def warnings(self, stack):
-        return closed_ports(self.service(stack), self.view.nodes)
+        return list(closed_ports(self.service(stack), self.view.nodes))
 
 
 @pytest.fixture

@@ -42,7 +42,7 @@ END_TO_END_SHARDS = {
     "control_plane": 2,
     "data": 2,
     "deployments": 2,
-    "networking": 3,
+    "networking": 4,
     "standby": 3,
     "upgrade": 2,
     "workloads": 3,

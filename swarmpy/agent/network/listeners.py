@@ -12,6 +12,7 @@ import structlog
 
 from swarmpy.core.model.diff import without
 from swarmpy.core.model.protocol import PROTOCOLS, TCP
+from swarmpy.core.network.port_remedies import reserved_reason
 from swarmpy.core.network.reserved_ports import SSH_PORT
 from swarmpy.core.network.routing import Listener, RoutingTable
 from swarmpy.interfaces import Clock
@@ -101,7 +102,7 @@ class NodeListeners:
     def withhold(self, table: RoutingTable) -> tuple[RoutingTable, Closed]:
         """Return the table without the published ports that would displace a listener."""
         withheld = {
-            published: f"reserved for {purpose}"
+            published: reserved_reason(purpose)
             for published, purpose in self._conflicts(table.endpoints)
         }
         if self._ssh_holder:

@@ -25,7 +25,7 @@ from swarmpy.core.network.kubernetes_service import pod_network, relay_endpoints
 from swarmpy.core.network.loopback import INGRESS, conflict_with, publishers
 from swarmpy.core.network.manual_endpoints import with_external_endpoints
 from swarmpy.core.network.ports import CLIENTS, tunnel_probe_result
-from swarmpy.core.network.reserved_ports import DNS_PORT
+from swarmpy.core.network.reserved_ports import CONTAINER_DNS, DNS_PORT
 from swarmpy.core.network.routing import (
     Endpoint,
     Listener,
@@ -249,7 +249,7 @@ class RouteSync:
             table = replace(table, hold_expiry_s=self._holds.next_expiry_s)
             table, closed = await self._install(table, balancers.values())
             self._installed_guards = {guard.id: guard for guard in guards}
-            closed = {**self.http.closed, **closed, **self._dns_errors()}
+            closed = {**self.http.closed, **closed}
             self._log(closed, self._closed_ports or {})
             self._closed_ports, self._index = closed, index
             self._endpoints = table.endpoints
@@ -303,21 +303,18 @@ class RouteSync:
             return None
         return relay_endpoints(network, self._node_id, port)
 
-    def _dns_errors(self) -> dict[tuple[str, int], str]:
+    def _dns_failures(self) -> list[ClosedPort]:
         """Return DNS listener errors as a closed port 53."""
         errors = {} if self._dns is None else self._dns.errors
         if not errors:
-            return {}
+            return []
         reason = "; ".join(dict.fromkeys(errors.values()))
-        return {
-            (
-                UDP,
-                DNS_PORT,
-            ): (
-                f"{reason}: containers on that network resolve service "
-                "names through the engine's DNS"
+        reason += ": containers on that network resolve service names through the engine's DNS"
+        return [
+            ClosedPort(
+                protocol=PROTOCOLS[UDP], port=DNS_PORT, reason=reason, listener=CONTAINER_DNS
             )
-        }
+        ]
 
     def _closed_ports_report(self) -> ClosedPorts | None:
         if self._closed_ports is None:
@@ -327,7 +324,8 @@ class RouteSync:
             for (protocol, port), reason in sorted(self._closed_ports.items())
         ]
         loopback = () if self.loopback is None else self.loopback.closed
-        return ClosedPorts(ports=[*self._listeners.failures(), *published, *loopback])
+        own = [*self._listeners.failures(), *self._dns_failures()]
+        return ClosedPorts(ports=[*own, *published, *loopback])
 
     @staticmethod
     def _log(closed: Mapping[tuple[str, int], str], before: Mapping[tuple[str, int], str]) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
+from contextlib import suppress
 
 from swarmpy import SyncClient
 from swarmpy.cli.flags.base import WaitFlags
@@ -15,6 +16,7 @@ from swarmpy.client.wait import Asked
 from swarmpy.core.findings.catalogue.traffic import NOT_LISTENING
 from swarmpy.core.findings.causes import cause_in, warnings_of
 from swarmpy.core.model.events import node_display_name, task_name
+from swarmpy.core.model.task import is_terminated
 from swarmpy.core.network.ports import closed_ports
 from swarmpy.errors import SwarmPyError, TimedOut, Unhealthy
 from swarmpy.pb.causes_pb2 import CAUSE_NOT_LISTENING
@@ -23,13 +25,17 @@ from swarmpy.pb.objects_pb2 import (
     CANARY_STATE_RUNNING,
     CANARY_STATE_SKIPPED,
     ROLLOUT_STATE_PAUSED,
+    Task,
 )
-from swarmpy.pb.types_pb2 import TaskState
+from swarmpy.pb.types_pb2 import PUBLISH_MODE_HOST, TaskState
 
 ROWS_SHOWN = 20
 """Maximum number of task rows on a terminal. Tasks that are not running come first."""
 LOG_LINES_SHOWN = 20
-PORT_REMEDY = "stop the process that uses the port, or publish another port"
+HOST_PORTS_NOTE = (
+    "If one is in use, run swarmpy doctor there: systemd-resolved may have port 53 "
+    "(DNSStubListener=no frees it), and the ingress 80 and 443 (http_port and https_port move it)"
+)
 
 
 def wait(client: SyncClient, target: Asked, flags: WaitFlags) -> None:
@@ -44,7 +50,20 @@ def wait(client: SyncClient, target: Asked, flags: WaitFlags) -> None:
     except (Unhealthy, TimedOut) as error:
         if task_id := error.fields.get("task"):
             _print_last_lines(client, task_id)
+            with suppress(SwarmPyError):  # the caller may not be allowed to read networks
+                _note_host_ports(client, client.task(task_id))
         raise
+
+
+def _note_host_ports(client: SyncClient, task: Task) -> None:
+    """A task that binds the host's ports just ends if one is taken, and no node reports that."""
+    if not is_terminated(task):
+        return
+    has_host_port = any(port.mode == PUBLISH_MODE_HOST for port in task.ports)
+    attached = {one.network for one in task.spec.networks}
+    drivers = {one.spec.driver for one in client.networks() if attached & {one.id, one.spec.name}}
+    if has_host_port or "host" in drivers:
+        render.note(f"{task_name(task)} binds ports of its host. {HOST_PORTS_NOTE}")
 
 
 def _print_last_lines(client: SyncClient, task_id: str) -> None:
@@ -115,13 +134,14 @@ def _report_ports(client: SyncClient, progress: Progress) -> None:
     for one in progress.services:
         if not (has_closed or one.has_loopback_ports):
             continue
-        from swarmpy.core.network import loopback  # noqa: PLC0415  slow to import
+        from swarmpy.core.network import loopback, port_remedies  # noqa: PLC0415  slow to import
 
         service = client.service(one.service_id)
         closed = closed_ports(service, nodes)
-        for message in closed:
+        for message, port in closed.items():
+            remedy = port_remedies.published_port_remedy(port)
             has_remedy = message.endswith((loopback.REMOTE_ENGINE, loopback.ROOTLESS_ENGINE))
-            render.warn(message if has_remedy else f"{message}; {PORT_REMEDY}")
+            render.warn(message if has_remedy else f"{message}; {remedy}")
         tasks = client.tasks(service=service.id) if one.has_loopback_ports else []
         names = list(map(node_display_name, loopback.nodes_of(tasks, nodes)))
         if names and len(nodes) > 1 and not closed:

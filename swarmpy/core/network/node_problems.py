@@ -7,7 +7,8 @@ from dataclasses import dataclass
 
 from swarmpy.core.model.events import port_name
 from swarmpy.core.model.node import ADDRESS_REMEDY
-from swarmpy.core.network.reserved_ports import DNS_PORT
+from swarmpy.core.network.port_remedies import how_to_move, published_port_remedy
+from swarmpy.core.network.reserved_ports import CONTAINER_DNS
 from swarmpy.pb.objects_pb2 import Node
 
 
@@ -33,18 +34,17 @@ def closed_port_problems(node: Node) -> Iterator[NetworkProblem]:
     name = node.description.hostname or node.id
     for closed in node.status.closed_ports:
         port = port_name(closed.protocol, closed.port)
-        if closed.listener:
+        if closed.listener == CONTAINER_DNS:
+            remedy = "run swarmpy doctor on that node for details"
+            yield NetworkProblem(f"{name}: DNS: {closed.reason}", remedy)
+        elif closed.listener:
+            move = how_to_move(closed.listener) or "change or disable the port"
             yield NetworkProblem(
                 f"{name}: port {port} for {closed.listener}: {closed.reason}",
-                "stop the program that uses the port on that host, or change or disable the port "
+                f"stop the program that uses the port on that host, or {move} "
                 "(docs/operations/configuration.md); the node keeps trying to open it",
             )
-            continue
-        if closed.service_id:
-            yield NetworkProblem(f"{name}: loopback port {port}: {closed.reason}", "")
-            continue
-        subject = "DNS" if closed.port == DNS_PORT else f"published port {port}"
-        yield NetworkProblem(
-            f"{name}: {subject}: {closed.reason}",
-            "run swarmpy doctor on that node for details" if closed.port == DNS_PORT else "",
-        )
+        else:
+            kind = "loopback" if closed.service_id else "published"
+            description = f"{name}: {kind} port {port}: {closed.reason}"
+            yield NetworkProblem(description, published_port_remedy(closed))

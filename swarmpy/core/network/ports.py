@@ -8,7 +8,7 @@ from typing import NamedTuple
 from swarmpy.core.model.events import node_name, port_name
 from swarmpy.core.model.protocol import format_protocol
 from swarmpy.pb.dispatcher_pb2 import PortProbe, ProbeTarget, WrongSysctl
-from swarmpy.pb.objects_pb2 import Node, Service
+from swarmpy.pb.objects_pb2 import ClosedPort, Node, Service
 from swarmpy.pb.types_pb2 import NODE_STATE_READY, PROTOCOL_TCP, PortConfig, Protocol
 
 
@@ -63,12 +63,12 @@ def protocol_suffix(protocol: Protocol.ValueType) -> str:
     return "" if protocol == PROTOCOL_TCP else f"/{format_protocol(protocol)}"
 
 
-def closed_ports(service: Service, nodes: Iterable[Node]) -> list[str]:
-    """Return a message for each published port of `service` that a ready node cannot open."""
+def closed_ports(service: Service, nodes: Iterable[Node]) -> dict[str, ClosedPort]:
+    """Return each published port of `service` that a ready node cannot open, by its message."""
     published = {(port.protocol, port.published) for port in service.ports}
-    return [
+    return {
         f"port {port_name(closed.protocol, closed.port)} is not open on "
-        f"{node_name(node, node.id)}: {closed.reason}"
+        f"{node_name(node, node.id)}: {closed.reason}": closed
         for node in nodes
         if node.status.state == NODE_STATE_READY
         for closed in node.status.closed_ports
@@ -77,7 +77,7 @@ def closed_ports(service: Service, nodes: Iterable[Node]) -> list[str]:
             (closed.protocol, closed.port) in published
             and not (closed.listener or closed.service_id)
         )
-    ]
+    }
 
 
 API = "api"

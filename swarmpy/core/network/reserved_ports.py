@@ -17,6 +17,8 @@ PortKey: TypeAlias = tuple[int, int]
 
 SSH_PORT: Final = 22
 DNS_PORT: Final = 53
+DNS_SERVER_PORT: Final = 7951
+"""Where the DNS server of containers listens on the gateways. Their port 53 is redirected to it."""
 VXLAN_PORT: Final = 7948
 WIREGUARD_PORT: Final = 7949
 TRANSFER_PORT: Final = 7950
@@ -32,6 +34,12 @@ GOSSIP: Final = "gossip"
 TRANSFERS: Final = "image and volume transfers"
 METRICS: Final = "metrics"
 OVERLAYS: Final = "overlay networks"
+CONTAINER_DNS: Final = "the DNS server of containers"
+HOST_DNS: Final = "the DNS server of the hosts"
+
+# The programs that have a remedy of their own, as a closed port names them.
+RESOLVED: Final = "systemd-resolved"
+SWARMPY: Final = "SwarmPy"
 
 _RANGE = re.compile(r"([1-9][0-9]{0,4})(?:-([1-9][0-9]{0,4}))?(?:/(tcp|udp|sctp))?")
 RANGE_SYNTAX: Final = "a port or range with an optional protocol, such as 5432 or 9100-9110/tcp"
@@ -100,8 +108,10 @@ class ReservedPorts:
     def _listeners(self) -> dict[PortKey, str]:
         found: dict[PortKey, str] = {
             (PROTOCOL_TCP, SSH_PORT): "SSH",
-            (PROTOCOL_TCP, DNS_PORT): "the DNS server of containers",
-            (PROTOCOL_UDP, DNS_PORT): "the DNS server of containers",
+            (PROTOCOL_TCP, DNS_PORT): HOST_DNS,
+            (PROTOCOL_UDP, DNS_PORT): HOST_DNS,
+            (PROTOCOL_TCP, DNS_SERVER_PORT): CONTAINER_DNS,
+            (PROTOCOL_UDP, DNS_SERVER_PORT): CONTAINER_DNS,
             (PROTOCOL_UDP, VXLAN_PORT): OVERLAYS,
             (PROTOCOL_UDP, WIREGUARD_PORT): OVERLAYS,
         }

@@ -19,6 +19,7 @@ from swarmpy.core.network.loopback import (
     port_note,
     publishers,
 )
+from swarmpy.core.network.port_remedies import reserved_reason
 from swarmpy.core.network.reserved_ports import ALWAYS_RESERVED, ReservedPorts, listeners_of
 from swarmpy.core.network.routing import Listener
 from swarmpy.core.routes.role import is_ingress_node
@@ -111,7 +112,7 @@ def _reserved(
         return (
             node_conflict(node)
             or conflict_with(listener, conflicts)
-            or (f"reserved for {purpose}" if purpose else "")
+            or (reserved_reason(purpose) if purpose else "")
         )
 
     return reserved

@@ -61,5 +61,5 @@ def _reported_problems(node: Node) -> Iterator[Problem]:
     ):
         if problems:
             cause = "; ".join(item.description.removeprefix(f"{name}: ") for item in problems)
-            remedy = problems[0].remedy or "free the port on that host, or publish another port"
+            remedy = "; ".join(dict.fromkeys(item.remedy for item in problems))
             yield Problem(SEVERITY_WARNING, reason, cause, remedy)

@@ -13,14 +13,18 @@ from dataclasses import dataclass
 
 from swarmpy.client.local import LocalClient
 from swarmpy.core.cluster.protocol_versions import UPGRADE_REMEDY
-from swarmpy.core.model.protocol import TCP
+from swarmpy.core.model.protocol import TCP, UDP
+from swarmpy.core.network.port_remedies import RESOLVED_REMEDY
 from swarmpy.core.network.ports import describe_wrong_sysctl, sysctl_remedy
 from swarmpy.core.network.reserved_ports import (
     CONTROL_API,
     DASHBOARD,
+    DNS_PORT,
+    DNS_SERVER_PORT,
     GOSSIP,
     OVERLAYS,
     RAFT,
+    RESOLVED,
     TRANSFERS,
 )
 from swarmpy.core.network.routing import Listener
@@ -51,6 +55,7 @@ from swarmpy.daemon.settings import Settings, is_member, load
 from swarmpy.dataplane.host.sysctls import wrong_sysctls
 from swarmpy.dataplane.overlay.isolation import isolation_error
 from swarmpy.errors import SwarmPyError
+from swarmpy.observe.port_holder import port_holder
 from swarmpy.pb.local_pb2 import LOCK_KIND_NONE
 from swarmpy.raft.storage.disk import LocalDisk
 from swarmpy.rpc.grpc_transport import is_listening
@@ -59,12 +64,11 @@ from swarmpy.security.node_identity import StoredIdentity
 
 FREE_BYTES_MIN = 1 << 30
 FILES_MIN = 4096
-DNS_PORT = 53
 SPARE_ADDRESS = "127.83.53.1"
 """Nothing binds this address specifically, so a conflict here means a wildcard listener."""
 DNS_REMEDY = (
-    "run the daemon as root, and configure other DNS servers to listen on specific addresses "
-    "instead of all. Until then, containers can resolve services only through the engine's DNS: "
+    f"run the daemon as root, install nftables, and keep port {DNS_SERVER_PORT} free. "
+    "Until then, containers can resolve services only through the engine's DNS: "
     "docs/guides/service-discovery.md"
 )
 PERSISTENCE_HINTS = {
@@ -159,16 +163,23 @@ def _dns(settings: Settings) -> Iterator[Finding]:
     """Check that the DNS server can listen on the gateway addresses of networks."""
     if settings.runtime == "process":
         return
-    for kind in (socket.SOCK_DGRAM, socket.SOCK_STREAM):
-        with socket.socket(type=kind) as probe:
-            probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, kind == socket.SOCK_STREAM)
-            try:
-                probe.bind((SPARE_ADDRESS, DNS_PORT))
-            except OSError as error:
-                yield Finding("names", ok=False, what=f"port {DNS_PORT}: {error.strerror}",
-                              remedy=DNS_REMEDY)  # fmt: skip
-                return
-    yield Finding("names", ok=True, what=f"port {DNS_PORT} is free on the network gateways")
+    from swarmpy.dataplane.host.dns_redirect import can_redirect  # noqa: PLC0415  Linux only
+
+    is_redirected = can_redirect() and not _gateway_port_error(DNS_SERVER_PORT)
+    port = DNS_SERVER_PORT if is_redirected else DNS_PORT
+    if error := _gateway_port_error(port):
+        yield Finding("names", ok=False, what=f"port {port}: {error}", remedy=DNS_REMEDY)
+        return
+    yield Finding("names", ok=True, what=f"port {port} is free on the network gateways")
+    if (holder := port_holder(DNS_PORT, UDP)).startswith(RESOLVED):
+        what = f"{holder} has port {DNS_PORT}; if a service needs it: {RESOLVED_REMEDY}"
+        yield Finding("names", ok=True, what=what)
+
+
+def _gateway_port_error(port: int) -> str:
+    """Return why a port cannot be bound on a new address by UDP and TCP, or ""."""
+    errors = (_bind_error(Listener(protocol, port), SPARE_ADDRESS) for protocol in (UDP, TCP))
+    return next(filter(None, errors), "")
 
 
 def _data_plane(settings: Settings) -> Finding:

@@ -20,9 +20,8 @@ from swarmpy import linux
 from swarmpy.daemon.roles.backends import needs_overlays, overlay_unsupported_reason
 from swarmpy.daemon.settings import Settings
 from swarmpy.dataplane.host import bridge_filter
-from swarmpy.dataplane.nftables import NftablesRouter
 from swarmpy.dataplane.nftables.kernel import NftablesKernel, check_nftables
-from swarmpy.dataplane.nftables.router import KernelBackend
+from swarmpy.dataplane.nftables.router import KernelBackend, NftablesRouter
 from swarmpy.errors import SwarmPyError, WrongState
 from swarmpy.interfaces import Clock, DataPlane, Disk
 from swarmpy.pb.objects_pb2 import NodeFault

@@ -12,6 +12,7 @@ import dns.rdatatype
 
 from swarmpy.dataplane.dns.forward import exchange
 from swarmpy.dataplane.dns.responder import IDENTITY_NAME
+from swarmpy.dataplane.host.dns_redirect import DIRECT_SOURCE
 
 TIMEOUTS_S: Final = (0.5, 1.5, 5.0)
 """For successive attempts. A container that is created after the last never gets the DNS server."""
@@ -23,8 +24,10 @@ async def identify_server(address: str, port: int, timeout_s: float) -> str | No
     family = socket.AF_INET6 if ":" in address else socket.AF_INET
     try:
         async with asyncio.timeout(timeout_s):
-            sock = socket.socket(family, socket.SOCK_DGRAM)
-            response = await exchange(query, sock, (address, port))
+            with socket.socket(family, socket.SOCK_DGRAM) as sock:
+                if family == socket.AF_INET:
+                    sock.bind((DIRECT_SOURCE, 0))
+                response = await exchange(query, sock, (address, port))
     except OSError:
         return None
     texts = [rdata.to_text() for rrset in response.answer for rdata in rrset]

@@ -16,24 +16,29 @@ import structlog
 
 from swarmpy.core.dns.zone import Zone
 from swarmpy.core.model.protocol import UDP
+from swarmpy.core.network.reserved_ports import DNS_SERVER_PORT
 from swarmpy.dataplane.dns.forward import DNS_PORT, Forwarder
 from swarmpy.dataplane.dns.identify import TIMEOUTS_S, identify_server
 from swarmpy.dataplane.dns.listener import Listener
 from swarmpy.dataplane.dns.resolvers import RESOLV_CONF, Resolvers
 from swarmpy.dataplane.dns.responder import Responder
 from swarmpy.dataplane.dns.wire import SIZE_TCP_BYTES, Question, encode_error, encode_forwarded
+from swarmpy.dataplane.host.dns_redirect import Redirect
+from swarmpy.errors import Unavailable
 from swarmpy.interfaces import Clock, PidLookup
 from swarmpy.listening_sockets import ListeningSockets
 from swarmpy.observe.port_holder import port_holder
-from swarmpy.task_group import TaskGroup
+from swarmpy.task_group import TaskGroup, uninterrupted
 
 log = structlog.get_logger()
 
 STOPPED_ERROR: Final = "the DNS server has stopped"
+REPAIR_INTERVAL_S: Final = 1.0
+"""A check of the redirect costs one netlink message if the host's ruleset is unchanged."""
 
 
 class DnsServer:
-    """Runs on one event loop."""
+    """Runs on one event loop. It binds port 53 only if it cannot use a `Redirect`."""
 
     def __init__(  # noqa: PLR0913  its dependencies are injected
         self,
@@ -48,6 +53,7 @@ class DnsServer:
     ) -> None:
         """`swarm` distinguishes it from other swarms' servers. `rng` must be unpredictable."""
         self._swarm = swarm
+        self._clock = clock
         self._port = port
         self._sockets = sockets or ListeningSockets()
         self._responder = Responder(swarm)
@@ -61,17 +67,26 @@ class DnsServer:
         self._handlers: dict[str, _NetworkHandler] = {}
         self._group: TaskGroup | None = None
         self._opening = asyncio.Lock()
-        """Held while a listener is opened, so that the group outlives the call."""
+        """Held while a listener is opened or the redirect changes, so that `run` outlives that."""
+        self._redirect: Redirect | None = None
+        self._redirect_error = ""
+        self._redirected = asyncio.Event()
 
     async def run(self) -> None:
         """Serve the networks added by `serve`, until cancelled."""
         async with TaskGroup() as group:
             self._group = group
             try:
-                await asyncio.Event().wait()
+                await self._redirected.wait()
+                while True:
+                    await self._clock.sleep(REPAIR_INTERVAL_S)
+                    async with self._opening:
+                        await self._change_redirect(self._write_redirect)
             finally:
                 self._group = None
                 async with self._opening:
+                    if self._redirect is not None:  # first, so that a successor gets every query
+                        await self._change_redirect(self._redirect.close)
                     await self.keep(())
 
     def install(self, book: Zone, pid_of: PidLookup | None = None) -> None:
@@ -89,7 +104,10 @@ class DnsServer:
             return ""
         if self._group is None:
             return STOPPED_ERROR
-        is_inherited = self._sockets.is_inherited(socket.SOCK_DGRAM, address, self._port)
+        is_inherited = any(
+            self._sockets.is_inherited(socket.SOCK_DGRAM, address, port)
+            for port in (self._port, DNS_SERVER_PORT)
+        )
         if is_inherited and self._responder.zone is None:
             return ""  # the previous process answers until this one knows the names
         self._close_network(network_id)
@@ -97,24 +115,54 @@ class DnsServer:
             network_id, address, self._responder, self._forwarder, self._group
         )
         async with self._opening:
-            return await self._open_or_share(network_id, handler)
+            if self._port == DNS_PORT and await self._open_redirected(network_id, handler):
+                return ""
+            return await self._open_or_share(network_id, handler, self._port)
 
-    async def _open_or_share(self, network_id: str, handler: _NetworkHandler) -> str:
+    async def _open_redirected(self, network_id: str, handler: _NetworkHandler) -> bool:
+        """Return whether the network is now served through a redirect."""
+        if not await self._change_redirect(self._write_redirect):
+            return False
+        self._redirected.set()
+        if await self._open_or_share(network_id, handler, DNS_SERVER_PORT):
+            return False
+        await self._change_redirect(self._write_redirect)  # `run` repeats it after a failure
+        return True
+
+    async def _change_redirect(self, change: Callable[[], None]) -> bool:
+        """Run a change in a thread, and return whether it succeeded."""
+        try:
+            await uninterrupted(asyncio.get_running_loop().run_in_executor(None, change))
+        except (Unavailable, OSError) as error:
+            if str(error) != self._redirect_error:
+                log.warning("dns_redirect_not_written", error=str(error))
+            self._redirect_error = str(error)
+            return False
+        self._redirect_error = ""
+        return True
+
+    def _write_redirect(self) -> None:
+        if self._redirect is None:
+            self._redirect = Redirect()
+        handlers = self._handlers.copy().values()  # the event loop may remove one meanwhile
+        self._redirect.apply({one.address for one in handlers if one.port == DNS_SERVER_PORT})
+
+    async def _open_or_share(self, network_id: str, handler: _NetworkHandler, port: int) -> str:
         address = handler.address
         # Another node may close the port between the failed bind and the query, so both repeat.
         for timeout_s in TIMEOUTS_S:
             try:
-                await handler.open(self._port, self._sockets)
+                await handler.open(port, self._sockets)
                 break
             except OSError as error:
                 if error.errno != errno.EADDRINUSE:
-                    return _describe_bind_error(address, self._port, error)
-                swarm = await identify_server(address, self._port, timeout_s)
+                    return _describe_bind_error(address, port, error)
+                swarm = await identify_server(address, port, timeout_s)
                 if swarm == self._swarm:
                     return ""
                 if swarm is not None or timeout_s == TIMEOUTS_S[-1]:
-                    return _describe_bind_error(address, self._port, error)
-        log.info("dns_listening", network=network_id, address=address)
+                    return _describe_bind_error(address, port, error)
+        log.info("dns_listening", network=network_id, address=address, port=port)
         self._handlers[network_id] = handler
         return ""
 
@@ -122,6 +170,9 @@ class DnsServer:
         """Stop listening on all networks except these."""
         for network_id in self._handlers.keys() - set(network_ids):
             self._close_network(network_id)
+        if self._redirected.is_set() and self._group is not None:
+            async with self._opening:
+                await self._change_redirect(self._write_redirect)
 
     def serves(self, network_id: str, address: str) -> bool:
         """Return whether this server listens on the address."""
@@ -145,6 +196,7 @@ class _NetworkHandler:
         group: TaskGroup,
     ) -> None:
         self.address = address
+        self.port = 0
         self._network_id = network_id
         self._responder = responder
         self._forwarder = forwarder
@@ -154,6 +206,7 @@ class _NetworkHandler:
     async def open(self, port: int, sockets: ListeningSockets) -> None:
         """Start listening. Raises OSError."""
         self._listener = await Listener.open((self.address, port), self, self._group, sockets)
+        self.port = port
 
     def close(self) -> None:
         if self._listener is not None:

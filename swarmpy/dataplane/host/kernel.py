@@ -8,7 +8,7 @@ from contextlib import nullcontext
 from typing import Final
 
 from swarmpy import linux
-from swarmpy.dataplane.host import rules, vxlan_filter
+from swarmpy.dataplane.host import dns_redirect, rules, vxlan_filter
 from swarmpy.dataplane.netlink import NETFILTER, ROUTE, Message, Netlink, attributes
 from swarmpy.dataplane.nftables import firewall
 from swarmpy.dataplane.nftables.libnftables import Libnftables
@@ -65,6 +65,7 @@ class HostKernel:
         """Remove the tables and the rule."""
         self._nft.run(rules.REMOVAL + vxlan_filter.REMOVAL)
         firewall.remove_input_rule()
+        dns_redirect.remove_abandoned_tables(self._nft)
 
     def close(self) -> None:
         """Close the socket. The kernel's state stays."""

@@ -39,6 +39,13 @@ def fingerprint(netfilter: Netlink, table: str) -> int:
     return sum(map(hash, _parts(netfilter, *table.split())))
 
 
+def table_names(netfilter: Netlink, family: str) -> list[str]:
+    """Return the names of the tables of a family such as "ip". Raises OSError."""
+    request = Message(_NFTABLES | _GET_TABLE, 0, bytes([_FAMILIES[family], 0, 0, 0]))
+    names = (attributes(body[4:])[_TABLE] for body in netfilter.dump(request))
+    return [name.rstrip(b"\0").decode(errors="replace") for name in names]
+
+
 def chain_rules(netfilter: Netlink, table: str, chain: str) -> list[bytes]:
     """Return the raw rules of a chain; none if it does not exist. Raises OSError."""
     family, name = table.split()

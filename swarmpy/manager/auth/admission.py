@@ -20,7 +20,7 @@ from swarmpy.core.findings.catalogue import admission
 from swarmpy.core.model.events import port_name
 from swarmpy.core.model.pod import all_containers
 from swarmpy.core.model.references import task_spec
-from swarmpy.core.network.reserved_ports import port_claims
+from swarmpy.core.network.reserved_ports import HOST_DNS, port_claims
 from swarmpy.errors import InvalidInput, NotFound, PermissionDenied
 from swarmpy.manager.auth.namespaces import name_of
 from swarmpy.manager.auth.pod_security import enforce_pod_security, task_template
@@ -251,7 +251,8 @@ def _warn_of_reserved_ports(cluster: Cluster) -> None:
             before = () if old is None else port_claims(old.spec)
             added = {claim.key for claim in set(port_claims(row.spec)) - set(before)}
             for key in sorted(added):
-                if purpose := cluster.reserved_ports.purpose(key):
+                purpose = cluster.reserved_ports.purpose(key)
+                if purpose and purpose != HOST_DNS:  # a node reports it if its host has one
                     warn(
                         admission.PORT_RESERVED(
                             row.spec.name, port=port_name(*key), purpose_text=purpose

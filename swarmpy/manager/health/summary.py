@@ -18,7 +18,7 @@ from swarmpy.core.model.node import is_down, is_ready, reboot_phase
 from swarmpy.core.model.service import desired_slots, is_job
 from swarmpy.core.model.task import is_live, occupies_slot
 from swarmpy.core.network.paths.broken import broken_paths, unobserved_paths
-from swarmpy.core.network.reserved_ports import DNS_PORT
+from swarmpy.core.network.reserved_ports import CONTAINER_DNS
 from swarmpy.core.notifications.receivers import failure_of
 from swarmpy.core.notifications.tracker import Key, key_of
 from swarmpy.core.status.backup import repository_problems, state_backup_problems
@@ -168,7 +168,7 @@ class _Summary:
             shown.status.closed_ports.extend(
                 closed
                 for closed in (() if is_down(node) else node.status.closed_ports)
-                if self._uses_port(closed) or (is_used and closed.port == DNS_PORT)
+                if self._uses_port(closed) or (is_used and closed.listener == CONTAINER_DNS)
             )
             problems = (one._replace(remedy=ASK_ADMINISTRATOR) for one in node_problems(shown))
             self._add(problems, "node", node.id, name)

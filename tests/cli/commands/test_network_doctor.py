@@ -7,6 +7,7 @@ import json
 import pytest
 import yaml
 
+from swarmpy.core.network.reserved_ports import CONTAINER_DNS
 from swarmpy.pb.control_pb2 import ExplainNetworkResponse
 from swarmpy.pb.dispatcher_pb2 import NodeProbe, PortProbe, ProbeReport, ProbeRequest, WrongSysctl
 from swarmpy.pb.gossip_pb2 import GOSSIP_STATE_SUSPECT
@@ -108,7 +109,9 @@ def test_a_low_mtu_is_noted_and_one_below_the_minimum_fails(
 
 def test_ports_that_a_node_cannot_listen_on_are_reported(run: Run, swarm: ServedSwarm) -> None:
     with swarm.edit("nodes", "w1") as node:
-        node.status.closed_ports.add(protocol=PROTOCOL_UDP, port=53, reason="port 53 is in use")
+        node.status.closed_ports.add(
+            protocol=PROTOCOL_UDP, port=53, reason="port 53 is in use", listener=CONTAINER_DNS
+        )
         node.status.closed_ports.add(protocol=PROTOCOL_TCP, port=8080, reason="in use, too")
     shown = run("net", "doctor")
     assert shown.exit_code == 1

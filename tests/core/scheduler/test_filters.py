@@ -318,7 +318,7 @@ def test_a_host_port_avoids_the_nodes_whose_daemon_listens_on_it() -> None:
     _, passed, message, remedy = run_filter("host-ports", waiting, manager)
     assert not passed
     assert message.endswith("6443/tcp is reserved for the Kubernetes API")
-    assert remedy == "publish another port"
+    assert remedy.startswith("publish another port, or change kubernetes_port")
 
 
 def test_only_applicable_filters_run() -> None:

@@ -24,7 +24,7 @@ from swarmpy.daemon.roles.data_plane import (
 )
 from swarmpy.daemon.settings import Settings
 from swarmpy.dataplane.mesh import MeshRouter
-from swarmpy.dataplane.nftables import NftablesRouter
+from swarmpy.dataplane.nftables.router import NftablesRouter
 from swarmpy.errors import InvalidInput, Unavailable, WrongState
 from swarmpy.listening_sockets import ListeningSockets
 from swarmpy.raft.storage.disk import LocalDisk

@@ -11,7 +11,7 @@ import pytest
 from swarmpy.core.network.routing import Endpoint, Listener, RoutingTable
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.dataplane.mesh import MeshRouter
-from swarmpy.dataplane.nftables import NftablesRouter
+from swarmpy.dataplane.nftables.router import NftablesRouter
 from swarmpy.dataplane.nftables.skeleton import TUNNEL
 from swarmpy.testing.conformance.data_plane import NOBODY, published
 from tests.dataplane import stages

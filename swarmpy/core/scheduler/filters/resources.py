@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterable
 
 from swarmpy.core.container.devices import ALL
 from swarmpy.core.model.events import port_name
+from swarmpy.core.network.port_remedies import reserved_remedy
 from swarmpy.core.scheduler.filters.base import Filter, TaskRequirements
 from swarmpy.core.scheduler.node_info import NodeInfo
 
@@ -134,8 +135,8 @@ class HostPorts(Filter):
         return f"needs {self.describe(requirements)}; {'; '.join(found) or 'it is free'}"
 
     def remedy(self, requirements: TaskRequirements, info: NodeInfo) -> str:
-        if not info.listeners.keys().isdisjoint(requirements.ports):
-            return "publish another port"
+        if reserved := info.listeners.keys() & requirements.ports:
+            return reserved_remedy(info.listeners[min(reserved)])
         owners = {info.host_ports[port] for port in requirements.ports if port in info.host_ports}
         return f"move {' and '.join(sorted(owners))} off {info.name}, or publish in mesh mode"
 
