@@ -244,7 +244,7 @@ class Node:
             fence_error=partial(fence_error, settings),
             listeners=listeners,
         )
-        agent.fault_sources.append(host.faults)
+        agent.fault_sources += [host.faults, runtime.faults]
         agent.transfers.serve("image.build", build_handler(settings, self._clock, host_memory))
         if settings.address_change_pending:
             agent.apply_address_change()

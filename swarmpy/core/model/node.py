@@ -17,6 +17,7 @@ from swarmpy.pb.types_pb2 import (
 
 ENGINE_REMEDY = "restart the container engine on that host"
 ADDRESS_REMEDY = "restore the address, or on that node: swarmpy start --advertise-addr NEW_ADDRESS"
+ENGINE_ERROR = "EngineError"
 DUPLICATE_NODE = "DuplicateNode"
 """The reason of the problem, and of the refusal, when two hosts have one node's identity."""
 
@@ -125,6 +126,10 @@ def keeps_quorum(
     """Return whether a majority of the members that remain without `removed` is reachable."""
     remaining = set(members) - set(removed)
     return len(remaining & set(reachable)) > len(remaining) // 2
+
+
+def has_engine_error(node: Node | None) -> bool:
+    return node is not None and any(one.reason == ENGINE_ERROR for one in node.status.faults)
 
 
 def has_duplicate(node: Node | None) -> bool:

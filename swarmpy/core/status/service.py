@@ -15,6 +15,7 @@ from swarmpy.core.container.messages import describe_exit_code
 from swarmpy.core.findings.causes import warning_cause
 from swarmpy.core.model.canary import describe_phase
 from swarmpy.core.model.events import node_name, task_name, termination_reason
+from swarmpy.core.model.node import has_engine_error
 from swarmpy.core.model.pod import CRASH_LOOP_THRESHOLD, crash_loop_message
 from swarmpy.core.model.service import (
     dependency_wait,
@@ -261,6 +262,8 @@ def slow_start_problems(status: ServiceStatus, now_ms: int) -> Iterator[Problem]
     if status.problems or replicas.ready or is_job(status.service) or is_one_off(status.service):
         return
     for task in replicas.unsteady:
+        if not task.status.started_at_ms and has_engine_error(replicas.nodes.get(task.node_id)):
+            continue  # the node's problem names the cause
         has_callers = task.ports or task.loopback_ports or task.previous_listening.other_ports
         if (
             has_callers

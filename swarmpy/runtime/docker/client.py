@@ -14,10 +14,11 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import json
+import re
 import socket
 import ssl
 import threading
-from collections.abc import AsyncGenerator, Callable
+from collections.abc import AsyncGenerator, Awaitable, Callable
 from concurrent.futures import Future, ThreadPoolExecutor
 from typing import Any, TypeAlias, TypeVar
 from urllib.parse import urlsplit
@@ -25,9 +26,11 @@ from urllib.parse import urlsplit
 from docker import APIClient
 from docker.errors import APIError, DockerException
 from docker.utils import kwargs_from_env
+from requests import PreparedRequest, Response
 from requests.exceptions import RequestException, Timeout
 
 from swarmpy.errors import EngineUnavailable, SwarmPyError, TaskRefused
+from swarmpy.runtime.docker.repeated_errors import RepeatedErrors
 from swarmpy.runtime.engine_address import engine_address
 from swarmpy.runtime.id_mapping import UNMAPPED, IdMapping, engine_mapping
 from swarmpy.task_group import uninterrupted
@@ -37,7 +40,26 @@ PING_TIMEOUT_S = 5
 
 
 class _DirectClient(APIClient):
-    """Ignores proxy variables and .netrc, also for the request that its constructor sends."""
+    """Follows the engine's API version, which docker-py reads only once.
+
+    It ignores proxy variables and .netrc, also for the request that its constructor sends.
+    """
+
+    def send(self, request: PreparedRequest, **options: Any) -> Response:
+        """Repeat a request that an upgraded or downgraded engine refuses for its version."""
+        response = super().send(request, **options)
+        version = response.headers.get("Api-Version", "")
+        if not re.fullmatch(r"\d+\.\d+", version):
+            return response
+        self._version = version
+        used = re.match(r"/v([\d.]+)/", request.path_url)
+        if response.status_code != 400 or used is None or used[1] == version:
+            return response
+        if not isinstance(request.body, str | bytes | None):  # a stream cannot be sent again
+            return response
+        response.close()
+        request.url = str(request.url).replace(used[0], f"/v{version}/", 1)
+        return super().send(request, **options)
 
     @property
     def trust_env(self) -> bool:
@@ -210,8 +232,9 @@ def engine_tls(url: str) -> ssl.SSLContext | None:
 class Engine:
     """A client for one Docker Engine. It connects on first use."""
 
-    def __init__(self, docker_host: str | None) -> None:
-        """`docker_host` is as for `engine_address`."""
+    def __init__(self, docker_host: str | None, errors: RepeatedErrors | None = None) -> None:
+        """`docker_host` is as for `engine_address`. `errors` records each `call` and `change`."""
+        self._errors = errors
         self.url = engine_address(docker_host)
         self.is_local = self.url.startswith("unix://")
         self.calls = ThreadPoolExecutor(MAX_CONCURRENT_CALLS, "docker-call")
@@ -276,7 +299,8 @@ class Engine:
         Raises:
             EngineUnavailable: the engine does not respond, or returns an error.
         """
-        return await asyncio.wrap_future(self.submit(self.calls, action, work))
+        future = asyncio.wrap_future(self.submit(self.calls, action, work))
+        return await self._recorded(action, future)
 
     async def change(
         self, action: str, work: Work[T], *, pool: ThreadPoolExecutor | None = None
@@ -290,7 +314,20 @@ class Engine:
             TaskRefused: the engine rejects the operation.
         """
         future = asyncio.wrap_future(self.submit(pool or self.calls, action, work, TaskRefused))
-        return await uninterrupted(future)
+        return await self._recorded(action, uninterrupted(future))
+
+    async def _recorded(self, action: str, pending: Awaitable[T]) -> T:
+        """TaskRefused is not recorded, because it becomes the error of its task."""
+        if self._errors is None:
+            return await pending
+        try:
+            result = await pending
+        except EngineUnavailable as error:
+            if not _is_missing_or_in_use(error.__cause__):
+                self._errors.record_failure(action, error.message)
+            raise
+        self._errors.record_success(action)
+        return result
 
     def submit(
         self,
@@ -319,6 +356,11 @@ class Engine:
             pool.shutdown(wait=False, cancel_futures=True)
         if self._client is not None:
             self._client.close()
+
+
+def _is_missing_or_in_use(error: BaseException | None) -> bool:
+    """Return whether an error is a working engine's answer about the state of an object."""
+    return isinstance(error, APIError) and error.status_code in {404, 409}
 
 
 def _check_socket(url: str) -> None:

@@ -41,7 +41,7 @@ from swarmpy.pb.dispatcher_pb2 import (
     LogOptions,
     TerminalSize,
 )
-from swarmpy.pb.objects_pb2 import NodeDescription, Task, Volume
+from swarmpy.pb.objects_pb2 import NodeDescription, NodeFault, Task, Volume
 from swarmpy.pb.storage_pb2 import DataFacts, NodeStorage
 from swarmpy.pb.types_pb2 import Platform, Resources
 from swarmpy.runtime.architecture import go_architecture
@@ -60,6 +60,7 @@ from swarmpy.runtime.docker.mounts import (
 )
 from swarmpy.runtime.docker.namespaces import connect_inside
 from swarmpy.runtime.docker.pod.pods import CONTAINER_LABEL, MESSAGE_FROM_LOG_LABEL
+from swarmpy.runtime.docker.repeated_errors import RepeatedErrors
 from swarmpy.runtime.docker.state import container_of, read_usage, unbound_ipv6_ports, was_started
 from swarmpy.runtime.docker.storage import EngineStorage
 from swarmpy.runtime.docker.usage import UsageSampler
@@ -110,7 +111,8 @@ class DockerRuntime:
         """Decides which of the engine's file systems is closest to disk pressure."""
         self._node_id = node_id
         self._clock = clock
-        self._engine = Engine(docker_host)
+        self._errors = RepeatedErrors(clock.monotonic)
+        self._engine = Engine(docker_host, self._errors)
         self._containers = Containers(self._engine, node_id, address, directory, clock, dns_server)
         self._storage = EngineStorage(self._engine, node_id, self._containers.pull_records, clock)
         self.image_store = DockerImageStore(self._engine)
@@ -165,10 +167,14 @@ class DockerRuntime:
         try:
             await self._engine.check()
         except EngineUnavailable:
+            self._errors.clear()  # the outage is reported instead
             self._engine.forget_configuration()
             self._storage.forget_configuration()
             self._containers.log_limits.forget_configuration()
             raise
+
+    def faults(self) -> list[NodeFault]:
+        return self._errors.faults()
 
     async def disk(self) -> DiskSpace | None:
         return min(

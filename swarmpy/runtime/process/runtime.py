@@ -42,7 +42,7 @@ from swarmpy.pb.dispatcher_pb2 import (
     LogOptions,
     TerminalSize,
 )
-from swarmpy.pb.objects_pb2 import NodeDescription, Task, Volume
+from swarmpy.pb.objects_pb2 import NodeDescription, NodeFault, Task, Volume
 from swarmpy.pb.storage_pb2 import DataFacts, FileSystemUsage, NodeStorage
 from swarmpy.pb.types_pb2 import MOUNT_TYPE_EPHEMERAL, MOUNT_TYPE_VOLUME, Platform, Resources
 from swarmpy.runtime import task_files
@@ -202,6 +202,10 @@ class ProcessRuntime:
 
     async def check(self) -> None:
         """Always succeed, because there is no separate engine."""
+
+    def faults(self) -> list[NodeFault]:
+        """Return none, because there is no separate engine."""
+        return []
 
     async def disk(self) -> DiskSpace:
         self._root.mkdir(parents=True, exist_ok=True)

@@ -349,6 +349,13 @@ def test_a_task_that_waits_for_a_move_is_a_problem_only_if_that_lasts(age, reaso
     assert [one.reason for one in health_of(snapshot(**service(waiting))).problems] == reasons
 
 
+def test_an_engine_error_is_shown_instead_of_the_slow_start_that_it_causes():
+    waiting = task(1, t.TASK_STATE_PREPARING, age=MINUTE, ports=[{"target": 80}])
+    failing = node(status={"faults": [{"reason": "EngineError"}]})
+    state = snapshot(**service(waiting), **failing)
+    assert [one.reason for one in health_with_notes(state, None).problems] == ["EngineError"]
+
+
 def test_a_slow_start_that_fails_requests_is_in_the_status_but_not_announced():
     starting = task(1, t.TASK_STATE_STARTING, age=MINUTE, ports=[{"target": 80}])
     state = snapshot(**service(starting))

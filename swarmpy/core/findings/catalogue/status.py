@@ -42,6 +42,8 @@ REASONS: Final = {one.code: one for one in (
         "`status` waits that long for them. It is neither a notification nor a metric."),
     Reason("EngineUnavailable", "critical", "A node's container engine does not respond.",
         fails_node=True),
+    Reason("EngineError", "warning", "A node's container engine responds, but a call to it has "
+        "failed with the same error at least three times, over 10 s or more."),
     Reason("PathBroken", "critical", "Traffic between the named nodes fails because of a closed "
         "port, the path MTU, a routing rule or a sysctl. See [broken "
         "paths](../operations/troubleshooting.md#broken-paths)."),
