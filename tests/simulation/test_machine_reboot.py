@@ -9,7 +9,7 @@ from types import SimpleNamespace
 import pytest
 
 from swarmpy import SyncClient
-from swarmpy.cli.machine import inventory, reboot, rolling
+from swarmpy.cli.machine import inventory, reboot, reboot_required, rolling
 from swarmpy.cli.machine.host import report
 from swarmpy.client.connection import Connection
 from swarmpy.client.targets import SshAddress
@@ -50,8 +50,8 @@ class FakeHost:
     def run(self, script):
         if script == reboot.FACTS_SCRIPT:
             return f"boot-{self.site.rebooted.count(self.name)}\nstarts-at-boot\n"
-        if script == reboot.REQUIRED_SCRIPT:
-            return "yes\n" * (self.name == "w1")
+        if script == reboot_required.SCRIPT:
+            return "requested\n" * (self.name == "w1")
         SyncClient.connect().run(self.site.power_cycle(self.name))
         raise DaemonUnreachable("the connection was lost")
 

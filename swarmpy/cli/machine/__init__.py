@@ -291,7 +291,7 @@ def reboot_hosts(  # noqa: PLR0913
     *,
     every: Annotated[bool, typer.Option("--all", help="Reboot every host.")] = False,
     if_required: Annotated[
-        bool, typer.Option("--if-required", help="Skip hosts that ask for no reboot.")
+        bool, typer.Option("--if-required", help="Skip hosts that need no reboot.")
     ] = False,
     move_volumes: Annotated[
         bool, typer.Option("--move-volumes", help="Also move volumes that have no standby.")

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from swarmpy import SyncClient
-from swarmpy.cli.machine import inventory, rolling
+from swarmpy.cli.machine import inventory, reboot_required, rolling
 from swarmpy.cli.machine.host import Host, log_in, secret_line
 from swarmpy.cli.machine.inventory import node_name
 from swarmpy.cli.output import render
@@ -24,10 +24,6 @@ BOOT_ID = "/proc/sys/kernel/random/boot_id"
 FACTS_SCRIPT = (
     f"cat {BOOT_ID}; "
     "[ -d /run/systemd/system ] && systemctl -q is-enabled swarmpy && echo starts-at-boot; true"
-)
-REQUIRED_SCRIPT = (
-    "if [ -e /run/reboot-required ] || [ -e /run/reboot-needed ] || "
-    "{ command -v dnf && ! dnf -C needs-restarting -r; } >/dev/null 2>&1; then echo yes; fi"
 )
 LOGIN_INTERVAL_S = 7.0
 """`ufw limit` blocks a client that connects six times in 30 s."""
@@ -89,10 +85,13 @@ class Reboot:
                 render.echo(f"{node_name(node)} was rebooted before the interruption")
                 continue
             host = rolling.log_in_to(logins, address, node)
-            if if_required and not (node.reboot.phase or host.run(REQUIRED_SCRIPT).strip()):
-                render.echo(f"{node_name(node)} needs no reboot")
-            else:
-                yield node.id, host
+            if if_required and not node.reboot.phase:
+                reason = reboot_required.reason(host.run(reboot_required.SCRIPT))
+                if not reason:
+                    render.echo(f"{node_name(node)} needs no reboot")
+                    continue
+                render.echo(f"{node_name(node)} needs a reboot: {reason}")
+            yield node.id, host
 
     def _forecast(self, node: Node) -> NodeLoss:
         return self.client.node_what_if(node.id, planned=[node.id], move_volumes=self.move_volumes)
