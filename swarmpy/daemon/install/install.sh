@@ -352,6 +352,8 @@ install_system_packages() {
     detect_system
     check_snap_docker
     obtain_python
+    # A repair installs the wheel that a version has kept. It may run unattended.
+    case $with_docker$source in "$prefix"/versions/*.whl) return ;; esac
     [ "$kind" != git ] || have git || require_package git "a git URL needs git"
     if [ "$(id -u)" = 0 ]; then
         [ "$manager" != dnf ] || install_kernel_modules
@@ -450,42 +452,70 @@ apply_constraints() {
     export PIP_CONSTRAINT PIP_BUILD_CONSTRAINT
 }
 
-starts() { quietly "$target/bin/swarmpy" --version; }
+starts() { quietly "$1/bin/swarmpy" --version; }
 
+# Builds in `build`. A repair builds beside the installation, which has the scripts of the next
+# attempt and must therefore stay complete, even after a power failure.
 create_environment() {
     step "Installing SwarmPy $version into $target"
     apply_constraints
     mkdir "$work/kept" && cp "$wheel" "$work/kept" && wheel=$work/kept/${wheel##*/}
-    rm -rf "$prefix/.broken"
-    if [ -e "$target/digest" ]; then # a repair that fails must leave repair.sh in place
-        mv "$target" "$prefix/.broken" && broken=$prefix/.broken
-    fi
-    rm -rf "$target"
-    incomplete=$target
+    build=$target
+    [ ! -e "$target/digest" ] || build=$prefix/.repairing-${target##*/}
+    rm -rf "$build"
+    incomplete=$build
     # `python3` may later become another version, which would not find the packages.
     versioned=$("$python" -I -c 'import os, sys; print(os.path.realpath(sys.executable))')
-    quietly "${versioned:-$python}" -m venv --without-pip "$target" &&
-        run_pip --python "$target/bin/python" install "$wheel" ||
+    quietly "${versioned:-$python}" -m venv --without-pip "$build" &&
+        run_pip --python "$build/bin/python" install "$wheel" ||
         fail "cannot install SwarmPy $version and its dependencies" \
             "see the output above; pip needs 200 MB of free space, and a package index or wheelhouse with the versions in swarmpy/constraints.txt, which your own constraints must allow"
-    prepare_repair
-    starts && quietly "$target/bin/swarmpy" --help ||
+    starts "$build" && quietly "$build/bin/swarmpy" --help ||
         fail "SwarmPy $version does not start; it was not installed" "see the output above"
     [ -z "$compile" ] || compile_ingress
-    quietly "$target/bin/python" -m swarmpy.daemon.install.completion "$target" ||
+    quietly "$build/bin/python" -m swarmpy.daemon.install.completion "$build" ||
         warn "shell completion is not available"
-    sync -f "$target"
-    printf '%s\n' "$digest" >"$target/digest"
+    prepare_repair
+    sync -f "$build"
+    printf '%s\n' "$digest" >"$build/digest"
+    [ "$build" = "$target" ] || replace_target
     incomplete=''
-    rm -rf "$prefix/.broken"
+}
+
+# Moves the environment from `build` to `target`, atomically if the file system supports that.
+replace_target() {
+    # A node's unit names a file in the directory of the previous Python.
+    for old in "$target"/lib*/python3*; do
+        link=$build${old#"$target"}
+        if [ -e "$old" ] && [ ! -e "$link" ]; then
+            mkdir -p "${link%/*}"
+            ln -s "../lib/$package" "$link"
+        fi
+    done
+    quietly "$python" -I - "$build" "$target" <<'EOF' || fail "cannot replace $target" "see the output above"
+import ctypes, os, pathlib, shutil, sys
+
+AT_FDCWD, RENAME_EXCHANGE = -100, 2
+build, target = map(pathlib.Path, sys.argv[1:])
+for script in [*build.glob("bin/*"), *build.glob("libexec/*")]:
+    if script.is_file() and not script.is_symlink():
+        script.write_bytes(script.read_bytes().replace(bytes(build), bytes(target)))
+libc = ctypes.CDLL(None)
+libc.syncfs(os.open(build, os.O_RDONLY))
+arguments = AT_FDCWD, bytes(build), AT_FDCWD, bytes(target), RENAME_EXCHANGE
+if not hasattr(libc, "renameat2") or libc.renameat2(*arguments) != 0:
+    shutil.move(target, build / "previous")
+    build.rename(target)
+EOF
+    rm -rf "$build" "$target/previous"
 }
 
 # Writes repair.sh, and a command that names it once the environment's Python has been removed.
 prepare_repair() {
     quoted="'$(printf %s "$target" | sed "s/'/'\\\\''/g")'"
-    cp "$wheel" "$target"
-    mkdir "$target/libexec" && mv "$target/bin/swarmpy" "$target/libexec"
-    cat >"$target/bin/swarmpy" <<EOF
+    cp "$wheel" "$build"
+    mkdir "$build/libexec" && mv "$build/bin/swarmpy" "$build/libexec"
+    cat >"$build/bin/swarmpy" <<EOF
 #!/bin/sh
 # Runs swarmpy.cli.main.
 target=$quoted
@@ -495,8 +525,8 @@ echo "error: the Python that SwarmPy was installed with has been removed" >&2
 echo "hint: as the owner of the installation, run: sh \$target/repair.sh" >&2
 exit 1
 EOF
-    chmod +x "$target/bin/swarmpy"
-    cat >"$target/repair.sh" <<EOF
+    chmod +x "$build/bin/swarmpy"
+    cat >"$build/repair.sh" <<EOF
 # Installs this version again, with a Python that the host has. Takes the options of install.sh.
 target=$quoted
 sh "\$target/lib/$package/site-packages/swarmpy/daemon/install/install.sh" --no-activate \\
@@ -504,10 +534,6 @@ sh "\$target/lib/$package/site-packages/swarmpy/daemon/install/install.sh" --no-
 # systemd gives up on a unit that it starts while the installation is incomplete.
 systemctl start --no-block --all --state=failed 'swarmpy*.service' 2>/dev/null || true
 EOF
-    # A node's unit names a file in the directory of the previous Python.
-    for old in "$prefix"/.broken/lib/python3*; do
-        [ ! -e "$old" ] || [ -e "$target/lib/${old##*/}" ] || ln -s "$package" "$target/lib/${old##*/}"
-    done
 }
 
 compile_ingress() {
@@ -522,9 +548,9 @@ compile_ingress() {
     fi
     step "Compiling the ingress router; this takes a few minutes"
     module=swarmpy.daemon.install.compile_ingress
-    "$target/bin/python" -m $module --requirements >"$work/requirements" &&
+    "$build/bin/python" -m $module --requirements >"$work/requirements" &&
         run_pip install --target "$work/compiler" --requirement "$work/requirements" &&
-        quietly env PYTHONPATH="$work/compiler" nice "$target/bin/python" -m $module ||
+        quietly env PYTHONPATH="$work/compiler" nice "$build/bin/python" -m $module ||
         warn "the ingress router could not be compiled; it runs as Python code instead"
 }
 
@@ -546,8 +572,8 @@ main() {
     unset PYTHONPATH PYTHONHOME PIP_USER PIP_TARGET PIP_PREFIX HATCH_BUILD_HOOKS_ENABLE
     export PYTHONSAFEPATH=1
     umask 022
-    incomplete='' broken='' work=$(mktemp -d)
-    trap 'rm -rf "$work" ${incomplete:+"$incomplete"}; [ ! -e "$broken" ] || mv "$broken" "$target"' EXIT
+    incomplete='' work=$(mktemp -d)
+    trap 'rm -rf "$work" ${incomplete:+"$incomplete"}' EXIT
     trap 'exit 130' HUP INT TERM
 
     install_system_packages
@@ -556,7 +582,7 @@ main() {
     lock_prefix
     choose_target
     # An environment stops working when a distribution upgrade replaces its Python.
-    if [ -e "$target/digest" ] && starts; then
+    if [ -e "$target/digest" ] && starts "$target"; then
         step "SwarmPy $version is already installed in $target"
     else
         create_environment

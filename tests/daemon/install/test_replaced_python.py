@@ -1,10 +1,38 @@
-"""A unit whose Python has been removed names the command that repairs the installation."""
+"""A unit whose Python has been removed repairs the installation, or names the command."""
 
+import os
 import subprocess
 
 import pytest
 
 from swarmpy.daemon.systemd import UNIT_MAIN
+
+
+def start_unit(directory):
+    """Run the unit's main process once, with a `sleep` that only records its argument."""
+    for name, script in {"sleep": "echo $1 >>slept", "systemd-notify": ""}.items():
+        (directory / name).write_text(f"#!/bin/sh\n{script}")
+        (directory / name).chmod(0o755)
+    (directory / "slept").write_text("")
+    argv = ["sh", UNIT_MAIN, directory / "bin/python", "-m", "swarmpy.daemon", directory]
+    variables = {"PATH": f"{directory}:{os.environ['PATH']}", "RUNTIME_DIRECTORY": str(directory)}
+    return subprocess.run(
+        argv, cwd=directory, env=variables, capture_output=True, text=True, check=False
+    )
+
+
+@pytest.mark.slow
+def test_a_repair_is_repeated_with_back_off_until_it_succeeds(tmp_path):
+    (tmp_path / "digest").touch()
+    (tmp_path / "repair.sh").write_text("echo attempt; exit 1")
+    assert start_unit(tmp_path).stdout == ""
+    for delay_s in (0, 15, 30, 60, 120, 240, 480, 600):
+        result = start_unit(tmp_path)
+        assert (result.returncode, result.stdout) == (1, "attempt\n")
+        assert sum(map(int, (tmp_path / "slept").read_text().split())) == delay_s
+    (tmp_path / "repair.sh").write_text("mkdir bin; echo '#!/bin/sh' >bin/python; chmod +x bin/*")
+    assert "has been repaired" in start_unit(tmp_path).stderr
+    assert start_unit(tmp_path).returncode == 0
 
 
 @pytest.mark.parametrize(
@@ -19,8 +47,7 @@ from swarmpy.daemon.systemd import UNIT_MAIN
 def test_the_log_names_the_repair(tmp_path, files, hint):
     for name in files:
         (tmp_path / name).touch()
-    argv = ["sh", UNIT_MAIN, tmp_path / "bin/python", "-m", "swarmpy.daemon", tmp_path]
-    result = subprocess.run(argv, capture_output=True, text=True, check=False)
+    result = start_unit(tmp_path)
     hints = [line for line in result.stderr.splitlines() if line.startswith("hint: ")]
     assert result.returncode == 127
     assert [line.endswith(hint) for line in hints] == [True] * bool(hint)
