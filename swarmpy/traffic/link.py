@@ -15,6 +15,7 @@ import structlog
 from swarmpy.interfaces import Clock
 from swarmpy.observe.mesh_counts import COUNTS
 from swarmpy.pb.http_pb2 import TaskTraffic
+from swarmpy.replaced_code import replaced_files_in_tree
 from swarmpy.rpc.child_process import detached_process
 from swarmpy.task_group import raising_first_error
 from swarmpy.traffic.channel import Channel, peer_pid, short_path
@@ -87,7 +88,11 @@ class TrafficLink:
         ):
             with short_path(self._state_dir / SOCKET_NAME) as address:
                 sock.connect(address)
-            await self._use(sock, peer_pid(sock))
+            pid = peer_pid(sock)
+            if replaced := await asyncio.to_thread(replaced_files_in_tree, pid):
+                log.info("traffic_process_outdated", pid=pid, replaced=sorted(replaced))
+            else:
+                await self._use(sock, pid)
         delay_s = RESTART_MIN_S
         while True:
             started_s = self._clock.monotonic()

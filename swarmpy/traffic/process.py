@@ -155,6 +155,8 @@ class TrafficProcess:
     async def _hand_over(self, sock: socket.socket, _pid: int) -> None:
         if await handover.serve_successor(sock, self._sockets, self._gossip.end):
             self._has_successor = True
+            for proxy in (self._published, self._loopback):
+                proxy.jobs.put_nowait(proxy.extend_drain)
             self.stop_requested.set()
 
     async def _serve_first(self, channel: Channel, pid: int) -> None:

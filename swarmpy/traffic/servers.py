@@ -34,6 +34,8 @@ log = structlog.get_logger()
 
 PROXY_DRAIN_S: Final = 5.0
 """How long open connections may continue after a proxy is closed."""
+HANDOVER_DRAIN_S: Final = 600.0
+"""The same once another process has its ports. A proxy cannot ask a client to reconnect."""
 
 
 class Server:
@@ -167,6 +169,10 @@ class Proxy(Server):
     async def retry_ports(self) -> None:
         if self._has_errors:
             await self.install(self._kind, self.table)
+
+    async def extend_drain(self) -> None:
+        if self._router is not None:
+            self._router.drain_s = HANDOVER_DRAIN_S
 
     async def draining(self) -> Sequence[TaskTraffic]:
         return () if self._router is None else tuple(await self._router.draining())

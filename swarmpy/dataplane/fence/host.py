@@ -6,26 +6,34 @@ import asyncio
 import fcntl
 import json
 import os
+import select
+import signal
 import subprocess
 import sys
 import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import asdict
 from pathlib import Path
 from typing import Final, TypeVar
+
+import structlog
 
 from swarmpy.dataplane.fence import rules, watchdog_main
 from swarmpy.dataplane.overlay.namespace import CURRENT
 from swarmpy.errors import WrongState
 from swarmpy.interfaces import Clock
 from swarmpy.interfaces.fence import GuardedContainer
-from swarmpy.linux import outside_unit
+from swarmpy.linux import outside_unit, pidfd_open, pidfd_send_signal
+from swarmpy.replaced_code import python_processes, replaced_files
+
+log = structlog.get_logger()
 
 T = TypeVar("T")
 
 FORMAT: Final = 1
+PYTHON_OPTIONS: Final = ("-I", "-S")
 START_TIMEOUT_S: Final = 10.0
 
 
@@ -35,6 +43,7 @@ class HostFence:
     def __init__(self, directory: Path, clock: Clock) -> None:
         self._directory = directory
         self._clock = clock
+        self._has_checked_watchdog = False
         self._thread = ThreadPoolExecutor(1, "fence")
         """Keeps the changes in order. Long copies can occupy all threads of the default pool."""
 
@@ -81,6 +90,9 @@ class HostFence:
                 raise OSError("it uses the host's network")
             if namespace is not None:
                 rules.allow_until(namespace, container.until_s, self._clock.monotonic)
+        if not self._has_checked_watchdog:
+            self._has_checked_watchdog = True
+            self._replace_outdated_watchdog()
 
     def _release(self, container: GuardedContainer) -> None:
         (self._directory / container.container_id).unlink(missing_ok=True)
@@ -89,24 +101,50 @@ class HostFence:
                 rules.remove(namespace)
 
     def _start_watchdog(self) -> None:
-        """Start it unless one holds the lock. It inherits the lock, so there is never a second."""
+        """Start it unless one holds the lock. It inherits the lock."""
+        with self._open_lock() as lock, suppress(BlockingIOError):
+            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            self._spawn_watchdog(lock)
+
+    def _replace_outdated_watchdog(self) -> None:
+        for process, arguments in python_processes(*PYTHON_OPTIONS):
+            if str(self._directory) in arguments and replaced_files(process.pid):
+                try:
+                    self._replace_watchdog(process.pid)
+                except (OSError, subprocess.SubprocessError) as error:  # one of them still runs
+                    log.warning("watchdog_not_replaced", pid=process.pid, error=str(error))
+
+    def _replace_watchdog(self, pid: int) -> None:
+        """The next one starts first, so that the deadlines are enforced at all times."""
+        with self._open_lock() as lock, ExitStack() as stack:
+            previous = pidfd_open(pid)
+            stack.callback(os.close, previous)
+            self._spawn_watchdog(lock)
+            pidfd_send_signal(previous, signal.SIGKILL)
+            exited = select.poll()
+            exited.register(previous, select.POLLIN)
+            exited.poll(START_TIMEOUT_S * 1000)
+            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)  # the next one shares this descriptor
+
+    def _spawn_watchdog(self, lock: int) -> None:
+        arguments = (watchdog_main.__file__, str(self._directory), str(lock))
+        subprocess.run(
+            outside_unit([sys.executable, *PYTHON_OPTIONS, *arguments]),
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.DEVNULL,
+            stderr=subprocess.DEVNULL,
+            cwd="/",
+            pass_fds=[lock],
+            start_new_session=True,
+            timeout=START_TIMEOUT_S,
+            check=True,
+        )
+
+    @contextmanager
+    def _open_lock(self) -> Iterator[int]:
         lock = os.open(self._directory, os.O_RDONLY | os.O_DIRECTORY)
         try:
-            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-            arguments = (watchdog_main.__file__, str(self._directory), str(lock))
-            subprocess.run(
-                outside_unit([sys.executable, "-I", "-S", *arguments]),
-                stdin=subprocess.DEVNULL,
-                stdout=subprocess.DEVNULL,
-                stderr=subprocess.DEVNULL,
-                cwd="/",
-                pass_fds=[lock],
-                start_new_session=True,
-                timeout=START_TIMEOUT_S,
-                check=True,
-            )
-        except BlockingIOError:
-            return
+            yield lock
         finally:
             os.close(lock)
 

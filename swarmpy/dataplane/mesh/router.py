@@ -55,7 +55,7 @@ class MeshRouter:
         self._unenforced: set[str] = set()
         """Ids of the network policies that are not enforced, because that requires kernel rules."""
         self._clock = clock
-        self._drain_s = drain_s
+        self.drain_s = drain_s
         self._resolver = EndpointResolver()
         self._reactor = Reactor(clock)
         self._listeners = ListenerManager(
@@ -109,10 +109,10 @@ class MeshRouter:
 
         self._reactor.call(lambda: self._listeners.drain(on_idle))
         try:
-            async with asyncio.timeout(self._drain_s):
+            async with asyncio.timeout(self.drain_s):
                 await idle.wait()
         except TimeoutError:
-            log.warning("mesh_drain_timed_out", after_s=self._drain_s)
+            log.warning("mesh_drain_timed_out", after_s=self.drain_s)
         finally:
             self._reactor.call(self._listeners.abort)
             self._reactor.stop()

@@ -25,7 +25,9 @@ from swarmpy.dataplane.overlay.namespace import inside
 from swarmpy.dataplane.overlay.probe import link_error
 from swarmpy.dataplane.rtnetlink import Rtnetlink
 from swarmpy.dataplane.wireguard.control import BIND_ADDRESS, HAS_KEEPALIVE, SOCKETS, UNPRIVILEGED
+from swarmpy.replaced_code import python_processes, replaced_files
 
+PROGRAM: Final = ("-m", "swarmpy.dataplane.wireguard")
 TUNNEL_PORT: Final = WIREGUARD_PORT
 """UDP, between all nodes."""
 START_TIMEOUT_S: Final = 60.0
@@ -65,7 +67,7 @@ class WireGuardBackend(Protocol):
     def remove_peer(self, interface: str, netns: str, public_key: bytes) -> None: ...
 
     def is_outdated(self, interface: str, address: str, keepalive_s: int = 0) -> bool:
-        """Return whether an earlier release started it, or it does not listen on this address."""
+        """Return whether it runs outdated code, or does not listen on this address."""
 
     def preshared_keys(self, interface: str, netns: str) -> dict[bytes, bytes]:
         """Return each peer's preshared key by its public key."""
@@ -168,12 +170,12 @@ class UserspaceWireGuard:
         return os.access("/dev/net/tun", os.R_OK | os.W_OK)
 
     def create(self, interface: str, address: str, netns: str | None) -> None:
-        argv = [sys.executable, "-m", "swarmpy.dataplane.wireguard"]
+        argv = [sys.executable, *PROGRAM]
         with contextlib.suppress(OSError):
             try:
                 _uapi_set(interface, "stop=true")  # a process left over from a deleted namespace
             except (TimeoutError, BlockingIOError):
-                _kill_frozen([*argv[1:], interface])
+                _kill_frozen(interface)
         try:
             with inside(netns):  # a child process inherits the namespace of its parent thread
                 result = subprocess.run(
@@ -221,6 +223,8 @@ class UserspaceWireGuard:
 
     def is_outdated(self, interface: str, address: str, keepalive_s: int = 0) -> bool:
         """The first release's program runs as root, and outlives an upgrade of the daemon."""
+        if any(replaced_files(process.pid) for process, _ in python_processes(*PROGRAM, interface)):
+            return True
         state = dict(_uapi_get(interface))
         needed = HAS_KEEPALIVE if keepalive_s else UNPRIVILEGED
         return needed not in state or state.get(BIND_ADDRESS, address) != address
@@ -250,12 +254,11 @@ def first_available(
     return next((candidate for candidate in backends if candidate.is_available(netns)), None)
 
 
-def _kill_frozen(arguments: list[str]) -> None:
+def _kill_frozen(interface: str) -> None:
     """Free the port of a process that does not respond. It has forked, so its pid is unknown."""
-    for process in psutil.process_iter(["cmdline"]):
-        if (process.info["cmdline"] or [])[1 : 1 + len(arguments)] == arguments:
-            with contextlib.suppress(psutil.Error):
-                process.kill()
+    for process, _ in python_processes(*PROGRAM, interface):
+        with contextlib.suppress(psutil.Error):
+            process.kill()
 
 
 def _socket_path(interface: str) -> Path:

@@ -60,6 +60,7 @@ from swarmpy.runtime.process.state import (
     SIGKILL_CODE,
     container_of,
     recover_pids,
+    reload_outdated_supervisors,
     session_usage,
     stop_signal_of,
     task_usages,
@@ -195,6 +196,7 @@ class ProcessRuntime:
         self.volume_data = LocalVolumeData(directories, clock)
         self.volume_snapshots = NoSnapshots(PROCESS_RUNTIME)
         recover_pids(self._root, int(clock.now() * 1000))
+        reload_outdated_supervisors(self._root)
 
     async def describe(self) -> NodeDescription:
         await self._hold.holder.resume_leftovers()

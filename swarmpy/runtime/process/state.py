@@ -18,6 +18,7 @@ from swarmpy.core.model.requests import limits_of
 from swarmpy.interfaces import Usage
 from swarmpy.linux import pidfd_open
 from swarmpy.pb.specs_pb2 import ContainerSpec, TaskSpec
+from swarmpy.replaced_code import replaced_files
 from swarmpy.runtime.process import cgroup
 from swarmpy.runtime.process.task_directory import (
     Started,
@@ -25,6 +26,7 @@ from swarmpy.runtime.process.task_directory import (
     directories_of,
     task_directories,
 )
+from swarmpy.runtime.process.task_supervisor import RELOAD_SIGNAL
 
 _TICKS_PER_S = os.sysconf("SC_CLK_TCK")
 _PAGE_BYTES = os.sysconf("SC_PAGE_SIZE")
@@ -64,13 +66,27 @@ def _usage_of(members: list[list[str]]) -> Usage:
     )
 
 
-def is_supervisor_of(pid: int, directory: Path) -> bool:
+def is_supervisor_of(pid: int, directory: Path, *, may_be_reloading: bool = False) -> bool:
     """Return whether `pid` is this task's supervisor. Process ids can be reused."""
     try:
         argv = Path(f"/proc/{pid}/cmdline").read_bytes().split(b"\0")
     except OSError:
         return False
+    if may_be_reloading and argv == [b""]:  # briefly empty during execve
+        with contextlib.suppress(OSError):  # a zombie or a kernel thread has no executable
+            return bool(Path(f"/proc/{pid}/exe").readlink().name)
     return os.fsencode(directory) in argv and is_alive(pid)
+
+
+def reload_outdated_supervisors(root: Path) -> None:
+    """Signal the supervisors that map a replaced library or interpreter."""
+    for directory in task_directories(root):
+        if (started := directory.started()) is None:
+            continue
+        pid = started.supervisor
+        if is_supervisor_of(pid, directory.path) and replaced_files(pid):
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(pid, RELOAD_SIGNAL)
 
 
 def recover_pids(root: Path, now_ms: int) -> None:
@@ -146,7 +162,11 @@ def exit_of(directory: TaskDirectory) -> Exit | None:
     """Return how a task exited, or None. If its supervisor was killed, kill the task too."""
     found = directory.ended()
     started = directory.started()
-    if not found and started and not is_supervisor_of(started.supervisor, directory.path):
+    if (
+        not found
+        and started
+        and not is_supervisor_of(started.supervisor, directory.path, may_be_reloading=True)
+    ):
         found = directory.ended()  # it may have written exit.json meanwhile
         if not found:
             with contextlib.suppress(ProcessLookupError):

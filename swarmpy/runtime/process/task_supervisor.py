@@ -6,6 +6,9 @@ It outlives the agent that started it, and reads `launch.json`. It atomically wr
 (pids) when the process is running and `exit.json` when it has exited. Each line of `log` has a
 timestamp in milliseconds, o or e (stdout or stderr), and the text. A large `log` is rotated to
 `log.1`.
+
+On `RELOAD_SIGNAL` it executes itself again, to load updated libraries. It keeps its pid, its child
+and the pipes.
 """
 
 import contextlib
@@ -19,6 +22,10 @@ import time
 
 CAUGHT_SIGNALS = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP)
 """The supervisor survives these signals; only the task should act on them."""
+RELOAD_SIGNAL = signal.SIGURG
+"""It is ignored by default, and therefore by the supervisors of release 0.5 and earlier."""
+RELOAD_STATE = "RELOAD_STATE"
+"""The environment variable that carries the state across a reload."""
 LOG_BYTES_MAX = 5 << 20
 LINE_BYTES_MAX = 16 << 10
 """Longer lines are cut into pieces of this size."""
@@ -51,6 +58,10 @@ class Log:
             self._rest[stream] = self._rest[stream][LINE_BYTES_MAX:]
         if lines:
             self._write(stream, lines)
+
+    def unfinished_lines(self) -> dict[str, str]:
+        """Return what each stream has written since its last newline, in hexadecimal."""
+        return {stream: rest.hex() for stream, rest in self._rest.items()}
 
     def flush(self) -> None:
         for stream, rest in self._rest.items():
@@ -110,57 +121,110 @@ def launch(parameters: dict[str, object]) -> subprocess.Popen[bytes]:
     )
 
 
-def relay(process: subprocess.Popen[bytes], log: Log) -> None:
-    """Log the output until the process has exited and its pipes are closed or DRAIN_S passes."""
-    assert process.stdout is not None
-    assert process.stderr is not None
-    with selectors.DefaultSelector() as selector:
-        selector.register(process.stdout, selectors.EVENT_READ, "o")
-        selector.register(process.stderr, selectors.EVENT_READ, "e")
-        deadline = None
-        while selector.get_map():
-            for key, _ in selector.select(0.2 if deadline is None else 0.05):
-                data = os.read(key.fd, 1 << 16)
-                if data:
-                    log.feed(key.data, data)
-                else:
-                    selector.unregister(key.fileobj)
-            if process.poll() is not None:
-                if deadline is None:
+class Supervisor:
+    def __init__(self, directory: str) -> None:
+        self._directory = directory
+        self._pid = 0
+        self._pipes: dict[str, int] = {}
+        """The descriptors of the task's streams."""
+        self._received: set[int] = set()
+        # The agent signals only the task. A SIGTERM that arrives here is the host shutting down.
+        for number in (*CAUGHT_SIGNALS, RELOAD_SIGNAL):
+            signal.signal(number, lambda got, _frame: self._received.add(got))
+
+    def start(self) -> None:
+        """Start the task, and supervise it."""
+        directory = self._directory
+        with open(f"{directory}/launch.json", encoding="utf-8") as file:  # noqa: PTH123
+            parameters = json.load(file)
+        try:
+            process = launch(parameters)
+        except (OSError, subprocess.SubprocessError) as error:
+            write_atomically(f"{directory}/exit.json", {"code": 127, "refused": str(error)})
+            return
+        write_atomically(
+            f"{directory}/started.json",
+            {"pid": process.pid, "supervisor": os.getpid(), "at_ms": time.time_ns() // 1_000_000},
+        )
+        assert process.stdout is not None
+        assert process.stderr is not None
+        self._pid = process.pid
+        self._pipes = {"o": process.stdout.fileno(), "e": process.stderr.fileno()}
+        self._supervise(Log(f"{directory}/log"))
+
+    def resume(self, encoded_state: str) -> None:
+        """Continue after a reload."""
+        state = json.loads(encoded_state)
+        self._pid = state["pid"]
+        self._pipes = state["pipes"]
+        self._received.update(state["received"])
+        signal.pthread_sigmask(signal.SIG_UNBLOCK, CAUGHT_SIGNALS)
+        log = Log(f"{self._directory}/log")
+        for stream, line in state["lines"].items():
+            log.feed(stream, bytes.fromhex(line))
+        self._supervise(log)
+
+    def _supervise(self, log: Log) -> None:
+        self._relay(log)
+        code = os.waitstatus_to_exitcode(os.waitpid(self._pid, 0)[1])
+        is_signaled = signal.SIGTERM in self._received
+        write_atomically(
+            f"{self._directory}/exit.json",
+            {"code": code if code >= 0 else 128 - code, "signaled": is_signaled},
+        )
+
+    def _relay(self, log: Log) -> None:
+        """Log the output until the pipes are closed, or for DRAIN_S after the process's exit."""
+        with selectors.DefaultSelector() as selector:
+            for stream, pipe in self._pipes.items():
+                selector.register(pipe, selectors.EVENT_READ, stream)
+            deadline = None
+            while selector.get_map():
+                for key, _ in selector.select(0.2 if deadline is None else 0.05):
+                    data = os.read(key.fd, 1 << 16)
+                    if data:
+                        log.feed(key.data, data)
+                    else:
+                        selector.unregister(key.fileobj)
+                if not os.waitid(os.P_PID, self._pid, os.WEXITED | os.WNOHANG | os.WNOWAIT):
+                    if RELOAD_SIGNAL in self._received:
+                        self._reload(log)
+                elif deadline is None:
                     deadline = time.monotonic() + DRAIN_S
                     with contextlib.suppress(ProcessLookupError):
-                        os.killpg(process.pid, signal.SIGKILL)  # its remaining children
+                        os.killpg(self._pid, signal.SIGKILL)  # its remaining children
                 elif time.monotonic() > deadline:
                     break
-    log.flush()
+        log.flush()
+
+    def _reload(self, log: Log) -> None:
+        """Return only if this program cannot run again: its failure would end the task."""
+        self._received.remove(RELOAD_SIGNAL)
+        trial = "import runpy, sys; runpy.run_path(sys.argv[1])['RELOAD_STATE']"
+        signal.pthread_sigmask(signal.SIG_BLOCK, CAUGHT_SIGNALS)  # until there are handlers again
+        with contextlib.suppress(OSError, subprocess.SubprocessError):
+            subprocess.run([sys.executable, "-I", "-S", "-c", trial, __file__], check=True)
+            for pipe in self._pipes.values():
+                os.set_inheritable(pipe, True)
+            state = {
+                "pid": self._pid,
+                "pipes": self._pipes,
+                "received": list(self._received),
+                "lines": log.unfinished_lines(),
+            }
+            os.execve(sys.executable, sys.orig_argv, {RELOAD_STATE: json.dumps(state)})
+        signal.pthread_sigmask(signal.SIG_UNBLOCK, CAUGHT_SIGNALS)
 
 
 def main() -> None:
     directory = sys.argv[1]
+    if RELOAD_STATE in os.environ:
+        Supervisor(directory).resume(os.environ[RELOAD_STATE])
+        return
     if os.fork():
         os._exit(0)  # daemonize, so that the agent has no child to reap
     os.setsid()
-    # The agent signals only the task. A signal that also arrives here is the host shutting down.
-    received: set[int] = set()
-    for number in CAUGHT_SIGNALS:
-        signal.signal(number, lambda got, _frame: received.add(got))
-    with open(f"{directory}/launch.json", encoding="utf-8") as file:  # noqa: PTH123
-        parameters = json.load(file)
-    try:
-        process = launch(parameters)
-    except (OSError, subprocess.SubprocessError) as error:
-        write_atomically(f"{directory}/exit.json", {"code": 127, "refused": str(error)})
-        return
-    write_atomically(
-        f"{directory}/started.json",
-        {"pid": process.pid, "supervisor": os.getpid(), "at_ms": time.time_ns() // 1_000_000},
-    )
-    relay(process, Log(f"{directory}/log"))
-    code = process.wait()
-    write_atomically(
-        f"{directory}/exit.json",
-        {"code": code if code >= 0 else 128 - code, "signaled": signal.SIGTERM in received},
-    )
+    Supervisor(directory).start()
 
 
 if __name__ == "__main__":

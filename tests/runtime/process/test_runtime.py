@@ -15,6 +15,7 @@ import pytest
 
 from swarmpy.core.container.state import Container
 from swarmpy.daemon.clock import SystemClock
+from swarmpy.daemon.lifecycle.processes import environment_of
 from swarmpy.errors import TaskRefused
 from swarmpy.interfaces import Dependencies
 from swarmpy.pb.dispatcher_pb2 import ExecInput, LogOptions, TerminalSize
@@ -32,6 +33,7 @@ from swarmpy.runtime.process import cgroup
 from swarmpy.runtime.process.runtime import ProcessRuntime
 from swarmpy.runtime.process.state import NO_CGROUPS, is_alive
 from swarmpy.runtime.process.task_directory import TaskDirectory
+from swarmpy.runtime.process.task_supervisor import RELOAD_SIGNAL, RELOAD_STATE
 from tests.dataplane.backends import free_port
 
 NOTHING = Dependencies({}, {}, {})
@@ -61,6 +63,20 @@ async def started(runtime: ProcessRuntime, wanted: Task) -> Container:
 async def lines(runtime: ProcessRuntime, task_id: str, **options: int) -> list[str]:
     wanted = LogOptions(tail=options.get("tail", -1), follow=bool(options.get("follow", 0)))
     return [line.data.decode() async for line in runtime.logs(task_id, wanted)]
+
+
+async def test_a_reloaded_supervisor_keeps_the_task_its_output_and_its_exit_code(
+    runtime: ProcessRuntime, tmp_path: Path
+) -> None:
+    wait = f"until [ -e {tmp_path}/go ]; do sleep 0.05; done"
+    await started(runtime, shell(f"printf 'one '; {wait}; echo line; exit 7"))
+    supervisor = TaskDirectory(tmp_path / "tasks/t1").started().supervisor
+    os.kill(supervisor, RELOAD_SIGNAL)
+    while RELOAD_STATE not in environment_of(supervisor):
+        assert [one.running for one in await runtime.containers()] == [True]
+    (tmp_path / "go").touch()
+    assert (await runtime.wait("t1")).code == 7
+    assert [line.strip() for line in await lines(runtime, "t1")] == ["one line"]
 
 
 async def test_a_task_under_a_pod_security_standard_is_refused(runtime: ProcessRuntime) -> None:
