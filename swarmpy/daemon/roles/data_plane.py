@@ -146,12 +146,12 @@ def open_data_plane(
                 )
             mesh = create_proxy("ipvs" if choice.name == "ipvs" else "nftables")
             parts = mesh, clock, settings.published_on, claim.close
+            if settings.runtime != "process":
+                bridge_filter.load()
             if choice.name == "ipvs":
                 from swarmpy.dataplane.ipvs import IpvsRouter  # noqa: PLC0415
 
                 return IpvsRouter(*parts, scheduler=settings.ipvs_scheduler), choice
-            if settings.runtime != "process":
-                bridge_filter.load()
             node = _ipv4(settings.advertise_address)
             return NftablesRouter(*parts, node=node, private=settings.private_address), choice
     remove_rules(settings.state_dir, disk)

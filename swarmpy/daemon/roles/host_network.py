@@ -19,7 +19,7 @@ from swarmpy.core.network.paths.in_use import Traffic
 from swarmpy.core.network.ports import NO_ANSWER, TOO_LARGE, describe_wrong_sysctl
 from swarmpy.core.network.task_ports import TUNNEL_ENDS
 from swarmpy.daemon.roles.backends import has_net_admin, needs_overlays
-from swarmpy.daemon.roles.data_plane import NFTABLES_REMEDY
+from swarmpy.daemon.roles.data_plane import KERNELS, NFTABLES_REMEDY
 from swarmpy.daemon.settings import Settings
 from swarmpy.dataplane.host import bridge_filter, path_routes, sysctls
 from swarmpy.dataplane.host.engine_nat import engine_writes_rules, has_engine_rules
@@ -210,7 +210,7 @@ class HostNetwork:
         self._nat_failures = self._rule_failures = 0
         self._senders: frozenset[str] = frozenset()
         self._gossip_since_s: float | None = None
-        self._filters_bridges = data_plane == "nftables" and settings.runtime != "process"
+        self._filters_bridges = data_plane in KERNELS and settings.runtime != "process"
 
     def faults(self) -> list[NodeFault]:
         """Implements `FaultSource`. One failed check may have met a firewall reload in progress."""

@@ -11,11 +11,12 @@ import contextlib
 import os
 import socket
 import subprocess
+from collections.abc import Iterator
 from typing import Final
 
 from swarmpy.dataplane.host import sysctls
 from swarmpy.dataplane.overlay.lan import is_swarm_bridge
-from swarmpy.dataplane.rtnetlink import Rtnetlink
+from swarmpy.dataplane.rtnetlink import Interface, PortFlag, Rtnetlink
 
 SYSCTLS: Final = tuple(f"bridge/bridge-nf-call-{kind}tables" for kind in ("ip", "ip6", "arp"))
 TIMEOUT_S: Final = 20.0
@@ -38,7 +39,25 @@ def load() -> None:
 def filter_bridges() -> None:
     """Enable filtering on the bridge of every swarm network. Raises OSError."""
     with Rtnetlink() as netlink:
-        for address in netlink.addresses(socket.AF_INET):
-            link = netlink.link(address.interface)
-            if link and link.kind == "bridge" and is_swarm_bridge(link.name, address.cidr):
-                netlink.filter_bridge(link)
+        for bridge in _swarm_bridges(netlink):
+            netlink.filter_bridge(bridge)
+
+
+def enable_hairpin() -> None:
+    """Let these bridges send a frame back to the container that sent it. Raises OSError.
+
+    With filtering, the translated reply of a task that has connected to itself is such a frame.
+    """
+    with Rtnetlink() as netlink:
+        bridges = {bridge.index for bridge in _swarm_bridges(netlink)}
+        for port in netlink.links():
+            is_container = port.kind == "veth" and port.master in bridges
+            if is_container and not port.port_flags.get(PortFlag.HAIRPIN):
+                netlink.set_port_flags(port.index, {PortFlag.HAIRPIN: True})
+
+
+def _swarm_bridges(netlink: Rtnetlink) -> Iterator[Interface]:
+    for address in netlink.addresses(socket.AF_INET):
+        link = netlink.link(address.interface)
+        if link and link.kind == "bridge" and is_swarm_bridge(link.name, address.cidr):
+            yield link

@@ -1,4 +1,4 @@
-"""Generates the iptables-restore input that controls access to VIPs. Pure.
+"""Generates the iptables-restore input for access to VIPs and for source NAT. Pure.
 
 IPVS runs after the filter table, and passes packets that match none of its services on to the host
 itself. The filter therefore allows only the services that exist.
@@ -13,12 +13,18 @@ from collections.abc import Iterator
 from ipaddress import IPv4Address
 from typing import Final
 
+from swarmpy.core.network.reserved_ports import VXLAN_PORT
 from swarmpy.core.network.routing import Vip
 from swarmpy.dataplane.nftables.desired import Rules
 from swarmpy.dataplane.nftables.syn_queue import held_matches
 
 CHAIN: Final = "SWARMPY-VIRTUAL"
-ENTRIES: Final = (("mangle", "PREROUTING"), ("mangle", "OUTPUT"), ("filter", "INPUT"))
+ENTRIES: Final = (
+    ("mangle", "PREROUTING"),
+    ("mangle", "OUTPUT"),
+    ("filter", "INPUT"),
+    ("nat", "POSTROUTING"),
+)
 """The (table, chain) pairs that jump to `CHAIN` before any other rule."""
 
 
@@ -38,6 +44,9 @@ def chains(rules: Rules, user_chain: str = "", published_address: str = "") -> s
         for vip, tasks in rules.virtual.items()
         if tasks
     ]
+    # Once IPVS has chosen a task, the mark must go. It may match a tunnel's routing rule, and IPVS
+    # would also balance the VXLAN packet, which inherits it.
+    marks += [f"-d {subnet} -m ipvs --ipvs -j MARK --set-mark 0" for subnet in _subnets(rules)]
     # IPVS would refuse new clients of a service that drains.
     drops = sorted(f"{match} -j DROP" for match in held_matches(rules.held, published_address))
     lines = ["*mangle", *_chain([*drops, *marks]), "*filter"]
@@ -45,7 +54,28 @@ def chains(rules: Rules, user_chain: str = "", published_address: str = "") -> s
     if user_chain:
         filters += [f"! -i lo {match} -j {user_chain}" for match in _published(rules)]
     lines += _chain(filters)
+    lines += ["*nat", *_chain(list(_masquerade_exemptions(rules)))]
     return "\n".join(lines) + "\n"
+
+
+def _masquerade_exemptions(rules: Rules) -> Iterator[str]:
+    """Yield rules that accept what must keep its source. Other packets of IPVS are masqueraded.
+
+    Every node has an overlay's gateway address, so a task on another node would reply to its own
+    node. It must see the client's address. The reply is then bridged to the client, and IPVS
+    restores the VIP in it because the bridge passes its frames through netfilter.
+    """
+    yield "-m ipvs ! --ipvs -j RETURN"
+    # On older kernels, the match also applies to the VXLAN packet around a packet of IPVS.
+    yield f"-p udp --dport {VXLAN_PORT} -m addrtype --src-type LOCAL -j ACCEPT"
+    for address in sorted(rules.own):
+        yield f"-d {address} -j RETURN"
+    for subnet in _subnets(rules):
+        yield f"-s {subnet} -d {subnet} -j ACCEPT"
+
+
+def _subnets(rules: Rules) -> list[str]:
+    return sorted({vip.subnet for vip in rules.virtual})
 
 
 def _published(rules: Rules) -> Iterator[str]:

@@ -18,7 +18,7 @@ from pyroute2.netlink.exceptions import NetlinkError
 
 from swarmpy.core.model.protocol import NUMBERS, PROTOCOL_BY_NUMBER
 from swarmpy.core.network.routing import Listener
-from swarmpy.dataplane.host import sysctls
+from swarmpy.dataplane.host import bridge_filter, sysctls
 from swarmpy.dataplane.ipvs.chains import CHAIN, ENTRIES, chains, mark_of
 from swarmpy.dataplane.ipvs.services import (
     ROUND_ROBIN,
@@ -45,7 +45,7 @@ MASQUERADING: Final = 0
 BALANCED: Final = ("POSTROUTING", "-m", "ipvs", "--ipvs")
 """Matches every packet that IPVS sends to a task."""
 FIREWALL: Final = (
-    # Replies must return through this host, wherever the task runs.
+    # Replies must return through this host. `chains` has the exemptions.
     ("nat", *BALANCED, "-j", "MASQUERADE"),
     # The mark lets the packets pass the FORWARD chain: see `firewall`.
     ("mangle", *BALANCED, "-j", "CONNMARK", "--set-xmark", firewall.MARKED),
@@ -89,11 +89,13 @@ class IpvsKernel:
         self._applied = rules
 
     def settle(self) -> None:
-        """Delete the conntrack entries of flows to removed endpoints. Raises as `write`."""
+        """Delete the flows to removed endpoints, and prepare the bridges. Raises as `write`."""
         if self._applied is None:
             return
         if not delete_stale_flows(self._netfilter, self._applied, self._changed, ANY_MARK):
             self._changed = ChangedEntries()
+        bridge_filter.filter_bridges()
+        bridge_filter.enable_hairpin()
 
     def repair(self) -> bool:
         """Restore missing services and delete drained destinations. Raises as `write`."""

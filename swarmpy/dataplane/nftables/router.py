@@ -107,9 +107,8 @@ class NftablesRouter:
         """Start the router. No traffic is affected until a table is installed."""
         await self._mesh.start()
         self._kernel = await self._in_thread(self._open)
-        if self.enforces_policies:
-            # Masquerading is no substitute between nodes, because all have the gateway's address.
-            self.carries_virtual_addresses = bridge_filter.is_loaded()
+        # Masquerading is no substitute between nodes, because all have the gateway's address.
+        self.carries_virtual_addresses = bridge_filter.is_loaded()
 
     def _open(self) -> KernelBackend:
         """Create the kernel backend. Runs in the backend's thread."""

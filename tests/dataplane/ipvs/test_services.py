@@ -42,9 +42,10 @@ def test_vips_use_marks_and_external_ports_need_a_local_address() -> None:
 def test_only_existing_vip_ports_are_allowed_and_only_from_their_network() -> None:
     virtual = {Vip("10.5.0.99", NETWORK): ("10.5.0.1",), Vip("10.5.0.98", NETWORK): ()}
     text = chains(Rules(virtual=virtual, ports={VirtualPort("10.5.0.98", WEB): (A,)}))
-    marks, filters = (part.splitlines() for part in text.split("*filter"))
+    marks, filters, _nat = (table.splitlines() for table in text.split("*")[1:])
     assert [line for line in marks if "-A" in line] == [
-        f"-A {CHAIN} -s {NETWORK} -d 10.5.0.99 -j MARK --set-mark 168099939"
+        f"-A {CHAIN} -s {NETWORK} -d 10.5.0.99 -j MARK --set-mark 168099939",
+        f"-A {CHAIN} -d {NETWORK} -m ipvs --ipvs -j MARK --set-mark 0",
     ]
     assert [line.split(maxsplit=2)[2] for line in filters if "ACCEPT" in line] == [
         f"-s {NETWORK} -d 10.5.0.99 -j ACCEPT",
