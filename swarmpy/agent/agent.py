@@ -29,6 +29,7 @@ from swarmpy.agent.network.path_monitor import PathMonitor
 from swarmpy.agent.network.resets import LostTaskResets
 from swarmpy.agent.network.routes import RouteSync
 from swarmpy.agent.network.task_ports import TaskPortRoutes
+from swarmpy.agent.network.vip_monitor import VipMonitor
 from swarmpy.agent.offline.files import AssignmentFiles
 from swarmpy.agent.offline.gate import AWAITING_LEADER, OfflineGate
 from swarmpy.agent.offline.health import OfflineHealth
@@ -415,6 +416,7 @@ class Agent:
             group.create_task(gossip_sync.run(), name="gossip sync")
             if dns is not None:
                 group.create_task(dns.run(), name="dns")
+                group.create_task(self._monitor_vips(context, routes, dns), name="VIP monitor")
             if components.paths is not None:
                 group.create_task(components.paths.run(), name="path monitor")
             if self.transfer_port is not None:
@@ -462,6 +464,15 @@ class Agent:
             resets = LostTaskResets(reset, routes.merger, networks, self.tasks, self.clock, time)
             routes.on_installed = resets.set_services
             await resets.run()
+
+    async def _monitor_vips(self, context: RunnerContext, routes: RouteSync, dns: DnsSync) -> None:
+        if prober := self.connectivity_prober:
+            networks = context.dependencies.networks
+            monitor = VipMonitor(
+                self.node_id, prober, self.membership, dns, networks, routes.guards, self.clock
+            )
+            self.fault_sources.append(monitor.faults)
+            await monitor.run()
 
     async def _report_serving(self, routes: RouteSync) -> None:
         await routes.wait_until_serving()

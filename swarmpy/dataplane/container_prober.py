@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import socket
+import struct
 from typing import TYPE_CHECKING, Final
 
 from swarmpy.core.network.ports import NO_ANSWER, REFUSED
@@ -28,15 +29,8 @@ class ContainerProber:
     async def call(self, place: ProbeOrigin, host: str, port: int) -> str:
         loop = asyncio.get_running_loop()
         with await asyncio.to_thread(_socket, place, socket.SOCK_STREAM) as sock:
-            try:
-                async with asyncio.timeout(TIMEOUT_S):
-                    await loop.sock_connect(sock, (host, port))
-            except TimeoutError:
-                return NO_ANSWER
-            except ConnectionRefusedError:
-                return REFUSED
-            except OSError as error:
-                return error.strerror or str(error)
+            if error := await _connect(sock, host, port):
+                return error
             try:
                 async with asyncio.timeout(CLOSE_WAIT_S):
                     return "" if await loop.sock_recv(sock, 1) else REFUSED
@@ -44,6 +38,13 @@ class ContainerProber:
                 return ""
             except OSError:
                 return REFUSED
+
+    async def send_syn(self, place: ProbeOrigin, host: str, port: int) -> str:
+        with await asyncio.to_thread(_socket, place, socket.SOCK_STREAM) as sock:
+            # Linux then delays the handshake's last ACK by 200 ms, and closing sends a RST instead.
+            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_DEFER_ACCEPT, 1)
+            sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+            return await _connect(sock, host, port)
 
     async def look_up(
         self, place: ProbeOrigin, server: str, port: int, name: str
@@ -94,6 +95,20 @@ def _socket(source: ProbeOrigin, kind: socket.SocketKind) -> socket.socket:
         sock.close()
         raise Unavailable(f"{source.address} is not an address of this host") from error
     return sock
+
+
+async def _connect(sock: socket.socket, host: str, port: int) -> str:
+    """Return "" once the socket is connected, or else the reason for the failure."""
+    try:
+        async with asyncio.timeout(TIMEOUT_S):
+            await asyncio.get_running_loop().sock_connect(sock, (host, port))
+    except TimeoutError:
+        return NO_ANSWER
+    except ConnectionRefusedError:
+        return REFUSED
+    except OSError as error:
+        return error.strerror or str(error)
+    return ""
 
 
 async def _exchange(

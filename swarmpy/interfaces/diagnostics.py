@@ -51,6 +51,9 @@ class ConnectivityProber(Protocol):
     async def call(self, place: ProbeOrigin, host: str, port: int) -> str:
         """Open a connection. Return "" on success, otherwise the reason for the failure."""
 
+    async def send_syn(self, place: ProbeOrigin, host: str, port: int) -> str:
+        """As `call`, but abort the handshake, so that the server has nothing to accept or log."""
+
     async def look_up(
         self, place: ProbeOrigin, server: str, port: int, name: str
     ) -> frozenset[str]:

@@ -88,3 +88,19 @@ async def test_a_name_is_resolved_from_the_containers_address(
         silent.bind((GATEWAY, harness.port))
         with pytest.raises(NotFound, match=NO_ANSWER):
             await resolve(CLIENT, "web")
+
+
+async def test_a_syn_probe_leaves_the_server_nothing_to_accept() -> None:
+    origin = ProbeOrigin("127.0.0.1")
+    with socket.create_server((origin.address, 0)) as listener:
+        listener.setblocking(False)
+        address = listener.getsockname()
+        for _ in range(3):  # the handshake completes if this process stalls for 200 ms
+            assert await PROBER.send_syn(origin, *address) == ""
+            try:
+                listener.accept()[0].close()
+            except BlockingIOError:
+                break
+        else:
+            pytest.fail("the server accepted every probe")
+    assert await PROBER.send_syn(origin, *address) == REFUSED

@@ -29,7 +29,7 @@ ROUNDS_TO_FAIL, ROUNDS_TO_RECOVER = 4, 2
 
 
 @dataclass(slots=True)
-class _Failure:
+class ProbeHistory:
     """The latest probe results of a path that has failed; "" is a success."""
 
     results: list[str] = field(default_factory=list)
@@ -56,8 +56,8 @@ class PathMonitor:
     clock: Clock
     leader: Callable[[], str]
     """Returns the API address of the manager that has accepted this node's session, or ""."""
-    _failing: dict[Path, _Failure] = field(default_factory=dict)
-    _gossip: dict[str, _Failure] = field(default_factory=dict)
+    _failing: dict[Path, ProbeHistory] = field(default_factory=dict)
+    _gossip: dict[str, ProbeHistory] = field(default_factory=dict)
     """By the leader's address."""
     _paths: Mapping[str, set[Path]] = field(default_factory=dict)
     _paths_version: object = None
@@ -86,7 +86,7 @@ class PathMonitor:
             results = await self._probe(due)
             self._failing = {path: one for path, one in self._failing.items() if path in results}
             for path, error in results.items():
-                failure = self._failing.pop(path, _Failure())
+                failure = self._failing.pop(path, ProbeHistory())
                 if failure.add(error) and len(self._failing) < FAILING_MAX:
                     self._failing[path] = failure
 
@@ -103,7 +103,7 @@ class PathMonitor:
         """The session proves that the leader is up, so gossip has to list it as a live member."""
         leader, members = self.leader(), self.membership.picture.members.values()
         live = (one.member.api_address for one in members if one.state not in DOWN_STATES)
-        failure = self._gossip.get(leader, _Failure())
+        failure = self._gossip.get(leader, ProbeHistory())
         is_failing = leader and members and failure.add("" if leader in live else NO_ANSWER)
         self._gossip = {leader: failure} if is_failing else {}
 

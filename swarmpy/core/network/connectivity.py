@@ -27,6 +27,7 @@ from swarmpy.pb.types_pb2 import TASK_STATE_RUNNING
 NAMES: Final = "names"
 VIRTUAL: Final = "virtual"
 PUBLISHED: Final = "published"
+VIRTUAL_IP_UNREACHABLE: Final = "VirtualIpUnreachable"
 DNS_PORT: Final = 53
 DISCARD_PORT: Final = 9
 """The discard port, which is normally closed: a refusal proves that the task is reachable.
@@ -61,6 +62,16 @@ class ConnectivityCheck:
     """The name to look up."""
     expected: frozenset[str] = frozenset()
     """The addresses of that name. The response must contain one of them."""
+
+
+@dataclass(frozen=True, slots=True)
+class VipProbe:
+    """A TCP port of a VIP, and the address and port of each ready task behind it."""
+
+    source: CheckSource
+    port: int
+    local: tuple[tuple[str, int], ...]
+    remote: tuple[tuple[str, int], ...]
 
 
 @dataclass(frozen=True)
@@ -112,6 +123,41 @@ def plan_checks(state: NodeNetworkState) -> tuple[list[ConnectivityCheck], list[
     }
     checks = [*_dns_checks(state, sampled), *virtual[:CHECKS_MAX], *published[:CHECKS_MAX]]
     return checks, [f"{count} more {label}" for label, count in skipped.items() if count > 0]
+
+
+def plan_vip_probes(state: NodeNetworkState, node_id: str) -> dict[str, VipProbe]:
+    """Return a probe for each VIP that leads this node's containers to another node, by VIP."""
+    sources = _sources(state)
+    probes = {}
+    for service in state.zone.services:
+        port = _port_of(service)
+        if not port or service.external_endpoints:
+            continue
+        for network in service.networks:
+            source = sources.get(network.network_id)
+            if source is None or not network.virtual_address:
+                continue
+            targets = list(_targets(service, network.network_id, port))
+            local = tuple(target for owner_id, target in targets if owner_id == node_id)
+            remote = tuple(target for owner_id, target in targets if owner_id != node_id)
+            if remote:
+                vip = bare_address(network.virtual_address)
+                probes[vip] = VipProbe(source, port, local, remote)
+    return probes
+
+
+def _targets(
+    service: ServiceEndpoints, network_id: str, port: int
+) -> Iterator[tuple[str, tuple[str, int]]]:
+    """Yield the node id, and the address and port, of each task behind a TCP port of a VIP."""
+    ports: Mapping[str, int] = {member.task_id: port for member in service.members}
+    for declared in service.balancer.ports:
+        if declared.port == port and format_protocol(declared.protocol) == TCP:
+            ports = declared.targets
+    for member in service.members:
+        for address in member.addresses:
+            if address.network_id == network_id and member.task_id in ports:
+                yield member.node_id, (bare_address(address.address), ports[member.task_id])
 
 
 def _sources(state: NodeNetworkState) -> dict[str, CheckSource]:

@@ -47,6 +47,9 @@ REASONS: Final = {one.code: one for one in (
     Reason("PathBroken", "critical", "Traffic between the named nodes fails because of a closed "
         "port, the path MTU, a routing rule or a sysctl. See [broken "
         "paths](../operations/troubleshooting.md#broken-paths)."),
+    Reason("VirtualIpUnreachable", "critical", "A node's containers reach a service's tasks on "
+        "other nodes directly, but not through its virtual IP. See [broken "
+        "paths](../operations/troubleshooting.md#broken-paths)."),
     Reason("PoliciesNotEnforced", "warning", "A network policy selects a task on a node that "
         "[cannot enforce it](../guides/network-policies.md#nodes-that-cannot-enforce-policies)."),
     Reason("HostNotFiltered", "warning", "A node cannot write nftables rules, so its [VXLAN "
