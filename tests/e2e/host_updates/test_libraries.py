@@ -46,10 +46,16 @@ def outdated(box, path):
     return {line.split("/")[2] for line in found.split()}
 
 
-@pytest.mark.parametrize("part", ["openssl", "python"])
-def test_a_restart_hands_the_traffic_over_and_keeps_the_task(tmp_path, part):
-    path = library("libssl") if part == "openssl" else PYTHON
-    restart = ("systemctl", "restart", "swarmpy") if part == "openssl" else (SWARMPY, "restart")
+def test_systemctl_restart_hands_over_after_an_update_of_openssl(tmp_path):
+    check_handover(tmp_path, library("libssl"), ("systemctl", "restart", "swarmpy"))
+
+
+def test_swarmpy_restart_hands_over_after_an_update_of_python(tmp_path):
+    check_handover(tmp_path, PYTHON, (SWARMPY, "restart"))
+
+
+def check_handover(tmp_path, path, restart):
+    """No process keeps the old file, no request fails, and the task keeps running."""
     with systemd_box(tmp_path) as box:
         update(box, path)
         box.swarmpy("init", "--runtime", "process")
