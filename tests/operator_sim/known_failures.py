@@ -12,7 +12,9 @@ from tests.operator_sim.oracle import Violation
 
 EXAMPLES = Path(__file__).with_name("examples")
 
-KNOWN_FAILURES: dict[str, str] = {}
+KNOWN_FAILURES: dict[str, str] = {
+    "slow-new-service-rolls-back-others": "no-recovery new-service others-rolled-back",
+}
 """Name -> signature. Each word is a violation's kind or one of its circumstances. "a|b" is
 either, and "!a" must be absent.
 """

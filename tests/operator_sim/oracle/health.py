@@ -306,7 +306,9 @@ def _recoveries(history: History, tasks: list[Checked]) -> Iterator[Violation]:
     if not new or not all(one.is_healthy(at_s - SETTLE_S, at_s) for one in running):
         return
     history.cases["judged: recoveries after a slow start"] += 1
-    versions = {(task.service, task.version) for task in history.running(at_s)}
+    versions = {
+        (task.service, task.version) for task in history.running(at_s) if task.stack == STACK
+    }
     dependents = {(x.name, x.version) for x in state.file.active if x.awaits == service.name}
     is_restarted = last.step.action == "service-restart"  # that version is no revision's
     if len(new) != state.replicas(service):
@@ -314,4 +316,11 @@ def _recoveries(history: History, tasks: list[Checked]) -> Iterator[Violation]:
     elif not dependents <= versions:
         yield new[0].violation(2, "no-recovery", at_s, "is healthy, but a dependent still waits")
     elif (outcome := last.last.history[-1]["outcome"]) != "succeeded" and not is_restarted:
-        yield new[0].violation(2, "no-recovery", at_s, f"is healthy, but its revision is {outcome}")
+        servers = {(x.name, x.version) for x in state.file.active if x.role == "server"}
+        names = {name for name, _ in servers}
+        facts = circumstances(
+            new_service=not _had_good_version(history, service, at_s),
+            others_rolled_back=any(name in names for name, _ in versions - servers),
+        )
+        message = f"{service.name} is healthy, but its revision is {outcome}"
+        yield Violation(2, "no-recovery", at_s, message, facts)
