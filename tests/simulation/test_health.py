@@ -254,6 +254,18 @@ async def test_the_wait_begins_when_the_dependencies_are_available(scene, has_le
     assert len(scene.runs() - before) == 1
 
 
+@simulated
+async def test_services_that_name_each_other_do_not_wait_for_each_other(scene):
+    calls = {"api": "auth", "auth": "mail", "mail": "api"}
+    await scene.deploy(
+        **{name: service(name, policy="5s", command=f"call {to}") for name, to in calls.items()}
+    )
+    before = scene.runs("api")
+    scene.hang(*(one for name in calls for one in scene.running(name)))
+    await scene.run_for(10)
+    assert len(scene.runs("api") - before) == 1
+
+
 @with_and_without_leader
 @simulated
 async def test_nothing_is_stopped_on_a_full_disk(scene, has_leader):

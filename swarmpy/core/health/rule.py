@@ -9,7 +9,7 @@ from swarmpy.core.health.decision import is_being_replaced
 from swarmpy.core.model.service import desired_replicas, is_stateful, phase
 from swarmpy.core.model.slots import occupied_slots, oldest_first
 from swarmpy.core.model.task import has_passed_check, is_serving
-from swarmpy.core.network.task_names import are_peers, refers_to
+from swarmpy.core.network.task_names import are_peers, named_services
 from swarmpy.core.orchestrator.depends_on import ServiceByName, dependencies_of
 from swarmpy.core.storage.model import writes_data
 from swarmpy.pb.health_pb2 import HealthRule, UnhealthyPolicy
@@ -78,16 +78,27 @@ def dependency_ids(
 ) -> list[str]:
     """Return the services without which a replacement would not be healthy either.
 
-    Those are in `depends_on`, or are `siblings` in its stack that its settings name. Two services
-    that need each other must not both wait, so a name counts only in one direction.
+    Those are in `depends_on`, or are `siblings` in its stack that its settings name. Services that
+    need each other must not all wait, so a name that closes a cycle does not count.
     """
-    needed = [row for one in dependencies_of(service, find) if (row := find(one.service))]
-    for other in siblings:
-        if not refers_to(service.spec, other.spec, stack):
-            continue
-        declared = {one.service for one in dependencies_of(other, find)}
-        if service.spec.name not in declared and not refers_to(other.spec, service.spec, stack):
-            needed.append(other)
+    rows = [service, *siblings]
+    needs: dict[str, list[Service]] = {}
+
+    def declared(row: Service) -> list[Service]:
+        return [other for one in dependencies_of(row, find) if (other := find(one.service))]
+
+    def leads_back(start: Service) -> bool:
+        reached, pending = {start.id}, [start]
+        while pending and service.id not in reached:
+            row = pending.pop()
+            if row.id not in needs:
+                needs[row.id] = declared(row) + named_services(row.spec, rows, stack)
+            pending += [other for other in needs[row.id] if other.id not in reached]
+            reached.update(other.id for other in needs[row.id])
+        return service.id in reached
+
+    named = named_services(service.spec, siblings, stack)
+    needed = declared(service) + [row for row in named if not leads_back(row)]
     return sorted({row.id for row in needed if not runs_once(row) and desired_replicas(row) != 0})
 
 

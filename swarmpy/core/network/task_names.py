@@ -88,13 +88,15 @@ def are_peers(one: ServiceSpec, other: ServiceSpec, stack: str) -> bool:
         return True
     first, second = one.task.containers[0], other.task.containers[0]
     return first.image == second.image and (
-        bool(first.hostname and second.hostname) or all(refers_to(a, b, stack) for a, b in pairs)
+        bool(first.hostname and second.hostname)
+        or all(_mentions(_settings(a.task), b, stack) for a, b in pairs)
     )
 
 
-def refers_to(one: ServiceSpec, other: ServiceSpec, stack: str) -> bool:
-    """Return whether a service's check, command or environment names another one of its stack."""
-    return _mentions(_settings(one.task), other, stack)
+def named_services(spec: ServiceSpec, rows: Iterable[Service], stack: str) -> list[Service]:
+    """Return those services of a stack that a spec's check, command or environment names."""
+    hosts = _hosts_in(_settings(spec.task))
+    return [row for row in rows if _has_name(hosts, row.spec, stack)]
 
 
 def _applies(spec: TaskSpec) -> bool:
@@ -118,7 +120,14 @@ def _settings(spec: TaskSpec) -> Iterator[str]:
 
 def _mentions(texts: Iterable[str], service: ServiceSpec, stack: str) -> bool:
     """Return whether a text has one of the service's names, alone or followed by a domain."""
-    hosts = {host for text in texts for host in _HOST.findall(text.lower())}
+    return _has_name(_hosts_in(texts), service, stack)
+
+
+def _hosts_in(texts: Iterable[str]) -> set[str]:
+    return {host for text in texts for host in _HOST.findall(text.lower())}
+
+
+def _has_name(hosts: set[str], service: ServiceSpec, stack: str) -> bool:
     if not hosts:
         return False
     short = service.name.removeprefix(f"{stack}_").lower()

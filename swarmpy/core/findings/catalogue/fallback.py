@@ -10,7 +10,7 @@ STAYS_DOWN = warning(
 KEEPS_RUNNING = warning(
     "KeepsRunning",
     "{object} keeps running although it is not healthy, because {reason}",
-    "if it is still starting, wait: once it is healthy, the deployment continues by itself; "
+    "if it is still starting, wait: the services that depend on it start once it is healthy; "
     "otherwise see swarmpy status",
 )
 OLD_VERSION_ON_CHANGED_DATA = risk(
