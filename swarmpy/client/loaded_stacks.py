@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from copy import deepcopy
 from functools import partial
 from typing import TYPE_CHECKING, Protocol
@@ -11,7 +12,7 @@ from swarmpy.client.git_sources import GitSourceCalls
 from swarmpy.client.images import ImageCalls
 from swarmpy.client.stacks import MIGRATION_TIMEOUT_S, StackCalls
 from swarmpy.core.findings.policy import refuse, threshold, unsilenced
-from swarmpy.errors import InvalidInput
+from swarmpy.errors import InvalidInput, WrongState
 from swarmpy.pb.binds_pb2 import BindSource
 from swarmpy.pb.control_pb2 import DeployStackResponse
 from swarmpy.pb.findings_pb2 import Finding
@@ -141,8 +142,9 @@ class LoadedStackCalls(GitSourceCalls, ImageCalls, StackCalls):
     async def _refuse_stored(self, loaded: _LoadedStack) -> None:
         from swarmpy.core.stack.stored_inputs import refuse_stored  # noqa: PLC0415
 
-        sources = (x for x in await self.git_sources() if x.name == loaded.spec.name)
-        refuse_stored(sources, loaded.implicit_variables, loaded.implicit_paths)
+        with suppress(WrongState):  # a leader before 0.4 lacks the call
+            sources = (x for x in await self.git_sources() if x.name == loaded.spec.name)
+            refuse_stored(sources, loaded.implicit_variables, loaded.implicit_paths)
 
     async def _plan_unbuilt(
         self,

@@ -45,7 +45,7 @@ from swarmpy.cli.flags.stack import (
 from swarmpy.cli.lazy import group_app
 from swarmpy.cli.output import render, time
 from swarmpy.cli.output.changes import plain_change, show_changes, show_deployed
-from swarmpy.cli.output.findings import FindingPrinter
+from swarmpy.cli.output.findings import FindingPrinter, older_notes
 from swarmpy.cli.output.logs import LogFlags, print_merged_logs
 from swarmpy.cli.output.progress import wait
 from swarmpy.cli.output.serialize import enum_value_name, plain
@@ -58,7 +58,7 @@ from swarmpy.cli.output.volumes import (
     volumes_of_stack,
     warn_if_renamed,
 )
-from swarmpy.core.findings.finding import merged
+from swarmpy.core.findings.finding import merged, uncoded
 from swarmpy.core.findings.policy import refuse, threshold
 from swarmpy.core.model.service import (
     dependency_wait,
@@ -307,6 +307,8 @@ def deploy(
         if name is None:
             warn_if_renamed(client, response.stack.name, response.changes)
         show_deployed(response.changes)
+        for note in older_notes(response):
+            render.note(note)
         try:
             wait(client, response, flags)
         except (Unhealthy, CannotBePlaced) as error:
@@ -501,6 +503,7 @@ def _show_plan(
             if name is None:
                 warn_if_renamed(client, response.stack.name, response.changes)
     if output is not Format.TABLE:
+        printer.show(map(uncoded, older_notes(response)))
         changes = [one for one in response.changes if one.action != "unchanged"]
         document = {
             "stack": loaded.spec.name,
@@ -514,6 +517,8 @@ def _show_plan(
     differs = show_changes(response.changes, show_values=flags.show_values)
     for forecast in response.forecasts:
         render.echo(f"tasks of {forecast.service}: {_format_forecast(forecast)}")
+    for note in older_notes(response):
+        render.echo(note)
     if differs:
         selection = (word for one in flags.services or () for word in ("--service", one))
         options = shlex.join((*selection, "--check-index", str(response.index)))

@@ -17,7 +17,7 @@ from swarmpy.cli.flags.stack import ProfilesOption
 from swarmpy.cli.lazy import group_app
 from swarmpy.cli.output import render, time
 from swarmpy.cli.output.changes import show_deployed
-from swarmpy.cli.output.findings import FindingPrinter
+from swarmpy.cli.output.findings import FindingPrinter, older_notes
 from swarmpy.cli.output.progress import wait
 from swarmpy.cli.output.serialize import plain
 from swarmpy.cli.output.table import Columns
@@ -298,6 +298,8 @@ def _report(client: SyncClient, response: FollowStackResponse, flags: FollowFlag
     if response.HasField("deployment"):
         render.echo(f"deploying {title(commit)}")
         show_deployed(deployment.changes)
+        for note in older_notes(deployment):
+            render.note(note)
     elif commit.unchanged:
         render.echo(f"{title(commit)} does not change the stack, so it deploys nothing")
         if commit.state == COMMIT_STATE_SUPERSEDED and response.source.drift:

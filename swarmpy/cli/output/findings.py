@@ -9,6 +9,7 @@ from swarmpy.cli.output.messages import escape_controls, write
 from swarmpy.cli.output.render import styled
 from swarmpy.core.findings.finding import merged, sentence
 from swarmpy.core.findings.policy import SEVERITY_NAMES, unsilenced
+from swarmpy.pb.control_pb2 import DeployStackResponse
 from swarmpy.pb.findings_pb2 import Finding
 
 
@@ -38,3 +39,9 @@ class FindingPrinter:
                 self._seen.add(sentence(one))
                 self.shown.append(one)
                 show_finding(one)
+
+
+def older_notes(response: DeployStackResponse) -> list[str]:
+    """Return the notes of a leader that sends no findings."""
+    ports = (f"ports of {x.service}: {y}" for x in response.forecasts for y in x.loopback_notes)
+    return [] if response.has_findings else [*ports, *response.volume_notes, *response.bind_notes]

@@ -113,7 +113,7 @@ def _report(loss: NodeLoss, *, stops_manager: bool = False, is_drain: bool = Fal
     node = loss.node
     if stops_manager and not loss.keeps_quorum and loss.commands_host:
         warn(nodes.NODE_NEEDED_FOR_QUORUM(node))
-    unplaceable = (loss.drain if is_drain else loss).unplaceable
+    unplaceable = (loss.drain if is_drain and loss.HasField("drain") else loss).unplaceable
     if unplaceable and (loss.keeps_quorum or not stops_manager):
         services = sorted({one.service for one in unplaceable})
         warn(nodes.NO_OTHER_NODE(*services))

@@ -62,7 +62,7 @@ def box(tmp_path_factory):
         box.run("systemctl", "set-environment", *variables.split())
         box.swarmpy("init", "--runtime", "process", **release)
         box.write("/srv/server.py", SERVER)
-        box.swarmpy("stack", "deploy", "-c", "-", "shop", stdin=STACK, **release)
+        box.swarmpy("stack", "deploy", "-c", "-", "shop", stdin=STACK)
         box.run("systemctl", "unset-environment", *release)
         tasks = box.pids("/srv/server.py$")
         assert (len(tasks), box.show(UNIT, "Type")) == (1, "simple")
