@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterator
 from tests.e2e.cluster import until
 from tests.journeys import small_disk
 from tests.journeys.journey import Edit
-from tests.journeys.sites import WAIT_S, ComposeSite, Site, SwarmSite
+from tests.journeys.sites import STATUS_S, WAIT_S, ComposeSite, Site, SwarmSite
 
 Event = Callable[[Site], None]
 
@@ -88,7 +88,7 @@ def hang_web(replace_after_s: float) -> Event:
                     os.kill(int(pid), signal.SIGSTOP)
         _wait_for_health(site, "web", "unhealthy")
         if isinstance(site, SwarmSite):
-            with _without_restart(site, "web"):
+            if replace_after_s > STATUS_S:
                 site.expect_status("Unhealthy")
             time.sleep(replace_after_s)
 
@@ -132,7 +132,8 @@ def crash_on_full_disk(site: Site) -> None:
     """The engine cannot record the exit, and keeps listing the container as running."""
     with _full_disk(site):
         site.kill_container("db")
-        time.sleep(5)
+        site.expect_status("DiskFull")
+        time.sleep(50)  # several starts fail meanwhile
 
 
 @contextlib.contextmanager

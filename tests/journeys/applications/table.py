@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 from tests.journeys.applications import events
-from tests.journeys.applications.clients import BUSYBOX, RABBITMQ
+from tests.journeys.applications.clients import BUSYBOX, RABBITMQ, SYNAPSE, WORDPRESS
+from tests.journeys.applications.images import SYNAPSE_RELEASES
 from tests.journeys.events import crash
 from tests.journeys.journey import Edit, Journey, Promise
 from tests.journeys.judge import Availability, Outcome
@@ -34,6 +37,70 @@ def replace_unhealthy_after(seconds: int) -> Edit:
 
 
 JOURNEYS = [
+    # The longest row comes first, so that the others run beside it.
+    Journey(
+        "wordpress-hung-server",
+        events.hang_web(events.REPLACE_WITH_DATA_AFTER_S),
+        Promise.SERVING | Promise.STATUS,
+        application=WORDPRESS,
+        swarmpy=RECOVERS,
+        compose=DOWN,
+    ),
+    Journey(
+        "mariadb-long-import",
+        events.expect_every_table("mariadb", "-pexample", "wordpress", "-e", "show tables"),
+        Promise.DATA | Promise.DEPLOYMENTS,
+        application=WORDPRESS,
+        swarmpy=UNINTERRUPTED,
+        compose=UNINTERRUPTED,
+        first_deployment=events.deploy_with_long_import,
+        edits=[DUMP],
+    ),
+    Journey(
+        "postgres-long-recovery",
+        events.crash_with_long_recovery(SLOW_WAL_ARCHIVE),
+        Promise.SERVING | Promise.DATA,
+        application=SYNAPSE,
+        swarmpy=RECOVERS,
+        compose=RECOVERS,
+    ),
+    Journey(
+        "wordpress-wrong-check",
+        events.stay_unhealthy("web", 60),
+        Promise.SERVING | Promise.STATUS,
+        application=WORDPRESS,
+        swarmpy=UNINTERRUPTED,
+        compose=UNINTERRUPTED,
+        cause="Unhealthy",
+        first_deployment=events.deploy_with_wrong_check,
+        edits=[MISSING_WGET],
+    ),
+    Journey(
+        "wordpress-full-disk",
+        events.fill_disk(30),
+        Promise.SERVING | Promise.DATA,
+        application=WORDPRESS,
+        swarmpy=UNINTERRUPTED,
+        compose=UNINTERRUPTED,
+        small_disk=True,
+    ),
+    Journey(
+        "wordpress-never-healthy-release",
+        events.release_that_is_never_healthy(WRONG_DATABASE),
+        Promise.DEPLOYMENTS,
+        application=WORDPRESS,
+        swarmpy=RECOVERS,
+        compose=DOWN,
+        cause="shop_web",
+    ),
+    Journey(
+        "synapse-upgrade",
+        events.release((FILE, *SYNAPSE_RELEASES)),
+        Promise.DEPLOYMENTS | Promise.DATA,
+        application=SYNAPSE,
+        swarmpy=replace(RECOVERS, release=2),
+        compose=replace(RECOVERS, release=2),
+    ),
     Journey(
         "rabbitmq-crash",
         crash("broker"),
@@ -44,13 +111,77 @@ JOURNEYS = [
     ),
     # Small forms
     Journey(
+        "busybox-long-import",
+        events.expect_every_table("ls", "/data"),
+        Promise.DATA | Promise.DEPLOYMENTS,
+        application=BUSYBOX,
+        swarmpy=UNINTERRUPTED,
+        compose=UNINTERRUPTED,
+        first_deployment=events.deploy_with_long_import,
+        edits=[(FILE, "PER_TABLE: 0", "PER_TABLE: 1"), replace_unhealthy_after(1)],
+        ci=True,
+    ),
+    Journey(
+        "busybox-long-recovery",
+        events.crash_with_long_recovery("touch /data/needs-recovery"),
+        Promise.SERVING | Promise.DATA,
+        application=BUSYBOX,
+        swarmpy=RECOVERS,
+        compose=RECOVERS,
+        edits=[replace_unhealthy_after(1)],
+        ci=True,
+    ),
+    Journey(
+        "busybox-wrong-check",
+        events.stay_unhealthy("web", 4),
+        Promise.SERVING | Promise.STATUS,
+        application=BUSYBOX,
+        swarmpy=UNINTERRUPTED,
+        compose=UNINTERRUPTED,
+        cause="Unhealthy",
+        first_deployment=events.deploy_with_wrong_check,
+        edits=[MISSING_CURL, replace_unhealthy_after(1)],
+        ci=True,
+    ),
+    Journey(
+        "busybox-release-with-wrong-check",
+        events.release(NEXT_RELEASE),
+        Promise.DEPLOYMENTS | Promise.STATUS,
+        application=BUSYBOX,
+        swarmpy=replace(UNINTERRUPTED, release=2),
+        compose=replace(RECOVERS, release=2),
+        cause="Unhealthy",
+        first_deployment=events.deploy_with_wrong_check,
+        edits=[MISSING_CURL],
+    ),
+    Journey(
+        "busybox-full-disk",
+        events.fill_disk(4),
+        Promise.SERVING | Promise.DATA,
+        application=BUSYBOX,
+        swarmpy=UNINTERRUPTED,
+        compose=UNINTERRUPTED,
+        edits=[replace_unhealthy_after(1)],
+        small_disk=True,
+        ci=True,
+    ),
+    Journey(
         "busybox-crash-on-full-disk",
         events.crash_on_full_disk,
-        Promise.SERVING | Promise.DATA,
+        Promise.SERVING | Promise.DATA | Promise.STATUS,
         application=BUSYBOX,
         swarmpy=RECOVERS,
         compose=DOWN,
         small_disk=True,
+    ),
+    Journey(
+        "busybox-hung-server",
+        events.hang_web(1),
+        Promise.SERVING,
+        application=BUSYBOX,
+        swarmpy=RECOVERS,
+        compose=DOWN,
+        edits=[replace_unhealthy_after(1)],
         ci=True,
     ),
     Journey(
