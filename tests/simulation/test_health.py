@@ -434,3 +434,57 @@ async def test_a_failure_by_deadline_names_the_setting(scene, is_update):
     slow = service("web:2", {"healthy_after_s": 60})
     slow["x-swarmpy"]["update"] = {"progress_deadline": "10s"}
     assert "x-swarmpy.update.progress_deadline" in (await scene.fail(web=slow)).message
+
+
+@pytest.mark.parametrize("order", ["stop-first", "start-first"])
+@simulated
+async def test_a_rollback_returns_to_a_version_whose_check_was_ignored(scene, order):
+    keys = {"deploy": {"update_config": {"order": order}, "rollback_config": {"order": order}}}
+    await scene.fail(web=service("web:1", WRONG_CHECK, **keys))
+    await scene.deploy(web=service("web:2", WRONG_CHECK, **keys))
+    await scene.deploy(web=service("web:3", healthcheck={"test": "wget localhost"}, **keys))
+    await scene.client.wait_done(await scene.client.rollback_stack("shop"))
+    await scene.run_for(15)
+    assert scene.served() == ["web:2"]
+
+
+@simulated
+async def test_a_long_start_period_does_not_keep_traffic_from_a_server_that_listens(scene):
+    await scene.deploy(web=service(healthcheck={"test": "probe", "start_period": "30m"}))
+    [container] = scene.running()
+    scene.script({"healthy_after_s": 1e9})
+    scene.swarm.hosts[container.task.node_id].runtime.kill(container.task.id)
+    await scene.run_for(55)
+    assert scene.served() == []
+    await scene.run_for(15)
+    assert scene.served() == ["web:1"]
+    assert "probe" in scene.problems()["Unhealthy"].cause
+
+
+@simulated
+async def test_a_dependency_without_replicas_is_unavailable(scene):
+    await scene.deploy(web=service(policy="5s", depends_on=["db"]), db=service("db:1"))
+    before = scene.runs()
+    await scene.client.scale("shop_db", 0)
+    scene.hang(*scene.running())
+    await scene.run_for(15)
+    assert scene.runs() == before
+
+
+@simulated
+async def test_a_repeated_deployment_says_that_an_import_without_ports_keeps_running(scene):
+    for _ in range(2):
+        await scene.fail(web=service(behavior=IMPORTS, ports=[], **DATA), app=dependent())
+        assert any("shop_web keeps running" in text for text in scene.warnings)
+
+
+@simulated
+async def test_an_unhealthy_task_of_a_failed_rollback_gets_the_traffic(scene):
+    await scene.deploy(web=service())
+    await scene.run_for(65)
+    await scene.deploy(web=service("web:2"))
+    scene.script(WRONG_CHECK)
+    with pytest.raises(Unhealthy):
+        await scene.client.wait_done(await scene.client.rollback_stack("shop"))
+    await scene.run_for(5)
+    assert scene.served() == ["web:1"]

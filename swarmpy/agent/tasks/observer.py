@@ -17,6 +17,7 @@ import structlog
 from swarmpy.agent.swarm_time import SwarmTime
 from swarmpy.core.container.messages import SHUT_DOWN
 from swarmpy.core.container.port_readiness import (
+    LATE_POLL_S,
     PortCheck,
     check_ports,
     check_unhealthy,
@@ -31,7 +32,7 @@ from swarmpy.core.container.step import (
     should_stop,
 )
 from swarmpy.core.findings.causes import cause_in, coded
-from swarmpy.core.health.observation import apply_health_rule
+from swarmpy.core.health.observation import apply_health_rule, overdue_at_ms
 from swarmpy.core.model.pod import all_containers, needs_sandbox
 from swarmpy.core.model.requests import limits_of
 from swarmpy.errors import ImageMissing, SwarmPyError, TaskRefused
@@ -132,7 +133,7 @@ class TaskObserver:
             or not (container.running if is_failing else needs_check(task, status, container))
         ):
             self._port_wait_since_ms = None
-            return PortCheck()
+            return PortCheck() if should_stop(task) else await self._check_overdue(task)
         found = await self._runtime.listeners(container)
         if self._port_wait_since_ms is None:
             if found is None:
@@ -144,6 +145,18 @@ class TaskObserver:
         if is_failing:
             return check_unhealthy(task, status, found, waited_ms)
         return check_ports(task, status, found, waited_ms, is_healthy=bool(container.healthy))
+
+    async def _check_overdue(self, task: Task) -> PortCheck:
+        """Notice a server that listens while its first pass of the health check is overdue."""
+        due_ms, container = overdue_at_ms(task, self.observed), self.observed.container
+        if due_ms is None or container is None or container.run_id == self.observed.overdue_run_id:
+            return PortCheck()
+        if self.now_ms() >= due_ms and (found := await self._runtime.listeners(container)):
+            expected = task.awaited_ports or task.previous_listening.other_ports or found.reachable
+            if not found.reachable.isdisjoint(expected):
+                self.update(overdue_run_id=container.run_id)
+                return await self._check_ports(task)
+        return PortCheck(next_s=LATE_POLL_S)
 
     async def _inspect_container(self) -> None:
         container = await self.call_engine("inspect", self._runtime.inspect(self._task_id))

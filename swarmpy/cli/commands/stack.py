@@ -328,6 +328,7 @@ def _warn_of_kept_versions(client: SyncClient, response: DeployStackResponse) ->
         for row in client.stack(response.stack.name).services
         if row.spec_version == versions.get(row.id) and not update_pause_reason(row)
         if not (dependency_wait(row) or runs_to_completion(row))
+        if row.spec_version > 1  # a first version that was tried again has nothing to undo
     ):
         render.warn(
             f"the deployment has failed, but these services keep their new version: "

@@ -116,7 +116,7 @@ def check_ports(  # noqa: PLR0911
     has_started = (is_healthy and bool(elsewhere or not previous.found)) or (
         not elsewhere.isdisjoint(set(previous.awaited_ports) - awaited)
     )
-    limit_ms = _limit_ms(previous, has_started=has_started)
+    limit_ms = listen_limit_ms(previous, has_started=has_started)
     if may_fail:  # a start that is merely slow succeeds on a later attempt
         limit_ms *= 1 + task.previous.failures
     is_skipped = not previous.found and previous.awaited_ports == task.awaited_ports
@@ -162,7 +162,7 @@ def _check_fallback(task: Task, status: TaskStatus, result: Listening, waited_ms
     previous = task.previous_listening
     if status.listening.fallback_port and not _gets_no_traffic(status):
         return PortCheck(next_s=LATE_POLL_S if waited_ms < MAX_LIMIT_MS else None)
-    limit_ms = _limit_ms(previous, has_started=True) if previous.found else FALLBACK_MS
+    limit_ms = listen_limit_ms(previous, has_started=True) if previous.found else FALLBACK_MS
     if waited_ms < limit_ms and not previous.fallback_port and _gets_no_traffic(status):
         return _wait(waited_ms)
     result.found, result.after_ms = True, waited_ms
@@ -175,7 +175,7 @@ def _check_learned(
     """Return None once a task that names no port has `ports` to pass on to its successor."""
     previous, is_starting = task.previous_listening, _gets_no_traffic(status)
     is_missing = _lacks_learned_ports(previous, ports)
-    if is_starting and is_missing and waited_ms < _limit_ms(previous, has_started=False):
+    if is_starting and is_missing and waited_ms < listen_limit_ms(previous, has_started=False):
         return _wait(waited_ms)
     nothing = Listening(spec_version=task.spec_version) if is_starting else None
     next_s = LATE_POLL_S if waited_ms < MAX_LIMIT_MS else None  # a worker never listens
@@ -186,7 +186,8 @@ def _lacks_learned_ports(previous: Listening, ports: Collection[int]) -> bool:
     return bool(previous.other_ports) and set(ports).isdisjoint(previous.other_ports)
 
 
-def _limit_ms(previous: Listening, *, has_started: bool) -> int:
+def listen_limit_ms(previous: Listening, *, has_started: bool) -> int:
+    """Return how long a task may take to listen."""
     usual_ms = min(SLOWDOWN * previous.after_ms, MAX_LIMIT_MS)
     return max(STARTED_LIMIT_MS if has_started else LIMIT_MS, usual_ms)
 

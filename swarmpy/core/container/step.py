@@ -85,6 +85,8 @@ class ObservedState:
     """Since when the agent has no session; None unless it may restart this task for that reason."""
     pod: PodObservation = field(default_factory=PodObservation)
     """The state of a pod's containers. For a pod, `container` is None."""
+    overdue_run_id: str = ""
+    """A run that listens, and has yet to pass its health check long after its start."""
     failing_checks: tuple[FailingCheck, ...] = ()
     """Set by `apply_health_rule`, like the next field."""
     is_withheld: bool = False

@@ -82,7 +82,8 @@ def review(
     if not task.status.failing_checks:
         return Review(rule)
     others = [one for one in replicas_of(task.service_id) if one.task_id != task.id]
-    has_alternative = is_held or any(one.is_healthy for one in others)
+    oldest = task.spec_version if rule.is_waived else 0  # it has to take over from older versions
+    has_alternative = is_held or any(one.is_healthy for one in others if one.spec_version >= oldest)
     rule.gets_traffic = not (has_alternative or rule.may_fail_on_purpose)
     due_ms = _due_ms(task, others, replicas_of) if can_restart else None
     if due_ms is None or now_ms < due_ms:

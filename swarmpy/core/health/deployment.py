@@ -6,6 +6,7 @@ from copy import deepcopy
 from math import inf
 from typing import Final
 
+from swarmpy.core.container.port_readiness import listen_limit_ms
 from swarmpy.core.findings.causes import coded, set_message
 from swarmpy.core.model.events import describe_failing_check
 from swarmpy.core.model.task import (
@@ -32,14 +33,18 @@ def failure_due_ms(task: Task, start_ms: float) -> float:
     failure_ms = unhealthy_since_ms(task)
     if not failure_ms or not is_live(task) or is_working(task):
         return inf
-    if failure_ms >= start_ms and fails_check(task):
+    if failure_ms < start_ms:
+        return start_ms + GRACE_MS
+    if fails_check(task):
         return failure_ms
-    return max(failure_ms, start_ms) + GRACE_MS
+    return failure_ms + listen_limit_ms(task.previous_listening, has_started=False)
 
 
 def check_deadline_ms(task: Task) -> int:
     """Return until when a starting task's health check lets it start; 0 if that does not apply."""
-    if task.status.state != TASK_STATE_STARTING or not task.status.check_time_s:
+    is_undecided = task.status.failing_checks and not unhealthy_since_ms(task)
+    is_starting = task.status.state == TASK_STATE_STARTING or is_undecided
+    if not (is_starting and task.status.check_time_s):
         return 0
     return since_ms(task) + int(task.status.check_time_s * 1000)
 

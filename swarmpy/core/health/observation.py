@@ -19,8 +19,10 @@ from swarmpy.core.model.pod import needs_sandbox
 from swarmpy.pb.health_pb2 import FailingCheck
 from swarmpy.pb.objects_pb2 import Task, TaskStatus
 from swarmpy.pb.specs_pb2 import ContainerSpec
-from swarmpy.pb.types_pb2 import TASK_STATE_RUNNING
+from swarmpy.pb.types_pb2 import TASK_STATE_RUNNING, TASK_STATE_STARTING
 
+OVERDUE_MS: Final = 60_000
+"""A long `interval` or `start_period` keeps traffic from a server that listens only this long."""
 COMMAND_MAX_CHARS: Final = 120
 _CREDENTIAL_NAME: Final = r"(?i)pass(?!wd\b)|pwd|secret|token|key|auth|credential"
 _CREDENTIAL_ARGUMENT: Final = r"^-([pPawuH]|[a-zA-Z]*[uH]$)|^--(user|header)|[@?]"
@@ -40,7 +42,7 @@ def apply_health_rule(task: Task, observed: ObservedState, now_ms: int) -> Obser
         check = recorded.get(name)
         if container is not None:
             if container.running:
-                check = _failing_check(task, spec, container, status, check, now_ms)
+                check = _failing_check(task, spec, container, observed, check, now_ms)
             shown[name] = _as_shown(task, container, check)
         if check is not None:
             checks.append(check)
@@ -54,6 +56,17 @@ def apply_health_rule(task: Task, observed: ObservedState, now_ms: int) -> Obser
         return replace(observed, container=shown.get(""))
     containers = {**observed.pod.containers, **shown}
     return replace(observed, pod=replace(observed.pod, containers=containers))
+
+
+def overdue_at_ms(task: Task, observed: ObservedState) -> int | None:
+    """Return when a plain task's first pass is overdue; None if it is not waiting for one."""
+    container, status = observed.container, observed.status
+    if not task.HasField("health_rule") or container is None or not container.running:
+        return None
+    has_started = status.state >= TASK_STATE_STARTING
+    if container.healthy is not False or _is_ready(status) or not has_started:
+        return None
+    return max(status.since_ms, status.readiness_since_ms) + OVERDUE_MS
 
 
 def record_health(status: TaskStatus, observed: ObservedState, now_ms: int) -> None:
@@ -73,7 +86,7 @@ def _failing_check(
     task: Task,
     spec: ContainerSpec,
     container: Container,
-    status: TaskStatus,
+    observed: ObservedState,
     recorded: FailingCheck | None,
     now_ms: int,
 ) -> FailingCheck | None:
@@ -91,10 +104,12 @@ def _failing_check(
             command=describe_command(schedule, spec),
             interval_s=schedule.interval_s,
             is_from_image=not spec.health_check.test,
-            was_healthy=recorded is None and _has_started(container, status),
+            was_healthy=recorded is None and _has_started(container, observed.status),
         )
-        cannot_pass = container.has_check_error or check.digest in task.health_rule.failed_digests
-        if not container.unhealthy and (check.was_healthy or not cannot_pass):
+        is_overdue = container.run_id == observed.overdue_run_id
+        has_failed_before = check.digest in task.health_rule.failed_digests
+        may_not_pass = container.has_check_error or is_overdue or has_failed_before
+        if not container.unhealthy and (check.was_healthy or not may_not_pass):
             return None
     if container.unhealthy:
         check.since_ms = min(check.since_ms or now_ms, now_ms)  # the clock may have been set back

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from copy import deepcopy
 
 from swarmpy.core.container.offline_restart import runs_once
 from swarmpy.core.health.decision import is_being_replaced
-from swarmpy.core.model.service import desired_replicas, is_stateful, phase
+from swarmpy.core.model.service import is_restored, is_stateful, phase
 from swarmpy.core.model.slots import occupied_slots, oldest_first
 from swarmpy.core.model.task import has_passed_check, is_serving
 from swarmpy.core.network.task_names import are_peers, named_services
@@ -34,7 +35,8 @@ def initial_rule(service: Service, task: Task, tasks: Sequence[Task]) -> HealthR
             rule.replacements = other.health_rule.replacements + is_being_replaced(other)
     passed = list(filter(has_healthy_version, tasks))
     rule.version_was_healthy = any(_is_same_version(task, other) for other in passed)
-    previous = _predecessor(service, tasks)
+    accepted = (one for one in tasks if _is_accepted(service, one) and _is_same_version(task, one))
+    previous = next(accepted, None) or _predecessor(service, tasks)
     if rule.version_was_healthy or previous is None or not previous.health_rule.failed_digests:
         return rule
     if previous.spec_version == task.spec_version:
@@ -51,11 +53,19 @@ def has_healthy_version(task: Task) -> bool:
     return task.health_rule.version_was_healthy or has_passed_check(task)
 
 
+def _is_accepted(service: Service, task: Task) -> bool:
+    """Return whether a rollback may return to this task's version in spite of its check."""
+    has_served = task.status.started_at_ms and task.health_rule.is_waived
+    return bool(has_served) and is_restored(service)
+
+
 def _is_same_version(task: Task, other: Task) -> bool:
-    """A rollback gives an earlier spec a new version number."""
+    """A rollback or a restart gives the same spec a new version number."""
     if task.spec_version == other.spec_version:
         return True
-    return task.spec == other.spec and task.image_digests == other.image_digests
+    spec = deepcopy(other.spec)
+    spec.force_update = task.spec.force_update
+    return task.spec == spec and task.image_digests == other.image_digests
 
 
 def _has_same_checks(task: Task, other: Task) -> bool:
@@ -99,7 +109,7 @@ def dependency_ids(
 
     named = named_services(service.spec, siblings, stack)
     needed = declared(service) + [row for row in named if not leads_back(row)]
-    return sorted({row.id for row in needed if not runs_once(row) and desired_replicas(row) != 0})
+    return sorted({row.id for row in needed if not runs_once(row)})
 
 
 def may_fail_on_purpose(

@@ -8,7 +8,7 @@ keeps a task of the proven version for as long as an update or its tasks fail.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Sequence
 
 from swarmpy.core.model.canary import awaits_canary
 from swarmpy.core.model.pod import follows_kubernetes_rules
@@ -28,10 +28,7 @@ from swarmpy.core.orchestrator.task_factory import is_current, successor
 from swarmpy.core.status.fallback import assess
 from swarmpy.pb.objects_pb2 import (
     ROLLOUT_STATE_PAUSED,
-    ROLLOUT_STATE_ROLLING_BACK,
-    ROLLOUT_STATE_UPDATING,
     ImagePins,
-    Node,
     Service,
     Task,
 )
@@ -84,21 +81,6 @@ def version_to_start(service: Service, tasks: Sequence[Task]) -> tuple[Service, 
     if previous and not any(map(is_serving, tasks)) and not assess(service, tasks, {}).is_allowed:
         previous = None
     return previous or service, previous is not None
-
-
-def is_being_rolled_back(
-    service: Service, task: Task, tasks: Sequence[Task], nodes: Mapping[str, Node]
-) -> bool:
-    """Return whether the previous version is about to take over from a task that has failed."""
-    state = service.rollout.state
-    if not is_current(service, task):
-        return state == ROLLOUT_STATE_ROLLING_BACK
-    if state not in {ROLLOUT_STATE_UPDATING, ROLLOUT_STATE_PAUSED}:
-        return False
-    has_previous = 0 < service.proven_version < task.spec_version
-    if not has_previous or previous_task(service, tasks) is None:
-        return False
-    return assess(service, tasks, nodes).obstacle is None
 
 
 def replacement_for_deleted(service: Service, task: Task, tasks: Sequence[Task]) -> Task | None:

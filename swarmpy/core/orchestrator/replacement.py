@@ -50,7 +50,7 @@ from swarmpy.core.model.task import (
     since_ms,
     unhealthy_since_ms,
 )
-from swarmpy.core.orchestrator.previous_version import previous_version
+from swarmpy.core.orchestrator.previous_version import previous_task, previous_version
 from swarmpy.core.orchestrator.restart import BACKOFF_RESET_MS
 from swarmpy.core.orchestrator.stop_first import (
     HELD_FOR_DATA_MS,
@@ -68,7 +68,15 @@ from swarmpy.core.orchestrator.task_factory import (
 )
 from swarmpy.core.status.fallback import assess, may_still_write
 from swarmpy.core.update.progress import SHORT_MONITOR_MS
-from swarmpy.pb.objects_pb2 import ROLLOUT_STATE_PAUSED, Node, RolloutStatus, Service, Task
+from swarmpy.pb.objects_pb2 import (
+    ROLLOUT_STATE_PAUSED,
+    ROLLOUT_STATE_ROLLING_BACK,
+    ROLLOUT_STATE_UPDATING,
+    Node,
+    RolloutStatus,
+    Service,
+    Task,
+)
 from swarmpy.pb.types_pb2 import TASK_STATE_SHUTDOWN
 
 
@@ -113,12 +121,8 @@ def fall_back(
     if ended := _end_holds(service, tasks, nodes, now_ms):
         return batch_steps(ended)
     rollout = service.rollout
-    if rollout.state != ROLLOUT_STATE_PAUSED or service.removing or is_bare(service):
+    if not _may_fall_back(service, tasks, now_ms):
         return NO_ACTION
-    current = [task for task in tasks if is_current(service, task)]
-    has_worked = not rollout.has_crash_loop and any(_was_stable(task, now_ms) for task in current)
-    if has_worked or not rules_of(service.spec).reverts_failures:
-        return NO_ACTION  # an outage after the new version has worked has another cause
     up = (task for task in tasks if is_up(task, nodes.get(task.node_id)))
     is_down_now = all(fails_check(task) and is_current(service, task) for task in up)
     failing = [
@@ -141,6 +145,32 @@ def fall_back(
     if steps:
         steps[0] = (*steps[0], _takeover_event(service))
     return batch_steps((*steps, *start_previous(service, previous, unserved, tasks, nodes, now_ms)))
+
+
+def is_being_rolled_back(
+    service: Service, task: Task, tasks: Sequence[Task], nodes: Mapping[str, Node], now_ms: int
+) -> bool:
+    """Return whether the previous version is about to take over from a task that has failed."""
+    state = service.rollout.state
+    if not is_current(service, task):
+        return state == ROLLOUT_STATE_ROLLING_BACK
+    is_updating = state == ROLLOUT_STATE_UPDATING and not service.paused
+    if not (is_updating or _may_fall_back(service, tasks, now_ms)):
+        return False
+    has_previous = 0 < service.proven_version < task.spec_version
+    if not has_previous or previous_task(service, tasks) is None:
+        return False
+    return assess(service, tasks, nodes).obstacle is None
+
+
+def _may_fall_back(service: Service, tasks: Sequence[Task], now_ms: int) -> bool:
+    """An outage after the new version has worked has another cause."""
+    rollout = service.rollout
+    if rollout.state != ROLLOUT_STATE_PAUSED or service.removing or is_bare(service):
+        return False
+    current = (task for task in tasks if is_current(service, task))
+    has_worked = not rollout.has_crash_loop and any(_was_stable(task, now_ms) for task in current)
+    return rules_of(service.spec).reverts_failures and not has_worked
 
 
 def start_previous(

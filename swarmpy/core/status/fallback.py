@@ -17,12 +17,12 @@ from swarmpy.core.model.pod import follows_kubernetes_rules
 from swarmpy.core.model.service import awaits_health, is_current_version
 from swarmpy.core.model.slots import oldest_first
 from swarmpy.core.model.task import (
-    fails_check,
     is_being_stopped,
     is_serving,
     is_terminated,
     may_become_healthy,
     may_have_started,
+    unhealthy_since_ms,
 )
 from swarmpy.core.orchestrator.stop_first import may_be_running
 from swarmpy.core.status.replicas import Replicas
@@ -162,15 +162,24 @@ def stays_down(replicas: Replicas) -> Finding | None:
 def keeps_running(replicas: Replicas) -> Finding | None:
     """Return the finding for a failed version that is left running, since no other one can."""
     service = replicas.service
-    tasks = [x for x in replicas.tasks if may_become_healthy(x) and is_current_version(service, x)]
+    tasks = [x for x in replicas.tasks if _may_be_starting(x) and is_current_version(service, x)]
     is_awaited = tasks and awaits_health(service)
     if is_awaited and (changes := assess(service, replicas.all_tasks, replicas.nodes).obstacle):
         reason = f"it may have changed its data: {describe_changes(changes)}"
-    elif any(map(fails_check, tasks)) and service.proven_version in {0, service.spec_version}:
+    elif any(map(unhealthy_since_ms, tasks)) and service.proven_version in {
+        0,
+        service.spec_version,
+    }:
         reason = "there is no previous version"
     else:
         return None
     return KEEPS_RUNNING(service.spec.name, reason=reason)
+
+
+def _may_be_starting(task: Task) -> bool:
+    """A database that imports does not listen, and looks like a worker whose check is ignored."""
+    is_silent = is_serving(task) and task.status.failing_checks and not task.status.listening.found
+    return may_become_healthy(task) or bool(is_silent and writes_data(task))
 
 
 def aftermath(replicas: Replicas) -> Finding | None:

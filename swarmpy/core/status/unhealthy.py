@@ -51,9 +51,11 @@ def _remedy(task: Task) -> str:
     name, check = task.service_name, task.status.failing_checks[0]
     logs = f"see swarmpy service logs {name}"
     if check.was_healthy:
-        return f"{logs}; if it hangs: swarmpy service restart {name}"
+        return (
+            f"{logs}; if it hangs although all that it needs works: swarmpy service restart {name}"
+        )
     wait = f"{logs}, and wait if it is still importing or recovering"
     if task.health_rule.version_was_healthy:
-        return f"{wait}; otherwise: swarmpy service restart {name}"
+        return f"{wait}; if not, and all that it needs works: swarmpy service restart {name}"
     verb = "override" if check.is_from_image else "correct"
     return f"{wait}; if it works, {verb} healthcheck.test or set healthcheck.disable, and deploy"

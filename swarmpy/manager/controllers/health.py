@@ -26,7 +26,7 @@ from swarmpy.core.model.task import (
     should_run,
     unhealthy_since_ms,
 )
-from swarmpy.core.orchestrator.previous_version import is_being_rolled_back
+from swarmpy.core.orchestrator.replacement import is_being_rolled_back
 from swarmpy.core.stack.retirement import takes_requests
 from swarmpy.core.update.verdict import start_of
 from swarmpy.ids import IdSource
@@ -99,7 +99,7 @@ class HealthController(Controller):
                 replicas_of,
                 now_ms,
                 can_restart=_can_restart(view, task),
-                is_held=_is_held(view, service, task),
+                is_held=_is_held(view, service, task, now_ms),
             )
             if rule != view.tasks.get(task.id).health_rule:
                 steps.append((SetHealthRule(task.id, rule),))
@@ -154,12 +154,12 @@ def _is_deployed_again(view: View, service: Service, task: Task) -> bool:
     return 0 < unhealthy_since_ms(task) < start_of(revision)
 
 
-def _is_held(view: View, service: Service, task: Task) -> bool:
+def _is_held(view: View, service: Service, task: Task, now_ms: int) -> bool:
     """Return whether the requests of an unhealthy task are left to the version before it."""
     if is_ready(task) or not fails_check(task):
         return False
     tasks = tasks_of(view, service)
-    if is_being_rolled_back(service, task, tasks, nodes_of(view, tasks)):
+    if is_being_rolled_back(service, task, tasks, nodes_of(view, tasks), now_ms):
         return True
     routes = view.routes.by("stack_id", service.stack_id)
     for old in view.services.by("retiring_in", service.stack_id):
