@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from contextlib import AsyncExitStack
+from contextlib import AsyncExitStack, closing
 
 import pytest
 
@@ -12,13 +12,19 @@ from swarmpy.core.network.routing import Endpoint, Listener, RoutingTable
 from swarmpy.dataplane.ipvs import IpvsRouter
 from swarmpy.dataplane.ipvs.chains import CHAIN
 from swarmpy.dataplane.ipvs.kernel import IpvsKernel, check_ipvs
+from swarmpy.dataplane.netlink import NETFILTER, Netlink
+from swarmpy.dataplane.nftables.desired import Rules
+from swarmpy.dataplane.nftables.fingerprint import generation
+from swarmpy.dataplane.overlay.namespace import inside
 from swarmpy.testing.conformance import data_plane
 from swarmpy.testing.conformance.data_plane import PROMISES, VIRTUAL_PROMISES, Stage, published
 from tests.dataplane import stages, test_hold, test_resets
+from tests.dataplane.namespaces import run
 from tests.dataplane.nftables.test_firewall import check_user_rules
 from tests.dataplane.overlay.test_task_ports import check_published_port, two_nodes
 from tests.dataplane.stages import NODE, OTHER
 from tests.guest import SCTP_CHECKS
+from tests.netns_host import host_namespace
 
 
 async def remote_tasks_and_host_processes_are_reached(stage: Stage, protocol: str) -> None:
@@ -93,3 +99,24 @@ async def test_ipvs_holds_connections() -> None:
 async def test_ipvs_clients_of_a_lost_task_are_reset() -> None:
     async with stages.kernel_stage(IpvsRouter) as stage:
         await test_resets.check_resets(stage)
+
+
+@pytest.mark.timeout(600)
+@pytest.mark.long
+def test_a_repair_writes_iptables_rules_only_after_a_change() -> None:
+    with (
+        host_namespace() as host,
+        inside(host),
+        closing(IpvsKernel()) as kernel,
+        closing(Netlink(NETFILTER)) as netfilter,
+    ):
+        kernel.write(Rules(virtual={stages.VIRTUAL: ("10.5.0.1",)}))
+        kernel.repair()
+        written = run("iptables", "-t", "nat", "-S")
+        before = generation(netfilter)
+        kernel.repair()
+        assert generation(netfilter) == before
+        for _ in range(2):
+            run("iptables", "-t", "nat", "-F")
+            kernel.repair()
+            assert run("iptables", "-t", "nat", "-S") == written

@@ -68,6 +68,9 @@ class IpvsKernel:
         self._scheduler = scheduler
         self._applied: Rules | None = None
         self._changed = ChangedEntries()
+        self._firewall_check = firewall.RepeatedCheck(self._repair_firewall, self._netfilter)
+        self._verified_listing: str | None = None
+        """The host's iptables rules when a repair last changed nothing."""
         sysctls.restore(sysctls.IPVS)
 
     @property
@@ -77,6 +80,7 @@ class IpvsKernel:
     def write(self, rules: Rules) -> None:
         """Apply the rules, except for network policies. Raises Unavailable or OSError."""
         before, self._applied = self._applied, None
+        self._verified_listing = None
         if before is None:
             _open_firewall()
         if before is not None and before.held - rules.held:
@@ -101,10 +105,10 @@ class IpvsKernel:
         """Restore missing services and delete drained destinations. Raises as `write`."""
         if self._applied is None:
             return False
-        _open_firewall()
+        self._firewall_check.run()
         sysctls.restore(sysctls.IPVS)
         self.settle()
-        return self._apply(self._applied)
+        return self._write_services(self._applied)
 
     def remove(self) -> None:
         """Remove all of SwarmPy's services, routes and rules. Raises as `write`."""
@@ -126,15 +130,29 @@ class IpvsKernel:
         self._routes.close()
         self._netfilter.close()
 
+    def _repair_firewall(self) -> bool:
+        """Return whether the iptables rules are known to be correct. If not, write them again."""
+        assert self._applied is not None
+        listing = _list_firewall()
+        if listing == self._verified_listing:
+            return True
+        _open_firewall()
+        self._write_chains(self._applied)
+        _add_jumps()
+        self._verified_listing = listing if listing == _list_firewall() else None
+        return False
+
     def _write_chains(self, rules: Rules) -> None:
         user_chain = firewall.USER_CHAIN if firewall.has_user_chain() else ""
         firewall.restore(chains(rules, user_chain, self._published_address))
 
-    def _apply(self, rules: Rules) -> bool:
-        """Apply the rules, and return whether anything had to be added."""
+    def _apply(self, rules: Rules) -> None:
         self._write_chains(rules)
-        for table, chain in ENTRIES:
-            firewall.add(table, chain, "-j", CHAIN, first=True)
+        _add_jumps()
+        self._write_services(rules)
+
+    def _write_services(self, rules: Rules) -> bool:
+        """Apply the services and routes, and return whether anything had to be added."""
         routed, virtual = self._routes.installed(), {vip.address for vip in rules.virtual}
         services = desired_services(rules, self._addresses(), self._scheduler)
         todo = list(steps(self._list_services(), services))
@@ -203,6 +221,15 @@ def _open_firewall() -> None:
     for rule in FIREWALL:
         firewall.add(*rule)
     firewall.ensure_accept_rule()
+
+
+def _add_jumps() -> None:
+    for table, chain in ENTRIES:
+        firewall.add(table, chain, "-j", CHAIN, first=True)
+
+
+def _list_firewall() -> str:
+    return "".join(map(firewall.list_rules, sorted({table for table, _ in ENTRIES})))
 
 
 def _service(key: ServiceKey, scheduler: str = "") -> Any:

@@ -109,6 +109,14 @@ def placement(listing: str) -> str:
     return "\n".join(["*filter", *deletions, f"-I {FORWARD} {index + 1} {ours}", "COMMIT", ""])
 
 
+def list_rules(table: str) -> str:
+    """Return the chains and rules of a table. Raises Unavailable."""
+    listing = _output("iptables", "-t", table, "-S")
+    if listing is None:
+        raise Unavailable(f"iptables cannot list the table {table}", remedy="install iptables")
+    return listing
+
+
 def has_user_chain() -> bool:
     """Return whether Docker's chain for the administrator's rules exists."""
     return _iptables("-S", USER_CHAIN)
