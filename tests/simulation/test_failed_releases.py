@@ -156,3 +156,19 @@ async def test_a_bad_update_that_a_stop_interrupts_is_undone(client, swarm, as_a
     await swarm.run_for(30)
     assert (serving(swarm), await history(client)) == (["web:1"] * 2, ["succeeded", "failed"])
     assert after_s == 1 or runs(swarm, "web:2")[-1].id == last
+
+
+@simulated
+async def test_a_service_that_moves_to_the_hosts_network_finds_its_port_free(client, swarm):
+    def open_ports():
+        return len(swarm.hosts["m1"].data_plane.tables[-1].endpoints)
+
+    await release(client, site(app(1)))
+    stack = site(app(2, start_s=5, life_s=0.1), network="shop_host")
+    stack.networks[0].driver = "host"
+    stack.services[0].ClearField("endpoint")
+    await begin(client, stack)
+    await swarm.run_for(2)
+    assert open_ports() == 0
+    await swarm.run_for(20)
+    assert (serving(swarm), open_ports()) == (["web:1"], 1)

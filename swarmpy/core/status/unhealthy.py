@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from swarmpy.core.health.decision import replacement_wait_ms
 from swarmpy.core.model.events import describe_failing_check, format_ms_as_seconds, task_name
 from swarmpy.core.model.node import can_replace_tasks, is_down
+from swarmpy.core.model.service import awaits_health
 from swarmpy.core.model.task import is_live, is_ready, is_up, unhealthy_since_ms
 from swarmpy.core.status.problem import Problem
 from swarmpy.core.status.replicas import Replicas
@@ -25,7 +26,8 @@ def unhealthy_problems(replicas: Replicas) -> Iterator[Problem]:
     if not failing:
         return
     task = max(failing, key=lambda one: bool(unhealthy_since_ms(one)))
-    may_be_wrong = is_up(task, None) and not task.health_rule.version_was_healthy
+    is_regression = task.health_rule.version_was_healthy or awaits_health(replicas.service)
+    may_be_wrong = is_up(task, None) and not is_regression
     severity = SEVERITY_WARNING if replicas.ready or may_be_wrong else SEVERITY_CRITICAL
     others = f" and {len(failing) - 1} more" if len(failing) > 1 else ""
     traffic = "and gets traffic" if is_ready(task) else "without traffic"

@@ -76,8 +76,8 @@ REASONS: Final = {one.code: one for one in (
         "down, or waits for a service that has a problem; or a replica has been missing for 2 "
         "minutes.", stage_of="TasksFailing"),
     Reason("Unhealthy", "by replicas", "A task [keeps running](../guides/health-checks.md) "
-        "with a failing health check. It is only a warning if the task gets traffic and its "
-        "version has never passed the check.", stage_of="TasksFailing"),
+        "with a failing health check. It is only a warning if the task gets traffic, its "
+        "version has never passed the check, and no update waits for it.", stage_of="TasksFailing"),
     Reason("SlowStart", "warning", "A service that takes requests has had no ready replica for "
         "40 s. It is neither a notification nor a metric."),
     Reason("ProxyOnOtherNode", "warning", "A service runs apart from [the proxy that reads its "

@@ -161,7 +161,10 @@ class Deferral:
             warn(rollout.REMOVAL_PENDING(self._spec.name, items=", ".join(left)))
 
     def _retiring_ports(self, old: Service) -> list[PortConfig]:
-        """A port closes at once if the file publishes its number in another mode or elsewhere."""
+        """A port closes at once if the file publishes its number in another mode or elsewhere.
+
+        It also does if its service moves to the host's network, where it binds the port itself.
+        """
         new = self._tx.services.find(old.id) or old
         held = filter(is_cluster_wide, (*old.ports, *old.retiring_ports))
         if new.spec.endpoint == old.spec.endpoint and not old.retiring_ports:
@@ -170,6 +173,8 @@ class Deferral:
         wanted = [port for one in endpoints for port in (*one.ports, *one.loopback_ports)]
         kept: list[PortConfig] = []
         for port in dropped_ports(held, new.spec.endpoint.ports):
+            if port.published and self._is_on_host_network(new):
+                continue
             is_in_the_way = port.published and any(
                 (one.protocol, one.published) == (port.protocol, port.published)
                 and (one.mode, one.address) != (port.mode, port.address)
@@ -178,6 +183,12 @@ class Deferral:
             if not (is_in_the_way or port in kept):
                 kept.append(port)
         return kept
+
+    def _is_on_host_network(self, service: Service) -> bool:
+        names = networks_of([service.spec])
+        stored = (row.spec for name in names for row in self._view.networks.by("name", name))
+        networks = (*self._spec.networks, *stored)
+        return any(network.name in names and network.driver == "host" for network in networks)
 
     def _retire(self, old: Service, declared: Sequence[Service]) -> None:
         state = Retirement()
