@@ -48,6 +48,8 @@ class HealthIncident:
         yield from self._next_event()
         yield self._release()
         yield self._release(flaw="")
+        if self._rng.random() < 0.5:
+            yield Step("rollback", wait_s=45)
         yield Step("wait", wait_s=30)
 
     def _never_healthy(self) -> Iterator[Step]:

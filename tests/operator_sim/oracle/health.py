@@ -63,7 +63,16 @@ def violations(history: History) -> Iterator[Violation]:
         {one.name for x in history.files for one in x.active if one.has_short_check}
     ):
         tasks = _tasks_of(history, name)
-        checks = (_stops, _hangs, _traffic, _status, _early_dependents, _deployments, _recoveries)
+        checks = (
+            _stops,
+            _hangs,
+            _traffic,
+            _status,
+            _early_dependents,
+            _deployments,
+            _rollbacks,
+            _recoveries,
+        )
         for check in checks if tasks else ():
             yield from itertools.islice(check(history, tasks), 1)
 
@@ -78,7 +87,17 @@ def may_return(history: History, service: Service, at_s: float) -> bool:
     On shared data, the writes of another replica cannot be told from its own.
     """
     converts_data = has_data(service) and (service.replicas > 1 or not service.only_reads)
-    return not converts_data and _had_good_version(history, service, at_s)
+    if converts_data or _was_accepted(history, service, at_s):
+        return False
+    return _had_good_version(history, service, at_s)
+
+
+def _was_accepted(history: History, service: Service, at_s: float) -> bool:
+    """Return whether a deployment has ignored its wrong check, which `_deployments` judges."""
+    deployments = (x for x in history.periods if x.step.action == "deploy" and x.ended_s <= at_s)
+    return service.flaw == "wrong-check" and any(
+        period.command.exit_code == 0 and service in period.file.services for period in deployments
+    )
 
 
 def _had_good_version(history: History, service: Service, at_s: float) -> bool:
@@ -263,6 +282,21 @@ def _deployments(history: History, tasks: list[Checked]) -> Iterator[Violation]:
         elif period.command.exit_code:
             text = "failed its deployment by a check that the previous version never passed"
             yield new.violation(2, "false-failure", period.command.ended_s, text)
+
+
+def _rollbacks(history: History, tasks: list[Checked]) -> Iterator[Violation]:
+    """A rollback's target has succeeded, so a check that was ignored then must not fail it."""
+    for period in history.periods:
+        if period.step.action != "rollback" or not history.is_undisturbed(period):
+            continue
+        command = period.command
+        started = (x for x in tasks if period.started_s < x.task.started_s < command.ended_s)
+        new = next(started, None)
+        if new is None or new.service.flaw != "wrong-check":
+            continue
+        history.cases["judged: rollbacks to a wrong check"] += 1
+        if command.exit_code:
+            yield new.violation(2, "false-failure", command.ended_s, "failed a rollback")
 
 
 def _is_judged(history: History, period: Period) -> bool:
