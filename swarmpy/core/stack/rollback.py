@@ -325,6 +325,8 @@ class Rollback:
             is_new = is_new and not dependency_wait(service)
             text = "the new version" if is_new else "the previous version"
             text = text if serving or is_done else "no ready task"
+            if not (serving or is_done) and any(map(may_become_healthy, self._new_tasks(service))):
+                text = "no healthy task"  # it may be about to get the traffic
             because = entry.kept_because and f" ({entry.kept_because})"
             if entry.kept_because or not is_done:
                 groups.setdefault(text, []).append(entry.name + because)
