@@ -20,6 +20,7 @@ from swarmpy.agent.images.lazy import PushedImages
 from swarmpy.agent.logs import LogSource, local_logs
 from swarmpy.agent.network.diagnostics import ConnectivityChecker
 from swarmpy.agent.network.dns import DnsSync
+from swarmpy.agent.network.dns_monitor import DnsMonitor
 from swarmpy.agent.network.gossip_sync import GossipSync
 from swarmpy.agent.network.http_routes import HttpRoutes
 from swarmpy.agent.network.listeners import NodeListeners
@@ -416,7 +417,7 @@ class Agent:
             group.create_task(gossip_sync.run(), name="gossip sync")
             if dns is not None:
                 group.create_task(dns.run(), name="dns")
-                group.create_task(self._monitor_vips(context, routes, dns), name="VIP monitor")
+                group.create_task(self._probe_services(context, routes, dns), name="probes")
             if components.paths is not None:
                 group.create_task(components.paths.run(), name="path monitor")
             if self.transfer_port is not None:
@@ -465,14 +466,19 @@ class Agent:
             routes.on_installed = resets.set_services
             await resets.run()
 
-    async def _monitor_vips(self, context: RunnerContext, routes: RouteSync, dns: DnsSync) -> None:
+    async def _probe_services(
+        self, context: RunnerContext, routes: RouteSync, dns: DnsSync
+    ) -> None:
         if prober := self.connectivity_prober:
             networks = context.dependencies.networks
-            monitor = VipMonitor(
+            vips = VipMonitor(
                 self.node_id, prober, self.membership, dns, networks, routes.guards, self.clock
             )
-            self.fault_sources.append(monitor.faults)
-            await monitor.run()
+            names = DnsMonitor(prober, dns, networks, routes.guards, self.clock)
+            self.fault_sources += (vips.faults, names.faults)
+            async with TaskGroup() as group:
+                group.create_task(vips.run())
+                group.create_task(names.run())
 
     async def _report_serving(self, routes: RouteSync) -> None:
         await routes.wait_until_serving()

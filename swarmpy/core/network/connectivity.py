@@ -28,6 +28,7 @@ NAMES: Final = "names"
 VIRTUAL: Final = "virtual"
 PUBLISHED: Final = "published"
 VIRTUAL_IP_UNREACHABLE: Final = "VirtualIpUnreachable"
+DNS_UNREACHABLE: Final = "DnsUnreachable"
 DNS_PORT: Final = 53
 DISCARD_PORT: Final = 9
 """The discard port, which is normally closed: a refusal proves that the task is reachable.
@@ -123,6 +124,13 @@ def plan_checks(state: NodeNetworkState) -> tuple[list[ConnectivityCheck], list[
     }
     checks = [*_dns_checks(state, sampled), *virtual[:CHECKS_MAX], *published[:CHECKS_MAX]]
     return checks, [f"{count} more {label}" for label, count in skipped.items() if count > 0]
+
+
+def plan_dns_probe(state: NodeNetworkState) -> ConnectivityCheck | None:
+    """Return one DNS check, from a container that no network policy restricts."""
+    sources = _sources(state).items()
+    free = {key: one for key, one in sources if one.address not in state.limited_addresses}
+    return next(_dns_checks(state, free), None)
 
 
 def plan_vip_probes(state: NodeNetworkState, node_id: str) -> dict[str, VipProbe]:

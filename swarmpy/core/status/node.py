@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 from swarmpy.core.model.events import format_utc_time, node_name, removal_commands
 from swarmpy.core.model.node import ENGINE_REMEDY, is_down, is_drained, is_incompatible
-from swarmpy.core.network.connectivity import VIRTUAL_IP_UNREACHABLE
+from swarmpy.core.network.connectivity import DNS_UNREACHABLE, VIRTUAL_IP_UNREACHABLE
 from swarmpy.core.network.node_problems import address_problems, closed_port_problems
 from swarmpy.core.status.problem import Problem
 from swarmpy.pb.monitoring_pb2 import SEVERITY_CRITICAL, SEVERITY_WARNING
@@ -45,7 +45,10 @@ def _reported_problems(node: Node) -> Iterator[Problem]:
     if status.engine_silence:
         yield Problem(SEVERITY_CRITICAL, "EngineUnavailable", status.engine_silence, ENGINE_REMEDY)
     for fault in (one for one in status.faults if not one.peer):
-        is_critical = fault.blocks_tasks or fault.reason == VIRTUAL_IP_UNREACHABLE
+        is_critical = fault.blocks_tasks or fault.reason in {
+            VIRTUAL_IP_UNREACHABLE,
+            DNS_UNREACHABLE,
+        }
         severity = SEVERITY_CRITICAL if is_critical else SEVERITY_WARNING
         yield Problem(severity, fault.reason, fault.cause, fault.remedy)
     if status.disk_pressure:

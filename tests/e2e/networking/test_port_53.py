@@ -217,3 +217,19 @@ def test_systemd_resolved_is_named_with_its_remedy(site, tmp_path):
     os.kill(int(site.host.exec("pgrep", "-f", f"^{program}")), signal.SIGTERM)
     site.check_both_servers()
     site.until_healthy()
+
+
+def test_status_names_a_firewall_that_drops_the_queries_of_containers(site):
+    site.start()
+    chain = "type filter hook input priority 0; policy drop; iif {lo, eth0} accept;"
+    site.host.exec("nft", f"table inet strict {{ chain input {{ {chain} }}; }}")
+    until(lambda: "DnsUnreachable" in site.swarmpy("status", check=False).stdout, 120, "reported")
+    site.host.exec("nft", "delete table inet strict")
+    site.until_healthy()
+
+
+def test_dnsmasq_moves_from_a_published_port_to_the_hosts_network(site):
+    site.start()
+    for form in ("published", "host-network"):
+        site.deploy_dnsmasq(form)
+        site.check_both_servers()

@@ -50,6 +50,8 @@ REASONS: Final = {one.code: one for one in (
     Reason("VirtualIpUnreachable", "critical", "A node's containers reach a service's tasks on "
         "other nodes directly, but not through its virtual IP. See [broken "
         "paths](../operations/troubleshooting.md#broken-paths)."),
+    Reason("DnsUnreachable", "critical", "A node's containers get no answer from its DNS server, "
+        "usually because of a [firewall](../operations/ports.md#firewall-rules)."),
     Reason("PoliciesNotEnforced", "warning", "A network policy selects a task on a node that "
         "[cannot enforce it](../guides/network-policies.md#nodes-that-cannot-enforce-policies)."),
     Reason("HostNotFiltered", "warning", "A node cannot write nftables rules, so its [VXLAN "
