@@ -30,7 +30,7 @@ NEUTRAL_OPTIONS = (
 )
 """The options that select no tests."""
 IN_JOURNEYS = {"backups", "compose", "data"}
-TOO_SLOW = {"platforms", "manual"}
+TOO_SLOW = {"platforms", "manual", "two_nodes"}
 """Their shortest test takes minutes, for an emulator or for an installation over SSH."""
 TIERS = tiers(first_seed=5000)
 

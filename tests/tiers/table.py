@@ -11,6 +11,7 @@ from tests.tiers.stage import ROOT, Access, Pytest, Stage, cores
 NEWER_PYTHONS = ("3.14", "3.15")
 JOURNEYS = "tests/journeys/test_journeys.py"
 APPLICATIONS = "tests/journeys/applications/test_applications.py"
+TWO_NODES = "tests/e2e/two_nodes"
 LOOPBACK_SWARM = (
     "tests/e2e/workloads/test_quickstart.py::test_hello_process_runs_as_processes_without_an_engine"
 )
@@ -183,11 +184,17 @@ def _other_shards() -> Iterator[Stage]:
     yield _kernel("all-kernel", "")
     yield _journeys("all-journeys", "", JOURNEYS)
     yield _journeys("applications", "", APPLICATIONS)
+    yield Stage(
+        "two-nodes",
+        "two nodes with nftables, IPVS and one of each, in a QEMU guest",
+        (Pytest((TWO_NODES,)),),
+        needs=(*HOSTS, "qemu-system-x86_64", "cc"),
+    )
 
 
 def _end_to_end_shards() -> Iterator[Stage]:
     areas: dict[str, list[str]] = {}
-    for file in files_in("tests/e2e"):
+    for file in sorted(set(files_in("tests/e2e")) - set(files_in(TWO_NODES))):
         area = file.split("/")[2].removeprefix("test_").removesuffix(".py")
         areas.setdefault(area, []).append(file)
     for area, files in areas.items():

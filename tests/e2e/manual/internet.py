@@ -59,6 +59,7 @@ RUN echo '#!/bin/sh' >/bin/pip && busybox chmod +x /bin/pip
 ENV PYTHONPATH=/packages
 """
 """It already has psycopg, so its pip does nothing."""
+BASE_IMAGES = {"python:3-alpine": PYTHON, "postgres:17": POSTGRES}
 
 
 @dataclass(frozen=True)
@@ -99,19 +100,25 @@ def internet(directory: Path, site_address: str):
 
 
 def publish_images(host: Host, directory: Path) -> None:
-    """Build the example's base images from local packages, and push them to the local registry."""
+    """Build the example's base images, and push them to the local registry."""
+    assert host.exec("getent", "hosts", "registry-1.docker.io").split()[0] == f"{NET}.1"
+    build_base_images(host.docker, directory)
+    for image in BASE_IMAGES:
+        host.docker("push", image)
+
+
+def build_base_images(docker, directory: Path) -> None:
+    """Build the example's base images from local packages. `docker` runs a command of that CLI."""
     packages = os.environ.get("SWARMPY_TEST_JOURNEY_PACKAGES") or pytest.skip(
         "psycopg is not installed: run scripts/test --ci as root"
     )
-    assert host.exec("getent", "hosts", "registry-1.docker.io").split()[0] == f"{NET}.1"
     write_python(directory / "python", Path(packages))
     postgres_image.write_root_filesystem(directory / "postgres.tar")
     (context := directory / "context").mkdir()
-    for image, dockerfile in (("python:3-alpine", PYTHON), ("postgres:17", POSTGRES)):
-        host.docker("import", f"{directory}/{image.partition(':')[0]}.tar", "base")
+    for image, dockerfile in BASE_IMAGES.items():
+        docker("import", f"{directory}/{image.partition(':')[0]}.tar", "base")
         (context / "Dockerfile").write_text(dockerfile)
-        host.docker("build", "--network=none", "-t", image, str(context))
-        host.docker("push", image)
+        docker("build", "--network=none", "-t", image, str(context))
 
 
 @contextmanager
