@@ -174,6 +174,8 @@ def test_the_shop_example_serves_on_two_ipvs_nodes(guest, nodes, files):
     try:
         n1.swarmpy(f"{DEPLOY} -c /srv/shop/compose.yaml -c /srv/shop/placement.yaml shop")
         for count, node in enumerate(nodes, 1):
+            # The deployment does not wait for the nodes' rules, which are slow under emulation.
+            guest.run(f"{CURL} --retry 10 --retry-delay 1 --retry-connrefused {node.address}:8000")
             assert guest.run(f"{CURL} -X POST {node.address}:8000") == "Thank you!"
             assert guest.run(f"{CURL} {node.address}:8000") == f"Welcome! Orders: {count}"
         assert f" {5432:04X} " in n1.run("cat /proc/net/ip_vs_conn"), "IPVS carries the queries"
