@@ -39,5 +39,7 @@ def plain(spec: ServiceSpec) -> ServiceSpec:
 def test_services_equal_those_of_docker_stack_deploy() -> None:
     said = services_of_docker(FILE, "shop", ENVIRONMENT)
     theirs = {one["Name"]: plain(service_of(one)) for one in said}
+    for spec in theirs.values():
+        spec.replace_unhealthy.SetInParent()  # only Docker Swarm replaces such tasks at once
     ours = load_stack([FILE], name="shop", environment=ENVIRONMENT).spec.services
     assert {one.name: plain(one) for one in ours} == theirs

@@ -150,7 +150,7 @@ async def test_a_restarted_daemon_knows_the_changes(client, swarm, event, conver
 
 
 def test_the_operator_notices_an_old_version_on_converted_data(monkeypatch):
-    monkeypatch.setattr(fallback, "_writes_data", lambda _task: False)
+    monkeypatch.setattr(fallback, "writes_data", lambda _task: False)
     good = Service("web", published=8080, mounts=(Mount("/mnt/data", "data"),))
     steps = (Step("deploy", file=File((one,))) for one in (good, replace(good, flaw="crash")))
     run = simulate(with_versions(Scenario(tuple(steps))))
