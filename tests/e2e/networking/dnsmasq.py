@@ -1,8 +1,13 @@
-"""Compose services that run this machine's dnsmasq on port 53 of a test host."""
+"""Runs this machine's dnsmasq on port 53 of a test host, and queries it."""
 
 from pathlib import Path
 
+import dns.exception
+import dns.message
+import dns.query
 import pytest
+
+from swarmpy.dataplane.overlay.namespace import inside
 
 LAN_NAME, LAN_ADDRESS = "printer.lan", "192.0.2.9"
 DNSMASQ = [
@@ -20,14 +25,22 @@ FORMS = {
     "host-network": {"network_mode": "host"},
     "host-mode": {"ports": [HOST_PORT, {**HOST_PORT, "protocol": "udp"}]},
 }
-ENGINE_RESOLVER = "127.0.0.11"
-PID_AND_ADDRESS = "{{.State.Pid}} {{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}"
-LAST_RELEASE_ON_PORT_53 = "0.5.0"
 
 needs_dnsmasq = pytest.mark.skipif(
     not all(Path("/usr/sbin", name).exists() for name in ("dnsmasq", "ufw")),
     reason="needs dnsmasq and ufw",
 )
+
+
+def resolves(namespace, server, name, expected):
+    """Return whether a server gives this address by both UDP and TCP."""
+    query = dns.message.make_query(name, "A")
+    try:
+        with inside(namespace):
+            responses = [ask(query, server, timeout=3) for ask in (dns.query.udp, dns.query.tcp)]
+    except (OSError, EOFError, dns.exception.DNSException):
+        return False
+    return all([str(rrset[0]) for rrset in one.answer] == [expected] for one in responses)
 
 
 def dnsmasq_service(form):

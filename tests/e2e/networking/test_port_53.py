@@ -5,40 +5,27 @@ import os
 import shutil
 import signal
 
-import dns.exception
-import dns.message
-import dns.query
 import pytest
 
-from swarmpy.dataplane.overlay.namespace import inside
 from tests.e2e.cluster import kill_traffic, until
 from tests.e2e.hosts import FABRIC_FILE, run_detached
 from tests.e2e.networking.dnsmasq import (
     DNSMASQ,
-    ENGINE_RESOLVER,
     FORMS,
     LAN_ADDRESS,
     LAN_NAME,
-    LAST_RELEASE_ON_PORT_53,
-    PID_AND_ADDRESS,
     WEB,
     dnsmasq_service,
     needs_dnsmasq,
+    resolves,
 )
 from tests.release.mixed_cluster import WAIT_S, MixedCluster, containers
 
 pytestmark = [pytest.mark.hosts, pytest.mark.timeout(600), needs_dnsmasq]
 
-
-def resolves(namespace, server, name, expected):
-    """Return whether a server gives this address by both UDP and TCP."""
-    query = dns.message.make_query(name, "A")
-    try:
-        with inside(namespace):
-            responses = [ask(query, server, timeout=3) for ask in (dns.query.udp, dns.query.tcp)]
-    except (OSError, EOFError, dns.exception.DNSException):
-        return False
-    return all([str(rrset[0]) for rrset in one.answer] == [expected] for one in responses)
+ENGINE_RESOLVER = "127.0.0.11"
+PID_AND_ADDRESS = "{{.State.Pid}} {{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}"
+LAST_RELEASE_ON_PORT_53 = "0.5.0"
 
 
 class Site:
