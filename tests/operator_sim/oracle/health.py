@@ -96,7 +96,8 @@ def _was_accepted(history: History, service: Service, at_s: float) -> bool:
     """Return whether a deployment has ignored its wrong check, which `_deployments` judges."""
     deployments = (x for x in history.periods if x.step.action == "deploy" and x.ended_s <= at_s)
     return service.flaw == "wrong-check" and any(
-        period.command.exit_code == 0 and service in period.file.services for period in deployments
+        period.file and service in period.file.services and period.command.exit_code == 0
+        for period in deployments
     )
 
 
