@@ -10,6 +10,7 @@ write
 [ -z "$NEEDS" ] || [ -e "$NEEDS" ] || exit 1
 [ "$EXIT_AFTER_S" != 0 ] || exit "${EXIT_CODE:-0}"
 echo "$id" | tee /tmp/health >/tmp/index.html
+[ "$NO_PREFIX" ] || ln -sfn . /tmp/api
 [ -z "$FAILS_CHECK" ] || rm /tmp/health
 if [ "$STATUS" ]; then
   rm /tmp/index.html; mkdir -p /tmp/cgi-bin

@@ -37,6 +37,7 @@ def command_line(step: Step, index: int, node: str, directory: str) -> list[str]
         "scale": ("service", "scale", *TIMEOUT, f"{name}={step.number}"),
         "stack-stop": ("stack", "stop", *TIMEOUT, stack, *step.name.split()),
         "stack-start": ("stack", "start", *TIMEOUT, stack, *step.name.split()),
+        "stack-restart": ("stack", "restart", *TIMEOUT, stack),
         "suspend": ("cronjob", "suspend", name),
         "remove": ("stack", "rm", *TIMEOUT, stack),
         "remove-volumes": ("stack", "rm", "--volumes", *TIMEOUT, stack),

@@ -9,6 +9,8 @@ import yaml
 from tests.operator_sim.scenario import (
     CODE_PATH,
     CRASH_AFTER_S,
+    PREFIX,
+    PRIVATE_RANGES,
     READY_PATH,
     SEEDED_PATH,
     SHARED_VOLUME,
@@ -86,7 +88,6 @@ def _service(service: Service, migrations: list[str]) -> dict:
     awaited = {name: {"condition": "service_completed_successfully"} for name in migrations}
     if service.awaits:
         awaited[service.awaits] = {"condition": "service_healthy"}
-    route = _given(host=service.host, path=service.path, port=service.target_port)
     return {
         "restart": "always" if is_server else None,
         "environment": _environment(service),
@@ -98,8 +99,18 @@ def _service(service: Service, migrations: list[str]) -> dict:
         "mem_reservation": "640g" if service.flaw == "too-big" else None,
         "deploy": _deploy(service),
         "x-cron": "* * * * *" if service.role == "cron" else None,
-        "x-swarmpy": {"ingress": route} if service.host else None,
+        "x-swarmpy": {"ingress": _route(service)} if service.host else None,
     } | ({"restart": "no"} if service.role == "migration" else {})
+
+
+def _route(service: Service) -> dict:
+    return _given(
+        host=service.host,
+        path=service.path,
+        port=service.target_port,
+        strip_prefix=PREFIX if service.strips_prefix else None,
+        allow=list(PRIVATE_RANGES) if service.is_restricted else None,
+    )
 
 
 def _environment(service: Service) -> dict:
@@ -113,6 +124,8 @@ def _environment(service: Service) -> dict:
     variables |= FLAW_VARIABLES.get(service.flaw, {})
     if service.only_reads:
         variables["ONLY_READS"] = 1
+    if service.strips_prefix:
+        variables["NO_PREFIX"] = 1
     if service.needs:
         variables["DEPENDS"] = service.needs
     if service.stop_s:

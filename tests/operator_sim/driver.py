@@ -65,7 +65,7 @@ class Swarm(Protocol):
     async def accept(self, user: str, invitation: str) -> None:
         """Give a member the identity that an invitation stands for."""
 
-    async def request(self, node: str, entry: str) -> tuple[str, str]:
+    async def request(self, node: str, entry: str, *, is_outsider: bool) -> tuple[str, str]:
         """Send a request to a node's port or route. Return the task's id, and the error."""
 
     async def routing_change(self) -> str:
@@ -102,6 +102,7 @@ class Driver:
         self._directory = directory
         self._following = Following(swarm, is_spread=run.scenario.is_spread)
         self._entries: dict[str, None] = {}
+        self._has_outsider = False
         self._backed_up = sorted(
             {one.name for _, file in self._scenario.files for one in file.volumes if one.keep}
             | {x.name for x in self._scenario.steps if x.action == "backup" and "/" in x.name}
@@ -168,6 +169,7 @@ class Driver:
             for name, text in edited_files(step.file).items():
                 (Path(path).parent / name).write_text(text)
             self._entries |= {entry: None for one in step.file.active for entry in one.entries}
+            self._has_outsider |= any(one.is_restricted for one in step.file.active)
         if step.has_plan:
             result.plan = await swarm.swarmpy(commands.plan_line(step, directory), user)
         if step.commit:
@@ -267,29 +269,37 @@ class Driver:
         """Take turns among the nodes."""
         async with asyncio.TaskGroup() as requests:
             for turn in itertools.count():
-                nodes = self._balanced_nodes()
-                for entry in self._entries if nodes else ():
-                    node = nodes[turn % len(nodes)]
-                    requests.create_task(self._request(node, entry, self._run.requests))
+                if nodes := self._balanced_nodes():
+                    self._request_entries(requests, nodes[turn % len(nodes)], self._run.requests)
                 await asyncio.sleep(REQUEST_INTERVAL_S)
 
     async def _send_requests_at_changes(self) -> None:
         async with asyncio.TaskGroup() as requests:
             while True:
                 node = await self._swarm.routing_change()
-                for entry in self._entries if node in self._balanced_nodes() else ():
-                    requests.create_task(self._request(node, entry, self._run.requests_at_changes))
+                if node in self._balanced_nodes():
+                    self._request_entries(requests, node, self._run.requests_at_changes)
+
+    def _request_entries(self, group: asyncio.TaskGroup, node: str, results: list[Request]) -> None:
+        for entry in self._entries:
+            group.create_task(self._request(node, entry, results))
+            if self._has_outsider and not entry.isdecimal():
+                group.create_task(
+                    self._request(node, entry, self._run.outsider_requests, is_outsider=True)
+                )
 
     def _balanced_nodes(self) -> list[str]:
         """Like a load balancer, skip the nodes that are down."""
         down = {one.node for one in self._active_faults() if one.kind not in {"firewall", "flush"}}
         return [name for name in self._scenario.nodes if name not in down]
 
-    async def _request(self, node: str, entry: str, results: list[Request]) -> None:
+    async def _request(
+        self, node: str, entry: str, results: list[Request], *, is_outsider: bool = False
+    ) -> None:
         sent_s = self._swarm.now()
         try:
             async with asyncio.timeout(REQUEST_TIMEOUT_S):
-                task_id, error = await self._swarm.request(node, entry)
+                task_id, error = await self._swarm.request(node, entry, is_outsider=is_outsider)
         except TimeoutError:
             task_id, error = "", "timeout"
         results.append(Request(entry, node, sent_s, self._swarm.now(), task_id, error))

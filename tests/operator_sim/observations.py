@@ -129,6 +129,11 @@ def commit_row(source: dict | None, commit_id: str) -> dict:
     return next((row for row in rows if row["id"] == commit_id), {})
 
 
+def rollback_summary(revision: dict) -> str:
+    """Return what a row of `stack history` says about the result of its automatic rollback."""
+    return (revision.get("rollback") or {}).get("summary", "")
+
+
 @dataclass
 class StepResult:
     step: Step
@@ -167,6 +172,8 @@ class Run:
     """Sent at regular intervals."""
     requests_at_changes: list[Request] = field(default_factory=list)
     """Sent whenever a node's routing changed. They find the gaps that are shorter than that."""
+    outsider_requests: list[Request] = field(default_factory=list)
+    """Sent to routes from `OUTSIDER_ADDRESS` at both kinds of times, once a file has `allow`."""
     statuses: list[Command] = field(default_factory=list)
     faults: list[Fault] = field(default_factory=list)
     crash: str = ""

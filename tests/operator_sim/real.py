@@ -30,7 +30,7 @@ from tests.operator_sim import sdk_deploy
 from tests.operator_sim.compose import HANG
 from tests.operator_sim.driver import Driver
 from tests.operator_sim.observations import Command, Line, Records, Run, Task
-from tests.operator_sim.scenario import HOST_PATHS, READY_PATH, Scenario
+from tests.operator_sim.scenario import HOST_PATHS, OUTSIDER_ADDRESS, PREFIX, READY_PATH, Scenario
 from tests.operator_sim.simulated import names_of
 
 CLIENT = hosts.ROOT / "client"
@@ -72,6 +72,7 @@ def _start_cluster(scenario: Scenario) -> Cluster:
     cluster = Cluster(hosts.up(len(scenario.nodes)))
     first = cluster.hosts[0]
     CLIENT.mkdir()
+    hosts.run("ip", "-n", hosts.FABRIC, "addr", "add", f"{OUTSIDER_ADDRESS}/32", "dev", "br0")
     build = (str(REPO_ROOT / "scripts/demo-image"), str(hosts.IMAGES))
     hosts.run("env", f"DOCKER_HOST={first.docker_host}", *build)
     for host in cluster.hosts:
@@ -265,13 +266,15 @@ class RealSwarm:
     async def routing_change(self) -> str:
         return await asyncio.Future()  # not observable
 
-    async def request(self, node: str, entry: str) -> tuple[str, str]:
+    async def request(self, node: str, entry: str, *, is_outsider: bool) -> tuple[str, str]:
         address = self._hosts[node].address
         port, host = (int(entry), address) if entry.isdecimal() else (80, entry)
+        path = "/" if entry.isdecimal() or is_outsider else f"{PREFIX}/"
+        source = (OUTSIDER_ADDRESS, 0) if is_outsider else None
         try:
-            reader, writer = await asyncio.open_connection(address, port)
+            reader, writer = await asyncio.open_connection(address, port, local_addr=source)
             with contextlib.closing(writer):
-                writer.write(f"GET / HTTP/1.0\r\nHost: {host}\r\n\r\n".encode())
+                writer.write(f"GET {path} HTTP/1.0\r\nHost: {host}\r\n\r\n".encode())
                 response = (await reader.read()).decode()
         except TimeoutError:
             raise

@@ -21,6 +21,11 @@ SEEDED_PATH = "./conf"
 """A directory of the project that has a file. Other relative paths do not exist in it."""
 CODE_PATH = "./code"
 """A service that mounts it reads its version from a file there, so a release is only an edit."""
+PREFIX = "/api"
+"""Requests to a route have this prefix. The outsider's do not, so they get no 404."""
+PRIVATE_RANGES = ("10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16")
+OUTSIDER_ADDRESS = "198.51.100.9"
+"""Of the only client that is not in `PRIVATE_RANGES`."""
 
 CRASH_AFTER_S = {"crash": 0, "early-crash": 4, "late-crash": 20, "rare-crash": 75}
 """Flaw -> how long a task with it runs."""
@@ -87,6 +92,10 @@ class Service:
     host: str = ""
     path: str = ""
     """Of its route: "" or "/", which select the same requests."""
+    strips_prefix: bool = False
+    """Its route removes `PREFIX`, and its tasks answer with 404 if a path still has that."""
+    is_restricted: bool = False
+    """Its route allows only `PRIVATE_RANGES`."""
     order: str = ""
     failure_action: str = ""
     node: str = ""
@@ -215,6 +224,7 @@ def with_versions(scenario: Scenario) -> Scenario:
             failure_action="",
             host="",
             path="",
+            is_restricted=False,
             profile="",
         )
         known = versions.setdefault((stack, service.key), [])

@@ -10,7 +10,7 @@ from tests.operator_sim import commands, sdk_deploy
 from tests.operator_sim.compose import PROJECT_FILES, WORKLOAD, compose_text, edited_files
 from tests.operator_sim.driver import FAULTS
 from tests.operator_sim.observations import LEFTOVER, Run, StepResult
-from tests.operator_sim.scenario import HOST_PATHS, READY_PATH
+from tests.operator_sim.scenario import HOST_PATHS, PREFIX, READY_PATH
 
 REQUESTS = """\
 requests() { # ENTRY CURL-ARG...: print each change in the answers
@@ -123,10 +123,9 @@ def _by_hand(result: StepResult) -> str:
 
 
 def _requests(entry: str) -> str:
-    target = (
-        f'"http://$NODE:{entry}/"' if entry.isdecimal() else f'-H "Host: {entry}" "http://$NODE/"'
-    )
-    return f"requests {entry} {target} &"
+    if entry.isdecimal():
+        return f'requests {entry} "http://$NODE:{entry}/" &'
+    return f'requests {entry} -H "Host: {entry}" "http://$NODE{PREFIX}/" &'
 
 
 def _report(run: Run) -> Iterator[str]:

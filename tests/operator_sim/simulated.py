@@ -12,6 +12,8 @@ from pathlib import Path
 from swarmpy.client.connection import Connection
 from swarmpy.core.network.ports import NO_ANSWER
 from swarmpy.core.network.routing import Listener
+from swarmpy.core.routes.headers import Forwarded, cached_headers
+from swarmpy.core.routes.request import Request
 from swarmpy.daemon.roles.host_network import OUTBOUND_NAT_LOST
 from swarmpy.manager.settings import ManagerSettings
 from swarmpy.pb.dispatcher_pb2 import NodeProbe, PortProbe
@@ -30,9 +32,18 @@ from tests.operator_sim.commands import GIT_URL
 from tests.operator_sim.compose import MISSING_PROGRAM, START_INTERVAL_S
 from tests.operator_sim.driver import Driver
 from tests.operator_sim.observations import Command, Records, Run, Task, record_file
-from tests.operator_sim.scenario import HOST_PATHS, READY_PATH, STACK, UNHEALTHY_AFTER_S, Scenario
+from tests.operator_sim.scenario import (
+    HOST_PATHS,
+    OUTSIDER_ADDRESS,
+    PREFIX,
+    READY_PATH,
+    STACK,
+    UNHEALTHY_AFTER_S,
+    Scenario,
+)
 from tests.operator_sim.virtual_cli import cli, run_program, virtual_clients
 
+CLIENT_ADDRESS = "10.99.0.1"
 POLL_S = 0.25
 RESTART_S = 2.0
 CONNECT_S, CONNECT_ATTEMPTS = 5.0, 2
@@ -214,22 +225,30 @@ class SimulatedSwarm:
     async def routing_change(self) -> str:
         return await self._routing_changes.get()
 
-    async def request(self, node: str, entry: str) -> tuple[str, str]:
+    async def request(self, node: str, entry: str, *, is_outsider: bool) -> tuple[str, str]:
         """Follow the tables that the node's agent has installed, as the kernel and ingress do."""
         if entry.isdecimal():
-            backend = await self._port_backend(node, Listener("tcp", int(entry)))
-            error = "refused"
-        else:
-            backend, error = await self._route_backend(node, entry)
+            app = await self._responder(await self._port_backend(node, Listener("tcp", int(entry))))
+            return app.response(b"/") if app else ("", "refused")
+        client = Forwarded(OUTSIDER_ADDRESS if is_outsider else CLIENT_ADDRESS, 0, 80, is_tls=False)
+        headers = cached_headers(f"Host: {entry}".encode())
+        path = "/" if is_outsider else f"{PREFIX}/"
+        request = Request(f"GET {path}".encode(), headers, client)
+        backend, error = await self._route_backend(node, request)
+        if (app := await self._responder(backend)) is None:
+            return "", error
+        self._hosts[node].ingress.count(backend.task_id, app.status(request.path))
+        return app.response(request.path)
+
+    async def _responder(self, backend) -> _App | None:
+        """Return the program that answers at a backend. A hung one blocks until it exits."""
         app = self._running.get(backend.task_id) if backend else None
         if not (app and app.answers(backend.port, self.now())):
-            return "", error
+            return None
         if app.seen.hung_s <= self.now():
             await app.has_exited.wait()
-            return "", error
-        if not entry.isdecimal():
-            self._hosts[node].ingress.count(backend.task_id, app.status)
-        return (app.seen.id, "") if app.status == 200 else ("", str(app.status))
+            return None
+        return app
 
     async def _port_backend(self, node: str, listener: Listener):
         """A held SYN waits in the node's queue. The client repeats a lost one at growing intervals,
@@ -244,18 +263,29 @@ class SimulatedSwarm:
             await asyncio.sleep(delay_s if endpoint else POLL_S)
             delay_s *= 2 if endpoint else 1
 
-    async def _route_backend(self, node: str, host: str):
-        """Return an upstream, and the status with which the ingress answers if that fails."""
+    async def _route_backend(self, node: str, request: Request):
+        """Return an upstream, and the status with which the ingress answers if that fails.
+
+        As in the ingress, a held request does not pass its route's filters again if they change.
+        """
         ingress, timeouts = self._hosts[node].ingress, 0
+        host, path = request.headers.hop.authority, request.path
+        filtered_by = ""
         while ingress.running and ingress.tables and timeouts < CONNECT_ATTEMPTS:
-            rule = ingress._matcher.find(host.encode(), b"/", b"GET", b"", "192.0.2.9")
+            rule = ingress._matcher.find(host, path, b"GET", b"", request.forwarded.client)
+            if rule is None:
+                return None, "404"
             table = ingress.tables[-1]
-            pools = (
-                [table.pools[x.pool_id] for x in table.routes[rule.route].shares] if rule else []
-            )
+            route = table.routes[rule.route]
+            if route.id != filtered_by:
+                filtered_by = route.id
+                for one in ingress.config.routes[rule.route].filters:
+                    if reply := one.apply(request, self.now()):
+                        return None, str(reply.status)
+            pools = [table.pools[share.pool_id] for share in route.shares]
             upstream = self._next_of([upstream for pool in pools for upstream in pool.upstreams])
             if upstream is None and not any(pool.hold for pool in pools):
-                return None, "503" if rule else "404"
+                return None, "503"
             if upstream is not None and self._reaches(node, upstream.host):
                 return upstream, "502"
             timeouts += upstream is not None
@@ -372,7 +402,6 @@ class _App:
         self._container = host.runtime.container(task.id)
         spec = task.spec.containers[0]
         self._variables = spec.environment
-        self.status = int(spec.environment.get("STATUS", "200"))
         self.needs = spec.environment.get("DEPENDS", "")
         self._mounts = [one for one in spec.mounts if one.target.startswith("/mnt/")]
         stack, service = names_of(task.service_name)
@@ -421,6 +450,16 @@ class _App:
         targets = [one.target for one in self._container.ports if one.host_port == host_port]
         is_listening = self._container.is_running(now_s) and now_s >= ready_s
         return is_listening and int(self._variables.get("PORT", "80")) in targets
+
+    def status(self, path: bytes) -> int:
+        if "STATUS" in self._variables:
+            return int(self._variables["STATUS"])
+        return 404 if "NO_PREFIX" in self._variables and path != b"/" else 200
+
+    def response(self, path: bytes) -> tuple[str, str]:
+        """Return its id or an error."""
+        status = self.status(path)
+        return (self.seen.id, "") if status == 200 else ("", str(status))
 
 
 def names_of(service_name: str) -> tuple[str, str]:

@@ -8,13 +8,15 @@ import re
 from collections.abc import Iterator
 
 from tests.operator_sim.compose import compose_text
-from tests.operator_sim.observations import Command, Run
+from tests.operator_sim.observations import Command, Request, Run, rollback_summary
 
 Event = tuple[float, str]
 
 
 def timeline(run: Run) -> list[str]:
-    events = [*_steps(run), *_tasks(run), *_requests(run), *_statuses(run)]
+    events = [*_steps(run), *_tasks(run), *_statuses(run)]
+    events += _requests(run, [*run.requests, *run.requests_at_changes], "requests")
+    events += _requests(run, run.outsider_requests, "requests of the outsider")
     return [
         re.sub(r"/\S*?/(?=shop/|blog/|workload\.yaml)", "", f"{at_s:7.2f} {text}")
         for at_s, text in sorted(events, key=lambda event: event[0])
@@ -34,6 +36,10 @@ def _steps(run: Run) -> Iterator[Event]:
             yield result.commit.status.ended_s, f"status: {result.commit.hold}"
         outcomes = [f"{row['number']} {row['outcome']}" for row in result.history or ()]
         yield result.ended_s, f"history of {step.stack}: {', '.join(outcomes[-3:])}"
+        for row in (result.history or [])[-1:]:
+            if row["outcome"] == "failed":
+                yield result.ended_s, f"  | {row['outcome_message']}"
+                yield result.ended_s, f"  | {rollback_summary(row)}"
     for fault in run.faults:
         yield fault.ended_s, f"end of the fault {fault.kind} {fault.node}"
 
@@ -56,17 +62,15 @@ def _tasks(run: Run) -> Iterator[Event]:
         yield task.ended_s, f"{name} exits with {task.exit_code} after {len(task.writes_s)} writes"
 
 
-def _requests(run: Run) -> Iterator[Event]:
+def _requests(run: Run, sent: list[Request], label: str) -> Iterator[Event]:
     versions = {task.id: f"{task.stack}_{task.service} v{task.version}" for task in run.tasks}
-    ordered = sorted(
-        [*run.requests, *run.requests_at_changes], key=lambda one: (one.entry, one.sent_s)
-    )
+    ordered = sorted(sent, key=lambda one: (one.entry, one.sent_s))
     results = itertools.groupby(
         ordered, lambda one: (one.entry, one.error or versions[one.task_id])
     )
     for (entry, result), requests in results:
         first, *others = requests
-        yield first.sent_s, f"{len(others) + 1} requests to {entry}: {result}"
+        yield first.sent_s, f"{len(others) + 1} {label} to {entry}: {result}"
 
 
 def _statuses(run: Run) -> Iterator[Event]:

@@ -162,7 +162,7 @@ def _bad(history: History, period: Period, flawed: Service) -> Iterator[Violatio
     return_s = LATE_RETURN_S if is_late and not command.exit_code else RETURN_S
     if flaw == "rare-crash" or period.ended_s < command.ended_s + return_s:
         return
-    if flaw == "errors" and not _is_serving(history, flawed.host, period.started_s):
+    if flaw == "errors" and not is_serving(history, flawed.host, period.started_s):
         return  # there were no successful responses to replace
     if (outcome := _outcome(period.last.history)) != "failed":
         message = f"the history calls a deployment with the flaw {flaw} {outcome}"
@@ -171,7 +171,7 @@ def _bad(history: History, period: Period, flawed: Service) -> Iterator[Violatio
     removed = dict(_working_entries(history, period, period.before.file))
     for entry, service in (removed | dict(_working_entries(history, period, period.file))).items():
         successor = period.file.serving(entry)
-        if (not successor or successor.replicas) and not _is_serving(
+        if (not successor or successor.replicas) and not is_serving(
             history, entry, period.ended_s - 1
         ):
             requests = history.requests(entry, period.started_s, period.ended_s)
@@ -288,11 +288,11 @@ def _working_entries(
     """Yield the ports and routes of a file that worked before the deployment."""
     for service in file.active if file else ():
         for entry in service.entries if service.replicas else ():
-            if _is_serving(history, entry, period.started_s):
+            if is_serving(history, entry, period.started_s):
                 yield entry, service
 
 
-def _is_serving(history: History, entry: str, at_s: float) -> bool:
+def is_serving(history: History, entry: str, at_s: float) -> bool:
     requests = history.requests(entry, at_s - STEADY_S, at_s)
     if not requests or any(one.error or one.ended_s > at_s + 1 for one in requests):
         return False
