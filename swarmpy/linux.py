@@ -43,7 +43,19 @@ _COLUMN: Final = _COLUMNS.get(os.uname().machine) if sys.maxsize > 1 << 32 else 
 _OPEN_TREE, _MOVE_MOUNT, _PIDFD_OPEN, _PIDFD_SEND_SIGNAL, _PIDFD_GETFD = 428, 429, 434, 424, 438
 """Recent system calls such as these have the same number on all common architectures."""
 
-_SCOPE: Final = ("systemd-run", "--scope", "--quiet", "--collect", "--description=SwarmPy watchdog")
+_SCOPE: Final = (
+    "systemd-run",
+    "--scope",
+    "--quiet",
+    "--collect",
+    "--no-ask-password",
+    "--description=SwarmPy watchdog",
+    # Otherwise a shutdown stops the scope while the daemon still needs it, and refuses new ones.
+    "--property=DefaultDependencies=no",
+)
+
+is_systemd_service = False
+"""Whether this process is the daemon of a systemd unit. `SupervisorLink` sets it."""
 
 NOBODY: Final = 65534
 """User and group id of processes that have dropped their privileges."""
@@ -224,7 +236,7 @@ def outside_unit(argv: list[str]) -> list[str]:
 
     The process is then not affected by `systemctl freeze` or `systemctl kill`. This blocks.
     """
-    if "SWARMPY_SUPERVISOR_PID" in os.environ and "INVOCATION_ID" in os.environ and _has_scopes():
+    if is_systemd_service and _has_scopes():
         return [*_SCOPE, *argv]
     return argv
 

@@ -18,6 +18,7 @@ class SupervisorLink:
         self._notify_socket = environment.pop("NOTIFY_SOCKET", "")
         self.supports_restart = environment.pop(SUPERVISOR_PID, "") == str(os.getppid())
         self.is_systemd = self.supports_restart and bool(self._notify_socket)
+        linux.is_systemd_service = self.is_systemd
         if self.is_systemd:
             # systemd kills only the main process, and could not start a daemon beside this one.
             linux.set_parent_death_signal(signal.SIGKILL)

@@ -77,3 +77,28 @@ EXITED = "the daemon exited with code 1"
 )
 def test_the_reason_for_an_exit_is_found_in_the_log(lines, reason):
     assert exit_reason(lines) == reason
+
+
+HELPER_COMMAND = """
+import os
+from swarmpy.daemon.lifecycle.supervisor_link import SupervisorLink
+from swarmpy.linux import outside_unit
+SupervisorLink(os.environ)
+print(outside_unit(["watchdog"])[0])
+"""
+
+
+@pytest.mark.parametrize(
+    ("notify_socket", "program"), [("@unused", "systemd-run"), ("", "watchdog")]
+)
+def test_only_the_daemon_of_a_unit_starts_watchdogs_in_a_scope(tmp_path, notify_socket, program):
+    (tmp_path / "systemd-run").write_text("#!/bin/sh\n")
+    (tmp_path / "systemd-run").chmod(0o755)
+    variables = {
+        "PATH": f"{tmp_path}:{os.environ['PATH']}",
+        "RUNTIME_DIRECTORY": str(tmp_path),
+        "INVOCATION_ID": "a terminal can have one too",
+        "NOTIFY_SOCKET": notify_socket,
+    }
+    argv = [*SUPERVISORS["shell"], sys.executable, "-c", HELPER_COMMAND]
+    assert subprocess.check_output(argv, env=variables, text=True).strip() == program

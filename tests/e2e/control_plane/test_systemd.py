@@ -234,10 +234,12 @@ def test_a_stack_comes_back_unattended_after_a_reboot(tmp_path, image_file):
 
 
 GUARD = """
-import asyncio, pathlib, time
+import asyncio, os, pathlib, time
+from swarmpy.daemon.lifecycle.supervisor_link import SupervisorLink
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.dataplane.fence.host import HostFence
 from swarmpy.interfaces.fence import GuardedContainer
+SupervisorLink(os.environ)
 clock = SystemClock()
 container = GuardedContainer("c0ffee", "task", ("volume",), clock.monotonic() + 15, 0)
 asyncio.run(HostFence(pathlib.Path("/run/fence"), clock).guard(container))
@@ -250,7 +252,12 @@ def test_the_lease_watchdog_outlives_every_process_of_the_unit(tmp_path):
     with systemd_box(tmp_path) as box:
         box.write("/srv/guard.py", GUARD)
         box.run("systemd-run", "--unit=container-c0ffee", "sleep", "4321")
-        daemon = ("--unit=daemon", "--setenv=SWARMPY_SUPERVISOR_PID=1", sys.executable)
+        daemon = (
+            "--unit=daemon",
+            "--setenv=SWARMPY_SUPERVISOR_PID=1",
+            "--property=NotifyAccess=all",
+            sys.executable,
+        )
         box.run("systemd-run", *daemon, "/srv/guard.py")
         until(lambda: not box.run("ls", "/run/guarded", code=None).returncode, WAIT_S, "it guards")
         box.run("systemctl", "kill", "--signal=KILL", "daemon")
