@@ -582,7 +582,7 @@ main() {
     lock_prefix
     choose_target
     # An environment stops working when a distribution upgrade replaces its Python.
-    if [ -e "$target/digest" ] && starts "$target"; then
+    if [ -e "$target/digest" ] && starts "$target" 2>/dev/null; then
         step "SwarmPy $version is already installed in $target"
     else
         create_environment

@@ -5,6 +5,7 @@ import subprocess
 
 import pytest
 
+from swarmpy.daemon.install.layout import INSTALLER
 from swarmpy.daemon.systemd import UNIT_MAIN
 
 
@@ -51,3 +52,26 @@ def test_the_log_names_the_repair(tmp_path, files, hint):
     hints = [line for line in result.stderr.splitlines() if line.startswith("hint: ")]
     assert result.returncode == 127
     assert [line.endswith(hint) for line in hints] == [True] * bool(hint)
+
+
+REPAIR = """
+target=$PWD/version build=$PWD/version wheel=$PWD/swarmpy.whl package=python3 compile=''
+mkdir -p version/bin && touch "$wheel" version/bin/swarmpy version/digest
+prepare_repair
+version/bin/swarmpy 2>before || true
+for skipped in install_system_packages build_wheel inspect_wheel lock_prefix choose_target; do
+    eval "$skipped() { :; }"
+done
+create_environment() { echo rebuilt; }
+main --no-activate --prefix "$PWD" "$wheel"
+"""
+
+
+def test_a_repair_does_not_print_the_error_that_it_repairs(tmp_path):
+    functions = INSTALLER.read_text().rpartition('main "$@"')[0]
+    result = subprocess.run(
+        ["sh", "-c", functions + REPAIR], cwd=tmp_path, capture_output=True, text=True, check=True
+    )
+    assert "has been removed" in (tmp_path / "before").read_text()
+    assert "rebuilt" in result.stdout
+    assert result.stderr == ""
