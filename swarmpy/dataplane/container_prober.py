@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 from swarmpy.core.network.ports import NO_ANSWER, REFUSED
 from swarmpy.dataplane.overlay.namespace import inside
-from swarmpy.errors import NotFound, Unavailable
+from swarmpy.errors import NotFound, TimedOut, Unavailable
 from swarmpy.interfaces import ProbeOrigin
 
 if TYPE_CHECKING:
@@ -59,7 +59,7 @@ class ContainerProber:
                 async with asyncio.timeout(TIMEOUT_S):
                     response = await _exchange(sock, (server, port), query)
             except TimeoutError:
-                raise NotFound(NO_ANSWER) from None
+                raise TimedOut(NO_ANSWER) from None
             except ConnectionRefusedError:
                 raise NotFound(REFUSED) from None
             except OSError as error:

@@ -60,5 +60,6 @@ class ConnectivityProber(Protocol):
         """Return the IPv4 addresses that a DNS server resolves `name` to.
 
         Raises:
-            NotFound: the server returned an error or did not respond.
+            NotFound: the server returned an error, or cannot be reached.
+            TimedOut: the server did not respond.
         """

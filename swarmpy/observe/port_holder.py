@@ -6,7 +6,7 @@ import contextlib
 import functools
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
 from swarmpy.core.network.reserved_ports import RESOLVED, SWARMPY
 
@@ -15,13 +15,22 @@ _LISTENS, _UNCONNECTED = "0A", "07"
 """The states of listening TCP and bound UDP sockets in /proc/net; see proc_pid_net(5)."""
 _NAME_LENGTH_MAX: Final = 15
 """The kernel truncates the name of a process."""
-_UNKNOWN: Final = "another program"
+
+
+class Program(NamedTuple):
+    name: str
+    pid: int
 
 
 def port_holder(port: int, protocol: str = "tcp") -> str:
-    """Return the program bound to a port in this network namespace, such as "nginx (pid 4711)"."""
-    names = (_program(inode) for inode in _sockets(port, protocol))
-    return next((name for name in names if name != _UNKNOWN), _UNKNOWN)
+    """Describe the program that is bound to a port, such as "nginx (pid 4711)"."""
+    program = program_on(port, protocol)
+    return f"{program.name} (pid {program.pid})" if program else "another program"
+
+
+def program_on(port: int, protocol: str) -> Program | None:
+    """Return the program that is bound to a port in this network namespace, if it is known."""
+    return next(filter(None, map(_program, _sockets(port, protocol))), None)
 
 
 def _sockets(port: int, protocol: str) -> Iterator[str]:
@@ -35,14 +44,14 @@ def _sockets(port: int, protocol: str) -> Iterator[str]:
 
 
 @functools.lru_cache(maxsize=256)
-def _program(inode: str) -> str:
+def _program(inode: str) -> Program | None:
     """Scan all processes for a socket's owner. The result is cached because binds are retried."""
     for file in _PROC.glob("[0-9]*/fd/*"):
         with contextlib.suppress(OSError):  # the file was closed, or belongs to another user
             if str(file.readlink()) == f"socket:[{inode}]":
                 process = file.parents[1]
-                return f"{_name(process)} (pid {process.name})"
-    return _UNKNOWN
+                return Program(_name(process), int(process.name))
+    return None
 
 
 def _name(process: Path) -> str:

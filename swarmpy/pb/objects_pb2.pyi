@@ -723,6 +723,7 @@ class ClosedPort(_message.Message):
     REASON_FIELD_NUMBER: _builtins.int
     LISTENER_FIELD_NUMBER: _builtins.int
     SERVICE_ID_FIELD_NUMBER: _builtins.int
+    CONFLICT_FIELD_NUMBER: _builtins.int
     protocol: _types_pb2.Protocol.ValueType
     port: _builtins.int
     reason: _builtins.str
@@ -731,6 +732,10 @@ class ClosedPort(_message.Message):
     """the purpose of the node's own port; empty for a published port"""
     service_id: _builtins.str
     """set only for a loopback port"""
+    conflict: _builtins.str
+    """For a published port, a code from core/network/reserved_ports.py for what keeps it closed.
+    Nodes of 0.5 and earlier send none.
+    """
     def __init__(
         self,
         *,
@@ -739,10 +744,11 @@ class ClosedPort(_message.Message):
         reason: _builtins.str = ...,
         listener: _builtins.str = ...,
         service_id: _builtins.str = ...,
+        conflict: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["listener", b"listener", "port", b"port", "protocol", b"protocol", "reason", b"reason", "service_id", b"service_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["conflict", b"conflict", "listener", b"listener", "port", b"port", "protocol", b"protocol", "reason", b"reason", "service_id", b"service_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

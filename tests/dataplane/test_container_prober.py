@@ -14,7 +14,7 @@ from swarmpy.core.network.ports import NO_ANSWER, REFUSED
 from swarmpy.dataplane import container_prober as module
 from swarmpy.dataplane.container_prober import ContainerProber
 from swarmpy.dataplane.overlay.namespace import inside
-from swarmpy.errors import NotFound, Unavailable
+from swarmpy.errors import NotFound, TimedOut, Unavailable
 from swarmpy.interfaces import ProbeOrigin
 from tests.dataplane.dns.harness import CLIENT, GATEWAY, OUTSIDER, dns_harness, service, zone_of
 
@@ -86,7 +86,7 @@ async def test_a_name_is_resolved_from_the_containers_address(
     monkeypatch.setattr(module, "TIMEOUT_S", 0.3)
     with socket.socket(type=socket.SOCK_DGRAM) as silent:
         silent.bind((GATEWAY, harness.port))
-        with pytest.raises(NotFound, match=NO_ANSWER):
+        with pytest.raises(TimedOut, match=NO_ANSWER):
             await resolve(CLIENT, "web")
 
 

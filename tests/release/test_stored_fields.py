@@ -30,6 +30,7 @@ RELEASED = {
     "0.5.0": RELEASE_0_5,
 }
 SAFE_TO_IGNORE: dict[str, str] = {
+    "ClosedPort.conflict": "it chooses the remedy from the text, as in that release",
     "ServiceSpec.replace_unhealthy": "new tasks are replaced at once, as in that release",
     "Task.health_rule": "the task keeps running, and keeps its readiness",
     "TaskStatus.failing_checks": "it judges the task by its readiness",

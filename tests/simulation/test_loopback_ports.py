@@ -171,6 +171,7 @@ def test_a_node_with_a_rootless_engine_is_avoided_and_says_why_the_port_is_close
         assert notes == [f"127.0.0.1:8080 is not published on {rootless}: {ROOTLESS_ENGINE}"]
         await scene.deploy("b", on=rootless)
         assert (len(scene.ids("b")), scene.served(rootless)) == (1, None)
+        assert scene.view.nodes.get(rootless).status.closed_ports[0].conflict == "engine"
         assert scene.warnings("b") == [
             f"port 8080/tcp is not open on {rootless}: {ROOTLESS_ENGINE}"
         ]

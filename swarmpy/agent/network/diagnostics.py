@@ -22,7 +22,7 @@ from swarmpy.core.network.connectivity import (
     plan_checks,
 )
 from swarmpy.core.network.ports import REFUSED
-from swarmpy.errors import InvalidInput, NotFound, SwarmPyError, Unavailable
+from swarmpy.errors import InvalidInput, NotFound, SwarmPyError, TimedOut, Unavailable
 from swarmpy.interfaces import (
     ConnectivityProber,
     GossipMembership,
@@ -192,7 +192,7 @@ class ConnectivityChecker:
         """Return "" if the DNS server returns an expected address, otherwise an error message."""
         try:
             addresses = await self.prober.look_up(origin, check.host, check.port, check.name)
-        except NotFound as error:
+        except (NotFound, TimedOut) as error:
             return error.message
         if check.expected and addresses.isdisjoint(check.expected):
             return (

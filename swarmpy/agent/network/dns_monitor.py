@@ -10,7 +10,7 @@ from swarmpy.agent.network.dns import DnsSync
 from swarmpy.agent.network.path_monitor import INTERVAL_S, ProbeHistory
 from swarmpy.core.network.connectivity import DNS_UNREACHABLE, NodeNetworkState, plan_dns_probe
 from swarmpy.core.network.ports import NO_ANSWER
-from swarmpy.errors import NotFound, Unavailable
+from swarmpy.errors import NotFound, TimedOut, Unavailable
 from swarmpy.interfaces import Clock, ConnectivityProber, ProbeOrigin
 from swarmpy.pb.dispatcher_pb2 import Guard
 from swarmpy.pb.objects_pb2 import Network, NodeFault
@@ -53,14 +53,17 @@ class DnsMonitor:
             dns.zone, dns.tasks, self.networks, guards=self.guards.values(), without_dns=dns.errors
         )
         check = plan_dns_probe(state)
-        if check is None or check.source is None or not (pid := dns.pid_of(check.source.task_id)):
+        if check is None or check.source is None:
+            return False
+        pid = dns.pid_of(check.source.task_id)
+        if not pid:
             return False
         origin = ProbeOrigin(check.source.address, pid)
         try:
             if await self.prober.send_syn(origin, check.host, check.port) == NO_ANSWER:
                 await self.prober.look_up(origin, check.host, check.port, check.name)
-        except NotFound as error:
-            return error.message == NO_ANSWER
-        except Unavailable:  # the container has exited, or this node may not enter it
+        except TimedOut:
+            return True
+        except (NotFound, Unavailable):  # an error in response, or a container that we cannot enter
             return False
         return False

@@ -13,10 +13,10 @@ import structlog
 from swarmpy.core.model.diff import without
 from swarmpy.core.model.protocol import PROTOCOLS, TCP
 from swarmpy.core.network.port_remedies import reserved_reason
-from swarmpy.core.network.reserved_ports import SSH_PORT
+from swarmpy.core.network.reserved_ports import OTHER_CONFLICT, RESOLVED, SSH_PORT, SWARMPY
 from swarmpy.core.network.routing import Listener, RoutingTable
 from swarmpy.interfaces import Clock
-from swarmpy.observe.port_holder import port_holder
+from swarmpy.observe.port_holder import Program, port_holder
 from swarmpy.pb.objects_pb2 import ClosedPort, NodeListener
 
 log = structlog.get_logger()
@@ -37,9 +37,16 @@ class NodeListeners:
     The daemon reserves them, and the agent leaves them out of the routing table.
     """
 
-    def __init__(self, published_address: str = "") -> None:
+    def __init__(
+        self,
+        published_address: str = "",
+        program_on: Callable[[int, str], Program | None] = lambda _port, _protocol: None,
+    ) -> None:
         """`published_address` is where published ports listen; empty for all addresses."""
         self.published_address = published_address
+        self._program_on = program_on
+        self._withheld_for: dict[tuple[str, int], str] = {}
+        """The purpose of each reservation that withholds a published port."""
         self._groups: dict[str, Mapping[Listener, str]] = {}
         self._failures: dict[int, ClosedPort] = {}
         self._installed: Collection[Listener] = ()
@@ -101,10 +108,9 @@ class NodeListeners:
 
     def withhold(self, table: RoutingTable) -> tuple[RoutingTable, Closed]:
         """Return the table without the published ports that would displace a listener."""
-        withheld = {
-            published: reserved_reason(purpose)
-            for published, purpose in self._conflicts(table.endpoints)
-        }
+        purposes = dict(self._conflicts(table.endpoints))
+        self._withheld_for = {(one.protocol, one.port): purposes[one] for one in purposes}
+        withheld = {one: reserved_reason(purpose) for one, purpose in purposes.items()}
         if self._ssh_holder:
             on_ssh = [one for one in table.endpoints if (one.protocol, one.port) == SSH]
             withheld |= dict.fromkeys(on_ssh, self._ssh_holder)
@@ -125,6 +131,15 @@ class NodeListeners:
             self._ssh_holder = f"{reason}; once it is free for good, run swarmpy restart there"
         self._installed = table.endpoints
         self._has_installed.set()
+
+    def conflict_on(self, protocol: str, port: int) -> str:
+        """Return `ClosedPort.conflict` for a port that was withheld or could not be bound."""
+        if purpose := self._withheld_for.get((protocol, port)):
+            return purpose
+        program = self._program_on(port, protocol)
+        if program and program.name in {RESOLVED, SWARMPY}:
+            return program.name
+        return OTHER_CONFLICT
 
     def _conflicts(self, published: Collection[Listener]) -> Iterator[tuple[Listener, str]]:
         """Yield each published port that overlaps with a reservation, and the latter's purpose."""

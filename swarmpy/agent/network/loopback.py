@@ -7,7 +7,8 @@ from contextlib import suppress
 
 from swarmpy.agent.swarm_time import SwarmTime
 from swarmpy.core.model.protocol import PROTOCOLS
-from swarmpy.core.network.loopback import REMOTE_ENGINE, ROOTLESS_ENGINE, grants
+from swarmpy.core.network.loopback import REMOTE_ENGINE, ROOTLESS_ENGINE, conflict_with, grants
+from swarmpy.core.network.reserved_ports import ENGINE_CONFLICT, INGRESS_CONFLICT, OTHER_CONFLICT
 from swarmpy.core.network.routing import Listener, RoutingTable
 from swarmpy.errors import SwarmPyError
 from swarmpy.interfaces import DataPlane, Runtime
@@ -50,26 +51,46 @@ class LoopbackPorts:
         return not self.is_idle
 
     async def table(
-        self, reserved: Callable[[Listener], str], is_held: Callable[[str], bool]
+        self,
+        ingress: Mapping[Listener, str],
+        mesh: Mapping[Listener, str],
+        is_held: Callable[[str], bool],
     ) -> RoutingTable:
-        """Return the ports to open. `reserved` is as in `grants`; `is_held` takes a service id."""
+        """Return the ports to open.
+
+        `ingress` and `mesh` have the ports that those use, each with the reason to report.
+        `is_held` takes a service id.
+        """
         if self._tasks and self._engine_conflict is None:
             with suppress(SwarmPyError, OSError):
                 self._engine_conflict = await self._inspect_engine()
         tasks = [task for task in self._tasks if not self._is_on_host_network(task)]
+        used = {**ingress, **mesh}
         answers = grants(
-            tasks, lambda one: self._engine_conflict or reserved(one), self._time.now_ms()
+            tasks,
+            lambda one: self._engine_conflict or conflict_with(one, used),
+            self._time.now_ms(),
         )
         granted = [one for one in answers if not one.conflict]
         self._owners = {one.listener: one.service_id for one in granted}
         self._refused = [
-            _closed(one.listener, one.service_id, one.conflict) for one in answers if one.conflict
+            _closed(
+                one.listener,
+                one.service_id,
+                one.conflict,
+                self._refusal_code(one.listener, ingress),
+            )
+            for one in answers
+            if one.conflict
         ]
         held = (one.listener for one in granted if not one.endpoints and is_held(one.service_id))
         return RoutingTable({one.listener: one.endpoints for one in granted}, held=frozenset(held))
 
     async def install(
-        self, table: RoutingTable, withheld: Mapping[tuple[str, int], str]
+        self,
+        table: RoutingTable,
+        withheld: Mapping[tuple[str, int], str],
+        conflict_on: Callable[[str, int], str],
     ) -> Mapping[tuple[str, int], str]:
         """Open the ports, and return why any failed.
 
@@ -80,7 +101,7 @@ class LoopbackPorts:
             await self._proxy.start()
         errors = {} if self._proxy is None else await self._proxy.install(table)
         failed = [
-            _closed(listener, service_id, reason)
+            _closed(listener, service_id, reason, conflict_on(listener.protocol, listener.port))
             for listener, service_id in self._owners.items()
             if (reason := _reason(listener, errors if listener in table.endpoints else withheld))
         ]
@@ -94,6 +115,11 @@ class LoopbackPorts:
     async def close(self) -> None:
         if self._proxy is not None:
             await self._proxy.close()
+
+    def _refusal_code(self, listener: Listener, ingress: Mapping[Listener, str]) -> str:
+        if self._engine_conflict:
+            return ENGINE_CONFLICT
+        return INGRESS_CONFLICT if conflict_with(listener, ingress) else OTHER_CONFLICT
 
     async def _inspect_engine(self) -> str:
         if await self._runtime.disk() is None:
@@ -110,10 +136,11 @@ def _reason(listener: Listener, reasons: Mapping[tuple[str, int], str]) -> str:
     return reasons.get((listener.protocol, listener.port), "")
 
 
-def _closed(listener: Listener, service_id: str, reason: str) -> ClosedPort:
+def _closed(listener: Listener, service_id: str, reason: str, conflict: str) -> ClosedPort:
     return ClosedPort(
         protocol=PROTOCOLS[listener.protocol],
         port=listener.port,
         reason=reason,
+        conflict=conflict,
         service_id=service_id,
     )

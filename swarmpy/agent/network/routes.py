@@ -22,7 +22,7 @@ from swarmpy.core.model.protocol import PROTOCOLS, TCP, UDP
 from swarmpy.core.network.dual_stack import DualStack
 from swarmpy.core.network.hold import HoldTimer
 from swarmpy.core.network.kubernetes_service import pod_network, relay_endpoints
-from swarmpy.core.network.loopback import INGRESS, conflict_with, publishers
+from swarmpy.core.network.loopback import INGRESS, publishers
 from swarmpy.core.network.manual_endpoints import with_external_endpoints
 from swarmpy.core.network.ports import CLIENTS, tunnel_probe_result
 from swarmpy.core.network.reserved_ports import CONTAINER_DNS, DNS_PORT
@@ -113,6 +113,8 @@ class RouteSync:
             dns.on_errors_changed = self.refresh
         self.http.on_closed = self.refresh
         self._listeners = listeners or NodeListeners()
+        self._conflicts: dict[tuple[str, int], str] = {}
+        """`ClosedPort.conflict` of each closed port."""
         self._listeners.on_change = self.refresh
 
     def refresh(self) -> None:
@@ -251,6 +253,7 @@ class RouteSync:
             self._installed_guards = {guard.id: guard for guard in guards}
             closed = {**self.http.closed, **closed}
             self._log(closed, self._closed_ports or {})
+            self._conflicts = {key: self._listeners.conflict_on(*key) for key in closed}
             self._closed_ports, self._index = closed, index
             self._endpoints = table.endpoints
             self.on_installed(of_tasks)
@@ -267,26 +270,29 @@ class RouteSync:
             closed = await self._data_plane.install(table)
             self._listeners.installed(table, closed)
             return table, {**closed, **withheld}
-        wanted = await loopback.table(self._reserved(services), self.is_held)
+        wanted = await self._loopback_table(loopback, services)
         local = wanted.endpoints
         both, withheld = self._listeners.withhold(
             replace(table, endpoints={**table.endpoints, **local})
         )
         table = replace(both, endpoints=without(both.endpoints, local))
         allowed = replace(wanted, endpoints=without(local, local.keys() - both.endpoints.keys()))
-        errors = await loopback.install(allowed, withheld)  # first: it may release a port
+        install_loopback = partial(loopback.install, allowed, withheld, self._listeners.conflict_on)
+        errors = await install_loopback()  # first: it may release a port
         closed = await self._data_plane.install(table)
         if errors:
-            errors = await loopback.install(allowed, withheld)
+            errors = await install_loopback()
         self._listeners.installed(both, {**errors, **closed})
         return table, {**closed, **without(withheld, {(key.protocol, key.port) for key in local})}
 
-    def _reserved(self, services: Iterable[ServiceEndpoints]) -> Callable[[Listener], str]:
-        """Return why the routing mesh or the ingress rules out a loopback port."""
+    async def _loopback_table(
+        self, loopback: LoopbackPorts, services: Iterable[ServiceEndpoints]
+    ) -> RoutingTable:
+        """Return the loopback ports that neither the ingress nor the routing mesh rules out."""
         address = self._listeners.published_address
-        conflicts = {Listener(TCP, port, address): INGRESS for port in self.http.wanted_ports}
+        ingress = {Listener(TCP, port, address): INGRESS for port in self.http.wanted_ports}
         ports = ((one.name, frontend.port) for one in services for frontend in one.frontends)
-        return partial(conflict_with, conflicts=conflicts | publishers(ports, address))
+        return await loopback.table(ingress, publishers(ports, address), self.is_held)
 
     async def _kubernetes_service(self) -> ServiceEndpoints | None:
         """Run the relay to the Kubernetes API while this node has pods, and return its service."""
@@ -320,7 +326,12 @@ class RouteSync:
         if self._closed_ports is None:
             return None
         published = [
-            ClosedPort(protocol=PROTOCOLS[protocol], port=port, reason=reason)
+            ClosedPort(
+                protocol=PROTOCOLS[protocol],
+                port=port,
+                reason=reason,
+                conflict=self._conflicts[protocol, port],
+            )
             for (protocol, port), reason in sorted(self._closed_ports.items())
         ]
         loopback = () if self.loopback is None else self.loopback.closed

@@ -134,13 +134,13 @@ def _report_ports(client: SyncClient, progress: Progress) -> None:
     for one in progress.services:
         if not (has_closed or one.has_loopback_ports):
             continue
-        from swarmpy.core.network import loopback, port_remedies  # noqa: PLC0415  slow to import
+        from swarmpy.core.network import loopback, port_remedies, reserved_ports  # noqa: PLC0415  slow to import
 
         service = client.service(one.service_id)
         closed = closed_ports(service, nodes)
         for message, port in closed.items():
             remedy = port_remedies.published_port_remedy(port)
-            has_remedy = message.endswith((loopback.REMOTE_ENGINE, loopback.ROOTLESS_ENGINE))
+            has_remedy = port_remedies.conflict_of(port) == reserved_ports.ENGINE_CONFLICT
             render.warn(message if has_remedy else f"{message}; {remedy}")
         tasks = client.tasks(service=service.id) if one.has_loopback_ports else []
         names = list(map(node_display_name, loopback.nodes_of(tasks, nodes)))

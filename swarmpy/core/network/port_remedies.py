@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import Final
 
-from swarmpy.core.network import loopback
 from swarmpy.core.network import reserved_ports as reserved
 from swarmpy.pb.objects_pb2 import ClosedPort
 
@@ -27,6 +26,15 @@ _SETTINGS: Final = {
     reserved.TRANSFERS: "transfer_port",
     reserved.METRICS: "metrics_port or metrics_tls_port",
 }
+_PURPOSES: Final = (*_SETTINGS, reserved.DASHBOARD, reserved.OVERLAYS)
+_OLD_TEXTS: Final = {
+    **{f"reserved for {purpose}": purpose for purpose in _PURPOSES},
+    "the ingress uses this port": reserved.INGRESS_CONFLICT,
+    "constrain the service to another node": reserved.ENGINE_CONFLICT,
+    "in use by systemd-resolved": reserved.RESOLVED,
+    "in use by SwarmPy": reserved.SWARMPY,
+}
+"""What nodes of 0.5 and earlier send. Do not change this when a message is reworded."""
 
 
 def reserved_reason(purpose: str) -> str:
@@ -47,17 +55,26 @@ def reserved_remedy(purpose: str) -> str:
     return f"{OTHER_PORT}, or {move}" if move else OTHER_PORT
 
 
+def conflict_of(closed: ClosedPort) -> str:
+    """Return the code for what keeps a published port closed."""
+    if closed.conflict:
+        return closed.conflict
+    codes = (code for text, code in _OLD_TEXTS.items() if text in closed.reason)
+    return next(codes, reserved.OTHER_CONFLICT)
+
+
 def published_port_remedy(closed: ClosedPort) -> str:
     """Return what to do about a published port that a node cannot open."""
-    for purpose in (*_SETTINGS, reserved.DASHBOARD, reserved.OVERLAYS):
-        if closed.reason == reserved_reason(purpose):
-            return reserved_remedy(purpose)
-    if closed.reason == loopback.INGRESS:
+    conflict = conflict_of(closed)
+    is_dns = closed.port == reserved.DNS_PORT
+    if conflict in _PURPOSES:
+        return reserved_remedy(conflict)
+    if conflict == reserved.INGRESS_CONFLICT:
         return f"{OTHER_PORT}, or {_change('http_port or https_port')}"
-    if closed.port == reserved.DNS_PORT and reserved.RESOLVED in closed.reason:
+    if conflict == reserved.RESOLVED and is_dns:
         return RESOLVED_REMEDY
-    if reserved.SWARMPY in closed.reason:
-        return REDIRECT_REMEDY if closed.port == reserved.DNS_PORT else OTHER_PORT
+    if conflict == reserved.SWARMPY:
+        return REDIRECT_REMEDY if is_dns else OTHER_PORT
     return f"free the port on that host, or {OTHER_PORT}"
 
 

@@ -37,9 +37,13 @@ OVERLAYS: Final = "overlay networks"
 CONTAINER_DNS: Final = "the DNS server of containers"
 HOST_DNS: Final = "the DNS server of the hosts"
 
-# The programs that have a remedy of their own, as a closed port names them.
+# `ClosedPort.conflict` is one of these, or a purpose. Nodes send them, so they must not change.
 RESOLVED: Final = "systemd-resolved"
 SWARMPY: Final = "SwarmPy"
+INGRESS_CONFLICT: Final = "ingress"
+ENGINE_CONFLICT: Final = "engine"
+"""The node cannot reach the containers of a remote or rootless engine."""
+OTHER_CONFLICT: Final = "other"
 
 _RANGE = re.compile(r"([1-9][0-9]{0,4})(?:-([1-9][0-9]{0,4}))?(?:/(tcp|udp|sctp))?")
 RANGE_SYNTAX: Final = "a port or range with an optional protocol, such as 5432 or 9100-9110/tcp"

@@ -55,7 +55,7 @@ from swarmpy.daemon.settings import Settings, is_member, load
 from swarmpy.dataplane.host.sysctls import wrong_sysctls
 from swarmpy.dataplane.overlay.isolation import isolation_error
 from swarmpy.errors import SwarmPyError
-from swarmpy.observe.port_holder import port_holder
+from swarmpy.observe.port_holder import port_holder, program_on
 from swarmpy.pb.local_pb2 import LOCK_KIND_NONE
 from swarmpy.raft.storage.disk import LocalDisk
 from swarmpy.rpc.grpc_transport import is_listening
@@ -171,7 +171,9 @@ def _dns(settings: Settings) -> Iterator[Finding]:
         yield Finding("names", ok=False, what=f"port {port}: {error}", remedy=DNS_REMEDY)
         return
     yield Finding("names", ok=True, what=f"port {port} is free on the network gateways")
-    if (holder := port_holder(DNS_PORT, UDP)).startswith(RESOLVED):
+    program = program_on(DNS_PORT, UDP)
+    if program and program.name == RESOLVED:
+        holder = port_holder(DNS_PORT, UDP)
         what = f"{holder} has port {DNS_PORT}; if a service needs it: {RESOLVED_REMEDY}"
         yield Finding("names", ok=True, what=what)
 

@@ -11,6 +11,7 @@ from swarmpy.core.model.protocol import TCP, UDP
 from swarmpy.core.network import reserved_ports as reserved
 from swarmpy.core.network.routing import Listener
 from swarmpy.daemon.settings import Settings
+from swarmpy.observe.port_holder import program_on
 
 LOOPBACK = "127.0.0.1"
 INGRESS = "the HTTP ingress"
@@ -48,7 +49,7 @@ def all_ports(settings: Settings, *, is_manager: bool, has_tunnels: bool) -> dic
 
 def node_listeners(settings: Settings, *, is_manager: bool) -> NodeListeners:
     """Return the reservations of a node that starts."""
-    listeners = NodeListeners(settings.published_on)
+    listeners = NodeListeners(settings.published_on, program_on)
     listeners.reserve(EVERY_ROLE, node_ports(settings, is_manager=False))
     reserve_for_role(listeners, settings, is_manager=is_manager)
     return listeners

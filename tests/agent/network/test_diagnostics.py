@@ -2,17 +2,19 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Mapping
 
 import pytest
 
 from swarmpy.agent.network.diagnostics import ConnectivityChecker
 from swarmpy.agent.network.dns import DnsSync
+from swarmpy.agent.network.dns_monitor import FAULT, DnsMonitor
 from swarmpy.agent.network.routes import RouteSync
 from swarmpy.core.dns.zone import Zone
 from swarmpy.core.network.ports import NO_ANSWER, REFUSED
 from swarmpy.daemon.clock import SystemClock
-from swarmpy.errors import NotFound, Unavailable
+from swarmpy.errors import NotFound, TimedOut, Unavailable
 from swarmpy.interfaces import Dependencies, ProbeOrigin
 from swarmpy.pb.dispatcher_pb2 import PortProbe, ProbeRequest
 from swarmpy.pb.objects_pb2 import Network
@@ -22,6 +24,7 @@ from swarmpy.testing.fake_data_plane import FakeDataPlane
 from swarmpy.testing.fake_name_server import FakeNameServer
 from swarmpy.testing.fake_runtime import FakeRuntime
 from tests.core.dns.sample_zone import service, task
+from tests.manager.stopped_clock import StoppedClock
 
 GATEWAY, WEB = "10.1.0.254", "10.1.0.200"
 NETWORKS = {"front": Network(id="front", subnet="10.1.0.0/24", spec=NetworkSpec(name="shop_front"))}
@@ -46,7 +49,7 @@ class ScriptedProber:
     ) -> frozenset[str]:
         self.origins.add(place)
         if self._addresses is None:
-            raise NotFound(NO_ANSWER)
+            raise TimedOut(NO_ANSWER)
         return self._addresses
 
 
@@ -110,3 +113,29 @@ async def test_a_check_that_cannot_run_is_skipped() -> None:
     assert ([*found], skipped) == (["names"], ["root is required"])
     found, skipped = await run_checks({}, runs=False)
     assert (found, skipped) == ({}, ["the engine reports no running container at 10.1.0.77"])
+
+
+@pytest.mark.parametrize(
+    ("error", "faults"), [(TimedOut("reworded"), [FAULT]), (NotFound(NO_ANSWER), [])]
+)
+async def test_only_queries_that_time_out_are_a_dns_fault(error, faults) -> None:
+    class Prober:
+        async def send_syn(self, *_):
+            return NO_ANSWER
+
+        async def look_up(self, *_):
+            raise error
+
+    own = task(77)
+    own.status.state = TASK_STATE_RUNNING
+    names = DnsSync(FakeNameServer(), "n1", "10.0.0.1", NETWORKS)
+    names.zone = Zone([service("web", "", {"front": 200}, [11])], [own])
+    names.tasks = [own]
+    names.pid_of = lambda _task_id: 1
+    clock = StoppedClock()
+    monitor = DnsMonitor(Prober(), names, NETWORKS, {}, clock)
+    running = asyncio.create_task(monitor.run())
+    for _ in range(10):
+        await clock.advance(15)
+    running.cancel()
+    assert list(monitor.faults()) == faults

@@ -10,6 +10,7 @@ from swarmpy.agent.network.listeners import NodeListeners
 from swarmpy.agent.network.routes import RouteSync
 from swarmpy.core.network.node_problems import closed_port_problems
 from swarmpy.core.network.routing import Listener, RoutingTable
+from swarmpy.observe.port_holder import Program
 from swarmpy.pb.dispatcher_pb2 import ServiceEndpoints
 from swarmpy.testing import builders
 from swarmpy.testing.fake_data_plane import FakeDataPlane
@@ -51,6 +52,16 @@ def test_the_ssh_port_is_not_taken_while_its_server_restarts(holder, is_retried)
     assert listeners.withhold(table(SSH)) == (table(SSH), {}), "publishing it again tries again"
 
 
+@pytest.mark.parametrize(
+    ("name", "conflict"), [("systemd-resolved", "systemd-resolved"), ("named", "other")]
+)
+def test_a_program_with_its_own_remedy_has_its_own_code(name, conflict):
+    programs = {(53, "udp"): Program(name, 7)}
+    listeners = NodeListeners(program_on=lambda *key: programs.get(key))
+    assert listeners.conflict_on("udp", 53) == conflict
+    assert listeners.conflict_on("tcp", 53) == "other"
+
+
 @asynccontextmanager
 async def publishing(listeners, port):
     data_plane = FakeDataPlane()
@@ -81,6 +92,7 @@ async def test_a_promoted_node_gets_its_port_and_a_demoted_one_publishes_it_agai
         assert not routes.open_ports
         report = await routes.closed_ports(report)
         assert problems(report) == ["n1: published port 6443/tcp: reserved for the API"]
+        assert report.ports[0].conflict == "the API"
         listeners.reserve("manager", {})
         assert not (await routes.closed_ports(report)).ports
         assert list(routes.open_ports) == [API]

@@ -4,9 +4,8 @@ from dataclasses import fields
 
 import pytest
 
-from swarmpy.core.network import loopback
 from swarmpy.core.network import reserved_ports as reserved
-from swarmpy.core.network.port_remedies import published_port_remedy, reserved_reason
+from swarmpy.core.network.port_remedies import published_port_remedy
 from swarmpy.daemon.roles.listeners import node_ports
 from swarmpy.daemon.settings import Settings
 from swarmpy.pb.objects_pb2 import ClosedPort
@@ -19,22 +18,27 @@ def test_a_port_of_the_node_names_the_setting_that_moves_it(setting, tmp_path):
     settings = Settings(state_dir=tmp_path, advertise_address="192.0.2.1", **{setting: 4000})
     ports = node_ports(settings, is_manager=True)
     [purpose] = {purpose for listener, purpose in ports.items() if listener.port == 4000}
-    assert setting in published_port_remedy(ClosedPort(port=4000, reason=reserved_reason(purpose)))
+    assert setting in published_port_remedy(ClosedPort(port=4000, conflict=purpose))
 
 
 @pytest.mark.parametrize(
-    ("port", "reason", "expected"),
+    ("port", "conflict", "old_text", "expected"),
     [
-        (80, loopback.INGRESS, "http_port"),
-        (9443, reserved_reason(reserved.DASHBOARD), "dashboard enable --port"),
-        (7948, reserved_reason(reserved.OVERLAYS), "publish another port"),
-        (7951, "in use by SwarmPy (pid 7)", "publish another port"),
-        (53, "in use by SwarmPy (pid 7)", "nftables"),
-        (53, "in use by systemd-resolved (pid 7)", "DNSStubListener=no"),
-        (53, "in use by named (pid 7)", "free the port"),
+        (80, reserved.INGRESS_CONFLICT, "the ingress uses this port", "http_port"),
+        (9443, reserved.DASHBOARD, "reserved for the dashboard", "dashboard enable --port"),
+        (7948, reserved.OVERLAYS, "reserved for overlay networks", "publish another port"),
+        (7951, reserved.SWARMPY, "in use by SwarmPy (pid 7)", "publish another port"),
+        (53, reserved.SWARMPY, "in use by SwarmPy (pid 7)", "nftables"),
+        (53, reserved.RESOLVED, "in use by systemd-resolved (pid 7)", "DNSStubListener=no"),
+        (53, reserved.OTHER_CONFLICT, "in use by named (pid 7)", "free the port"),
     ],
 )
-def test_the_remedy_fits_the_holder(port, reason, expected):
-    remedy = published_port_remedy(ClosedPort(port=port, reason=reason))
+def test_the_remedy_fits_the_code_or_else_the_text_of_an_old_node(
+    port, conflict, old_text, expected
+):
+    remedy = published_port_remedy(
+        ClosedPort(port=port, conflict=conflict, reason="reserved for gossip")
+    )
     assert expected in remedy
-    assert ("free the port" in remedy) == ("named" in reason)
+    assert ("free the port" in remedy) == (conflict == reserved.OTHER_CONFLICT)
+    assert published_port_remedy(ClosedPort(port=port, reason=old_text)) == remedy
