@@ -35,6 +35,7 @@ SAFE_TO_IGNORE: dict[str, str] = {
     "Task.health_rule": "the task keeps running, and keeps its readiness",
     "TaskStatus.failing_checks": "it judges the task by its readiness",
     "TaskStatus.check_time_s": "the progress deadline is not extended, as in that release",
+    "Task.may_migrate": "the version is rolled back with its stack, as in that release",
 }
 """New fields and enum values that a manager of the latest release may ignore -> why.
 

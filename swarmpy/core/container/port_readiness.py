@@ -8,6 +8,7 @@ does not wait if its predecessor did not listen either, or if its sockets cannot
 
 A service that only other services call names no port. If it has a network or a dependent, its
 tasks wait for a port that their predecessor had. That is a guess, so it never fails or warns.
+A task that has passed a health check only reports its ports.
 """
 
 from __future__ import annotations
@@ -80,7 +81,7 @@ class PortCheck:
 
 def needs_check(task: Task, status: TaskStatus, container: Container) -> bool:
     """Return whether the container's sockets should be read now."""
-    is_checked = task.awaited_ports or (task.learns_ports and container.healthy is None)
+    is_checked = task.awaited_ports or task.learns_ports
     if not is_checked or not container.running or container.healthy is False:
         return False
     is_unsettled = status.listening.fallback_port or not status.listening.found
@@ -95,7 +96,9 @@ def check_ports(  # noqa: PLR0911
     previous = task.previous_listening
     others = sorted(port for port in found.reachable - awaited if port < FIRST_EPHEMERAL_PORT)
     result = Listening(awaited_ports=task.awaited_ports, spec_version=task.spec_version)
-    if task.learns_ports and (check := _check_learned(task, status, others, waited_ms)):
+    if task.learns_ports and (
+        check := _check_learned(task, status, others, waited_ms, is_healthy=is_healthy)
+    ):
         return check
     if found.fallback_port in found.reachable and DEFAULT_PORT not in found.reachable:
         result.fallback_port = found.fallback_port
@@ -170,11 +173,11 @@ def _check_fallback(task: Task, status: TaskStatus, result: Listening, waited_ms
 
 
 def _check_learned(
-    task: Task, status: TaskStatus, ports: Collection[int], waited_ms: int
+    task: Task, status: TaskStatus, ports: Collection[int], waited_ms: int, *, is_healthy: bool
 ) -> PortCheck | None:
     """Return None once a task that names no port has `ports` to pass on to its successor."""
     previous, is_starting = task.previous_listening, _gets_no_traffic(status)
-    is_missing = _lacks_learned_ports(previous, ports)
+    is_missing = not is_healthy and _lacks_learned_ports(previous, ports)
     if is_starting and is_missing and waited_ms < listen_limit_ms(previous, has_started=False):
         return _wait(waited_ms)
     nothing = Listening(spec_version=task.spec_version) if is_starting else None
