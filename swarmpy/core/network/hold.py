@@ -16,7 +16,7 @@ from swarmpy.core.container.step import drain_timeout_s, stop_grace_period_s
 from swarmpy.core.model.diff import changed_keys, patched
 from swarmpy.core.model.node import is_rebooting
 from swarmpy.core.model.pod import restarts_of
-from swarmpy.core.model.service import desired_replicas, is_bare, is_job, phase
+from swarmpy.core.model.service import desired_replicas, is_bare, is_current_version, is_job, phase
 from swarmpy.core.model.task import (
     is_being_stopped,
     is_running,
@@ -31,7 +31,7 @@ from swarmpy.core.network.gossip_endpoints import tasks_of
 from swarmpy.core.orchestrator.restart import count_failure
 from swarmpy.core.storage.affinity import awaits_data
 from swarmpy.pb.dispatcher_pb2 import ServiceEndpoints
-from swarmpy.pb.objects_pb2 import Node, Service, Task
+from swarmpy.pb.objects_pb2 import ROLLOUT_STATE_PAUSED, Node, Service, Task
 from swarmpy.pb.types_pb2 import RESTART_CONDITION_NONE
 
 START_S = 60.0
@@ -45,7 +45,7 @@ def hold_s(service: Service, tasks: Collection[Task]) -> float:
     has_served = any(task.status.started_at_ms and not should_run(task) for task in tasks)
     is_stopping = any(map(is_being_stopped, tasks))  # the new task may need the old one's resources
     is_replacing = any(
-        _may_become_ready(task) and (is_stopping or not is_unschedulable(task) or awaits_data(task))
+        _may_become_ready(task) and (is_stopping or _may_get_a_node(service, task))
         for task in tasks
         if should_run(task) and (has_served or _follows_a_run(task))
     )
@@ -80,6 +80,19 @@ def _follows_a_run(task: Task) -> bool:
     return task.stop_first or bool(
         task.previous.started_at_ms or (is_terminated(task) and ran_ms(task))
     )
+
+
+def _may_get_a_node(service: Service, task: Task) -> bool:
+    """Return whether the task, or the one that an update is about to put in its slot, may run."""
+    if not is_unschedulable(task) or awaits_data(task):
+        return True
+    rollout = service.rollout
+    has_failed = (
+        rollout.state == ROLLOUT_STATE_PAUSED and rollout.spec_version == service.spec_version
+    )
+    if has_failed or service.paused:
+        return False
+    return not is_current_version(service, task)
 
 
 def _may_become_ready(task: Task) -> bool:

@@ -4,7 +4,12 @@ import pytest
 
 from swarmpy.core.network.hold import HoldTimer, handover_hold_s, hold_s
 from swarmpy.pb.dispatcher_pb2 import ServiceEndpoints, ServiceMember
-from swarmpy.pb.objects_pb2 import Task
+from swarmpy.pb.objects_pb2 import (
+    ROLLOUT_STATE_NONE,
+    ROLLOUT_STATE_PAUSED,
+    ROLLOUT_STATE_UPDATING,
+    Task,
+)
 from swarmpy.pb.types_pb2 import (
     TASK_STATE_COMPLETE,
     TASK_STATE_FAILED,
@@ -71,6 +76,23 @@ def test_traffic_is_held(tasks):
 @pytest.mark.parametrize("tasks", REFUSED.values(), ids=REFUSED)
 def test_traffic_is_not_held(tasks):
     assert hold_s(builders.service(), tasks) == 0
+
+
+@pytest.mark.parametrize(
+    ("state", "is_outdated", "is_held"),
+    [
+        (ROLLOUT_STATE_UPDATING, True, True),
+        (ROLLOUT_STATE_NONE, True, True),
+        (ROLLOUT_STATE_UPDATING, False, False),
+        (ROLLOUT_STATE_PAUSED, True, False),
+    ],
+)
+def test_traffic_is_held_if_an_update_will_replace_the_pending_task(state, is_outdated, is_held):
+    service = builders.service()
+    service.spec_version = UNSCHEDULABLE.spec_version + is_outdated
+    service.rollout.state = state
+    service.rollout.spec_version = service.spec_version
+    assert hold_s(service, [STOPPED, UNSCHEDULABLE]) == 100 * is_held
 
 
 @pytest.mark.parametrize(
