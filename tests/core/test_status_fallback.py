@@ -3,7 +3,7 @@
 import pytest
 
 from swarmpy.client.progress import progress_of
-from swarmpy.core.status.fallback import assess
+from swarmpy.core.status.fallback import assess, assess_tasks
 from swarmpy.core.status.replicas import Replicas
 from swarmpy.pb import objects_pb2 as o
 from swarmpy.pb import types_pb2 as t
@@ -69,3 +69,13 @@ def test_a_retry_counts_although_the_first_task_changed_nothing(state, check, ch
     assert state == "FAILED" or assess(service, [first, retry], down).obstacle
     service.spec.update.failure_action = t.FAILURE_ACTION_ROLLBACK
     assert assess(service, [first, retry], down).is_allowed
+
+
+def test_a_running_task_on_a_down_node_may_have_changed_its_data_since_its_last_report():
+    task = Task(spec_version=2, node_id="n1", anonymous_volumes={"/data": "a"})
+    task.status.state = t.TASK_STATE_RUNNING
+    task.status.data_check = o.DATA_CHECK_INTERIM
+    node = o.Node(status={"state": t.NODE_STATE_READY})
+    assert assess_tasks([task], lambda _: node).is_allowed
+    node.status.state = t.NODE_STATE_DOWN
+    assert assess_tasks([task], lambda _: node).obstacle
