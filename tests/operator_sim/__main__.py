@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import gc
 import itertools
 import sys
 import time
@@ -31,14 +32,21 @@ def main(argv: list[str] | None = None) -> int:
     parser.add_argument("--first", type=int, default=0)
     parser.add_argument("--processes", type=int, default=1)
     parser.add_argument("--shrink", metavar="NAME", default="", help="shrink this known failure")
-    parser.add_argument("--save", type=Path, metavar="FILE", help="store the shrunk scenario")
+    parser.add_argument("--no-shrink", action="store_true", help="only print the timeline")
+    parser.add_argument("--save", type=Path, metavar="FILE", help="store the resulting scenario")
     options = parser.parse_args(argv)
     if options.shrink and options.shrink not in KNOWN_FAILURES:
         parser.error(f"unknown failure {options.shrink!r}: see known_failures.py")
     if options.seeds is not None:
         return run_seeds(range(options.first, options.first + options.seeds), options.processes)
     scenario = from_json(options.file.read_text()) if options.file else generate(options.seed)
-    return _replay(scenario, options.shrink, options.save)
+    violations = _replay(scenario)
+    wanted = next((one for one in violations if name_of(one) == options.shrink), None)
+    if wanted and not options.no_shrink:
+        scenario = _shrink(scenario, wanted)
+    if options.save is not None:
+        options.save.write_text(to_json(scenario))
+    return 0 if all(map(name_of, violations)) else 1
 
 
 def run_seeds(seeds: Iterable[int], processes: int) -> int:
@@ -76,23 +84,26 @@ def _run_seed(seed: int) -> tuple[int, list[Violation], Counter, float]:
     return seed, check(simulate(generate(seed)), cases), cases, time.process_time() - started_s
 
 
-def _replay(scenario: Scenario, name: str, save: Path | None) -> int:
+def _replay(scenario: Scenario) -> list[Violation]:
     run = simulate(scenario)
     violations = check(run)
     labelled = (f"{name_of(one) or 'FAILED'}: {one}" for one in violations)
     print(*itertools.chain(timeline(run), labelled), sep="\n", flush=True)
-    if wanted := next((one for one in violations if name_of(one) == name), None):
+    return violations
 
-        def alike(found: list[Violation]) -> list[Violation]:
-            return [one for one in found if (one.kind, name_of(one)) == (wanted.kind, name)]
 
-        small = shrink(scenario, lambda smaller: bool(alike(check(simulate(smaller)))))
-        run = simulate(small)
-        print("\n" + shell_script(run, alike(check(run))[:1]), end="")
-        if save is not None:
-            save.write_text(to_json(small))
-    return 0 if all(map(name_of, violations)) else 1
+def _shrink(scenario: Scenario, wanted: Violation) -> Scenario:
+    """Return a smaller scenario with the same kind of violation, and print it as a script."""
+
+    def alike(found: list[Violation]) -> list[Violation]:
+        return [one for one in found if (one.kind, name_of(one)) == (wanted.kind, name_of(wanted))]
+
+    small = shrink(scenario, lambda smaller: bool(alike(check(simulate(smaller)))))
+    run = simulate(small)
+    print("\n" + shell_script(run, alike(check(run))[:1]), end="")
+    return small
 
 
 if __name__ == "__main__":
+    gc.freeze()  # the collection after each run need not visit the modules
     sys.exit(main())

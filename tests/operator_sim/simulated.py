@@ -41,7 +41,7 @@ from tests.operator_sim.scenario import (
     UNHEALTHY_AFTER_S,
     Scenario,
 )
-from tests.operator_sim.virtual_cli import cli, run_program, virtual_clients
+from tests.operator_sim.virtual_cli import cli, compact_json, run_program, virtual_clients
 
 CLIENT_ADDRESS = "10.99.0.1"
 POLL_S = 0.25
@@ -69,7 +69,7 @@ def simulate(scenario: Scenario) -> Run:
                 await Driver(swarm, run, Path(directory)).run()
                 background.cancel()
 
-    with tempfile.TemporaryDirectory() as directory:
+    with tempfile.TemporaryDirectory() as directory, compact_json():
         try:
             virtual_loop.run(main, scenario.seed)
         except Exception as error:  # noqa: BLE001  reported as a violation, so that it shrinks

@@ -12,10 +12,12 @@ import contextlib
 import contextvars
 import functools
 import io
+import json
 import os
 import queue
 import threading
 from collections.abc import Callable, Iterator
+from types import SimpleNamespace
 
 import pytest
 import typer.main
@@ -43,6 +45,15 @@ def virtual_clients() -> Iterator[None]:
         patch.setenv("SWARMPY_HOST", "simulated:2377")  # so that no command looks for a local node
         patch.setenv("XDG_CONFIG_HOME", os.devnull)
         patch.delenv("SWARMPY_CONTEXT", raising=False)
+        yield
+
+
+@contextlib.contextmanager
+def compact_json() -> Iterator[None]:
+    """Let the CLI print JSON without indentation, for which Python has no fast encoder."""
+    encoder = SimpleNamespace(dumps=lambda value, **_: json.dumps(value))
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr("swarmpy.cli.output.render.json", encoder)
         yield
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 import re
+from bisect import bisect_left
 from collections import Counter
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field, replace
@@ -102,6 +103,8 @@ class History:
         }
         self._devices = {one.name for file in self.files for one in file.volumes if one.device}
         self.tasks = {task.id: task for task in run.tasks}
+        self._regular_requests = _by_entry(run.requests)
+        self._all_requests = _by_entry([*run.requests, *run.requests_at_changes])
         hung = (task for task in run.tasks if task.hung_s < math.inf)
         self._hangs = [Fault("hang", task.node, task.hung_s, task.ended_s) for task in hung]
         self.cases: Counter[str] = Counter()
@@ -136,8 +139,9 @@ class History:
         self, entry: str, from_s: float, until_s: float, *, at_changes: bool = False
     ) -> list[Request]:
         """Return those that were sent in this time; with `at_changes`, also the irregular ones."""
-        sent = chain(self.run.requests, self.run.requests_at_changes if at_changes else ())
-        return [one for one in sent if one.entry == entry and from_s <= one.sent_s < until_s]
+        sent = (self._all_requests if at_changes else self._regular_requests).get(entry, [])
+        first = bisect_left(sent, from_s, key=_sent_s)
+        return sent[first : bisect_left(sent, until_s, key=_sent_s)]
 
     # --- time
 
@@ -276,6 +280,17 @@ class History:
             return replace(state, is_certain=False, drained=drained)
         is_refused = command.exit_code in {1, 2, 6}
         return state if is_refused else _after_command(state, step, result.node)
+
+
+def _sent_s(request: Request) -> float:
+    return request.sent_s
+
+
+def _by_entry(requests: list[Request]) -> dict[str, list[Request]]:
+    groups: dict[str, list[Request]] = {}
+    for request in sorted(requests, key=_sent_s):
+        groups.setdefault(request.entry, []).append(request)
+    return groups
 
 
 def _announced_as_stopped(result: StepResult, file: File) -> set[str]:
