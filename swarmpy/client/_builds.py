@@ -61,6 +61,7 @@ async def prepare_images(
     nodes = await client.visible_nodes() if loaded.builds else []
     tags, platforms = await _build(loaded, nodes, builder) if builder else ({}, {})
     built = await asyncio.to_thread(_to_registries, loaded, tags, dry_run=dry_run) if tags else {}
+    spec.built_images[:] = sorted(one.image for one in loaded.builds if has_registry(one.image))
 
     builds = [one for one in loaded.builds if not has_registry(one.image)]
     send = partial(_to_swarm, client, None if dry_run else push or client.push_image, spec, nodes)

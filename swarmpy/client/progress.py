@@ -93,7 +93,7 @@ class ServiceProgress:
     completed: int = 0
     """Number of replicas that have exited with code 0 and are not restarted."""
     phase: str = ""
-    """What the update does before it replaces tasks: it runs a canary, or pulls the image."""
+    """What the update waits for: a canary, the image's pull, or a possible migration."""
     canary: CanaryStatus | None = None
     """The canary of the awaited update, also after it has ended."""
     waiting_for: tuple[str, ...] = ()
@@ -211,6 +211,7 @@ def progress_of(
             blocked="", failing="", done=not (live or replicas.tasks), is_job=False,
         )  # fmt: skip
     from swarmpy.core.status.fallback import pause_message  # noqa: PLC0415  not for listings
+    from swarmpy.core.status.migrations import migration_phase  # noqa: PLC0415
 
     return ServiceProgress(
         service_id=service.id,
@@ -226,7 +227,7 @@ def progress_of(
         is_stalled=is_stalled(rollout),
         is_skipped=is_skipped(service),
         rollback_command=replicas.rollback_command,
-        phase=describe_phase(service),
+        phase=migration_phase(replicas) or describe_phase(service),
         canary=rollout.canary if has_canary else None,
         blocked=replicas.blocked,
         failing=_failing(replicas, since_version),

@@ -15,7 +15,7 @@ from swarmpy.client.progress import Progress, ServiceProgress, progress_of
 from swarmpy.client.services import ServiceCalls
 from swarmpy.client.stacks import StackCalls
 from swarmpy.client.streams import Changes, StreamCalls
-from swarmpy.core.model.service import phase
+from swarmpy.core.model.service import is_restored, phase
 from swarmpy.core.model.slots import SlotKey, slot_key
 from swarmpy.core.model.standby import conversion_failure, conversion_progress
 from swarmpy.core.model.task import is_live
@@ -136,7 +136,8 @@ class WaitCalls(StreamCalls, ServiceCalls, StackCalls):
                 rollout is paused.
             RolledBack: an update failed and was rolled back.
             TimedOut: the services have not converged after `timeout_s`, plus their canaries' time.
-                The default is also extended by the time that health checks allow for a start.
+                The default is also extended by the time that health checks allow for a start, and
+                by the progress deadline of a version that may migrate a database.
             StateConflict: another change replaced the deployment before it had succeeded.
             NotFound: a service was removed during the wait.
         """
@@ -263,7 +264,7 @@ def _occupied_stacks(cache: ObjectCache) -> set[str]:
 
 
 class _Deadline:
-    """The end of a wait. By default, it leaves each replica the time that its check allows."""
+    """The end of a wait. By default, it leaves each replica the time that it may take to start."""
 
     def __init__(self, timeout_s: float, *, is_default: bool) -> None:
         self.timeout_s = timeout_s
@@ -277,12 +278,14 @@ class _Deadline:
 
     def extend(self, tasks: Iterable[Task]) -> None:
         for task in tasks if self._is_default else ():
-            if task.status.state != TASK_STATE_STARTING or not task.status.check_time_s:
+            allowed_s = task.status.check_time_s + task.migration_time_s
+            is_starting = task.status.state == TASK_STATE_STARTING or task.status.may_be_migrating
+            if not is_starting or not allowed_s:
                 continue
             if (replica := (task.service_id, slot_key(task))) not in self._counted:
                 self._counted.add(replica)
                 elapsed_s = asyncio.get_running_loop().time() - self._started_at
-                needed_s = max(task.status.check_time_s, WAIT_S) + _FALLBACK_S
+                needed_s = max(allowed_s, WAIT_S) + _FALLBACK_S
                 self.timeout_s = max(self.timeout_s, round(elapsed_s + needed_s))
 
 
@@ -325,11 +328,10 @@ class _WaitTarget:
 
     def is_replaced(self, cache: ObjectCache) -> bool:
         """Return whether a later change, other than a rollback, has replaced the deployment."""
-        rollbacks = {ROLLOUT_STATE_ROLLING_BACK, ROLLOUT_STATE_ROLLED_BACK}
         return bool(self.revision) and any(
             (row := cache.services.get(key)) is None
             or row.removing
-            or (row.spec_version != asked.spec_version and row.rollout.state not in rollbacks)
+            or (row.spec_version != asked.spec_version and not _is_rollback(row))
             for key, asked in self._services.items()
         )
 
@@ -506,6 +508,13 @@ def _stored_failure(
         remedy=f"{remedy}\n{serving}".strip(),
         fields={key: value for key, value in fields.items() if value},
     )
+
+
+def _is_rollback(service: Service) -> bool:
+    """Return whether its rollout is a rollback. That is paused if the restored version fails."""
+    if service.rollout.state == ROLLOUT_STATE_PAUSED:
+        return is_restored(service)
+    return service.rollout.state in {ROLLOUT_STATE_ROLLING_BACK, ROLLOUT_STATE_ROLLED_BACK}
 
 
 def _is_rolling_back(progress: Progress) -> bool:

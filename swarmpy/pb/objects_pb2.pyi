@@ -1770,6 +1770,7 @@ class Verdict(_message.Message):
     MONITOR_MS_FIELD_NUMBER: _builtins.int
     HAS_CRASH_LOOP_FIELD_NUMBER: _builtins.int
     IS_UNPLACEABLE_FIELD_NUMBER: _builtins.int
+    MIGRATION_SEEN_MS_FIELD_NUMBER: _builtins.int
     RESPONSE_FAILURE_FIELD_NUMBER: _builtins.int
     ROUTED_SERVICE_ID_FIELD_NUMBER: _builtins.int
     RESPONSES_FIELD_NUMBER: _builtins.int
@@ -1793,6 +1794,8 @@ class Verdict(_message.Message):
     """it has failed because of that, or because of `response_failure`"""
     is_unplaceable: _builtins.bool
     """it has failed because a task has no node"""
+    migration_seen_ms: _builtins.int
+    """when its 502 responses were last attributed to a migration"""
     response_failure: _builtins.str
     """set while errors have replaced the successful responses"""
     routed_service_id: _builtins.str
@@ -1815,13 +1818,14 @@ class Verdict(_message.Message):
         monitor_ms: _builtins.int = ...,
         has_crash_loop: _builtins.bool = ...,
         is_unplaceable: _builtins.bool = ...,
+        migration_seen_ms: _builtins.int = ...,
         response_failure: _builtins.str = ...,
         routed_service_id: _builtins.str = ...,
         responses: _abc.Iterable[Global___ResponseWindow] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["crashed_after_ms", b"crashed_after_ms", "crashes", b"crashes", "has_crash_loop", b"has_crash_loop", "is_unplaceable", b"is_unplaceable", "message", b"message", "monitor_ms", b"monitor_ms", "outcome", b"outcome", "probation_until_ms", b"probation_until_ms", "response_failure", b"response_failure", "responses", b"responses", "routed_service_id", b"routed_service_id", "since_ms", b"since_ms", "spec_version", b"spec_version", "succeeded_at_ms", b"succeeded_at_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["crashed_after_ms", b"crashed_after_ms", "crashes", b"crashes", "has_crash_loop", b"has_crash_loop", "is_unplaceable", b"is_unplaceable", "message", b"message", "migration_seen_ms", b"migration_seen_ms", "monitor_ms", b"monitor_ms", "outcome", b"outcome", "probation_until_ms", b"probation_until_ms", "response_failure", b"response_failure", "responses", b"responses", "routed_service_id", b"routed_service_id", "since_ms", b"since_ms", "spec_version", b"spec_version", "succeeded_at_ms", b"succeeded_at_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1841,6 +1845,7 @@ class ResponseWindow(_message.Message):
     ALL_5XX_FIELD_NUMBER: _builtins.int
     UNAVAILABLE_FIELD_NUMBER: _builtins.int
     MISSING_REPORTS_FIELD_NUMBER: _builtins.int
+    BAD_GATEWAY_FIELD_NUMBER: _builtins.int
     end_ms: _builtins.int
     duration_ms: _builtins.int
     requests: _builtins.int
@@ -1849,6 +1854,7 @@ class ResponseWindow(_message.Message):
     all_5xx: _builtins.int
     unavailable: _builtins.int
     missing_reports: _builtins.int
+    bad_gateway: _builtins.int
     def __init__(
         self,
         *,
@@ -1860,10 +1866,11 @@ class ResponseWindow(_message.Message):
         all_5xx: _builtins.int = ...,
         unavailable: _builtins.int = ...,
         missing_reports: _builtins.int = ...,
+        bad_gateway: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["all_5xx", b"all_5xx", "duration_ms", b"duration_ms", "end_ms", b"end_ms", "errors", b"errors", "missing_reports", b"missing_reports", "requests", b"requests", "successes", b"successes", "unavailable", b"unavailable"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["all_5xx", b"all_5xx", "bad_gateway", b"bad_gateway", "duration_ms", b"duration_ms", "end_ms", b"end_ms", "errors", b"errors", "missing_reports", b"missing_reports", "requests", b"requests", "successes", b"successes", "unavailable", b"unavailable"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2172,6 +2179,7 @@ class TaskStatus(_message.Message):
     DATA_CHANGES_FIELD_NUMBER: _builtins.int
     FAILING_CHECKS_FIELD_NUMBER: _builtins.int
     CHECK_TIME_S_FIELD_NUMBER: _builtins.int
+    MAY_BE_MIGRATING_FIELD_NUMBER: _builtins.int
     state: _types_pb2.TaskState.ValueType
     """observed; written from the agent's reports only"""
     since_ms: _builtins.int
@@ -2207,6 +2215,8 @@ class TaskStatus(_message.Message):
     data_check: Global___DataCheck.ValueType
     check_time_s: _builtins.float
     """how long its health check lets it start; 0 without one"""
+    may_be_migrating: _builtins.bool
+    """It has a migration time, and listens on no port yet or its health check reports a 502."""
     @_builtins.property
     def ports(self) -> _containers.RepeatedCompositeFieldContainer[_types_pb2.PortBinding]: ...
     @_builtins.property
@@ -2285,10 +2295,11 @@ class TaskStatus(_message.Message):
         data_changes: Global___DataChanges | None = ...,
         failing_checks: _abc.Iterable[_health_pb2.FailingCheck] | None = ...,
         check_time_s: _builtins.float = ...,
+        may_be_migrating: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["data_changes", b"data_changes", "listening", b"listening", "offline_restarts", b"offline_restarts"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["accepted_at_ms", b"accepted_at_ms", "cause", b"cause", "check_time_s", b"check_time_s", "container_id", b"container_id", "containers", b"containers", "data_changes", b"data_changes", "data_check", b"data_check", "error", b"error", "exit_code", b"exit_code", "exited", b"exited", "failing_checks", b"failing_checks", "has_anonymous_volumes", b"has_anonymous_volumes", "has_health_check", b"has_health_check", "host_shutdown", b"host_shutdown", "image_digests", b"image_digests", "listening", b"listening", "loopback_targets", b"loopback_targets", "memory_kill_container", b"memory_kill_container", "memory_kill_ms", b"memory_kill_ms", "message", b"message", "offline_restarts", b"offline_restarts", "ports", b"ports", "readiness_since_ms", b"readiness_since_ms", "since_ms", b"since_ms", "started_at_ms", b"started_at_ms", "state", b"state", "unready", b"unready", "volume_error", b"volume_error", "volume_identities", b"volume_identities", "warning_causes", b"warning_causes", "warnings", b"warnings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["accepted_at_ms", b"accepted_at_ms", "cause", b"cause", "check_time_s", b"check_time_s", "container_id", b"container_id", "containers", b"containers", "data_changes", b"data_changes", "data_check", b"data_check", "error", b"error", "exit_code", b"exit_code", "exited", b"exited", "failing_checks", b"failing_checks", "has_anonymous_volumes", b"has_anonymous_volumes", "has_health_check", b"has_health_check", "host_shutdown", b"host_shutdown", "image_digests", b"image_digests", "listening", b"listening", "loopback_targets", b"loopback_targets", "may_be_migrating", b"may_be_migrating", "memory_kill_container", b"memory_kill_container", "memory_kill_ms", b"memory_kill_ms", "message", b"message", "offline_restarts", b"offline_restarts", "ports", b"ports", "readiness_since_ms", b"readiness_since_ms", "since_ms", b"since_ms", "started_at_ms", b"started_at_ms", "state", b"state", "unready", b"unready", "volume_error", b"volume_error", "volume_identities", b"volume_identities", "warning_causes", b"warning_causes", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2879,6 +2890,7 @@ class Task(_message.Message):
     NEEDS_FIELD_NUMBER: _builtins.int
     HEALTH_RULE_FIELD_NUMBER: _builtins.int
     MAY_MIGRATE_FIELD_NUMBER: _builtins.int
+    MIGRATION_TIME_S_FIELD_NUMBER: _builtins.int
     FALLBACK_PORT_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     version: _builtins.int
@@ -2951,6 +2963,10 @@ class Task(_message.Message):
     """It runs to completion, so its image's health check does not apply. Set only in assignments"""
     may_migrate: _builtins.bool
     """its version may migrate a database as it starts; set at creation"""
+    migration_time_s: _builtins.float
+    """If set, it is starting while it listens on no port or only answers with 502. The value is its
+    service's progress deadline at its creation.
+    """
     fallback_port: _builtins.int
     """copied from a RouteBackend of its service at creation"""
     @_builtins.property
@@ -3117,11 +3133,12 @@ class Task(_message.Message):
         needs: _abc.Iterable[_builtins.str] | None = ...,
         health_rule: _health_pb2.HealthRule | None = ...,
         may_migrate: _builtins.bool = ...,
+        migration_time_s: _builtins.float = ...,
         fallback_port: _builtins.int | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_drain_timeout_s", b"_drain_timeout_s", "_fallback_port", b"_fallback_port", "_offline_restart_ban", b"_offline_restart_ban", "data_watch", b"data_watch", "drain_timeout_s", b"drain_timeout_s", "eviction", b"eviction", "fallback_port", b"fallback_port", "health_rule", b"health_rule", "metadata", b"metadata", "offline_restart_ban", b"offline_restart_ban", "one_off", b"one_off", "pod", b"pod", "previous", b"previous", "previous_listening", b"previous_listening", "spec", b"spec", "status", b"status"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_drain_timeout_s", b"_drain_timeout_s", "_fallback_port", b"_fallback_port", "_offline_restart_ban", b"_offline_restart_ban", "addresses", b"addresses", "anonymous_volumes", b"anonymous_volumes", "awaited_ports", b"awaited_ports", "bound_by", b"bound_by", "created_at_ms", b"created_at_ms", "data_watch", b"data_watch", "desired_state", b"desired_state", "drain_s", b"drain_s", "drain_timeout_s", b"drain_timeout_s", "environment", b"environment", "eviction", b"eviction", "fallback_port", b"fallback_port", "health_rule", b"health_rule", "hostname", b"hostname", "id", b"id", "image_digests", b"image_digests", "image_node_ids", b"image_node_ids", "image_platforms", b"image_platforms", "job_iteration", b"job_iteration", "last_node_id", b"last_node_id", "learns_ports", b"learns_ports", "local_volumes", b"local_volumes", "loopback_ports", b"loopback_ports", "may_force_start", b"may_force_start", "may_migrate", b"may_migrate", "metadata", b"metadata", "name", b"name", "needs", b"needs", "needs_policies", b"needs_policies", "needs_snapshots", b"needs_snapshots", "node_id", b"node_id", "nominated_node_id", b"nominated_node_id", "offline_restart_ban", b"offline_restart_ban", "one_off", b"one_off", "pending_cause", b"pending_cause", "pending_reason", b"pending_reason", "pod", b"pod", "pod_security", b"pod_security", "ports", b"ports", "predecessor_node_id", b"predecessor_node_id", "preferred_node_ids", b"preferred_node_ids", "previous", b"previous", "previous_listening", b"previous_listening", "pushed_images", b"pushed_images", "resumes_on_node", b"resumes_on_node", "sequence", b"sequence", "service_id", b"service_id", "service_labels", b"service_labels", "service_name", b"service_name", "skips_image_health_check", b"skips_image_health_check", "slot", b"slot", "spec", b"spec", "spec_version", b"spec_version", "stack_name", b"stack_name", "start_after_ms", b"start_after_ms", "status", b"status", "stop_first", b"stop_first", "unready_since_ms", b"unready_since_ms", "updated_at_ms", b"updated_at_ms", "version", b"version", "volume_constraints", b"volume_constraints", "volume_drivers", b"volume_drivers", "volumes", b"volumes", "workload", b"workload"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_drain_timeout_s", b"_drain_timeout_s", "_fallback_port", b"_fallback_port", "_offline_restart_ban", b"_offline_restart_ban", "addresses", b"addresses", "anonymous_volumes", b"anonymous_volumes", "awaited_ports", b"awaited_ports", "bound_by", b"bound_by", "created_at_ms", b"created_at_ms", "data_watch", b"data_watch", "desired_state", b"desired_state", "drain_s", b"drain_s", "drain_timeout_s", b"drain_timeout_s", "environment", b"environment", "eviction", b"eviction", "fallback_port", b"fallback_port", "health_rule", b"health_rule", "hostname", b"hostname", "id", b"id", "image_digests", b"image_digests", "image_node_ids", b"image_node_ids", "image_platforms", b"image_platforms", "job_iteration", b"job_iteration", "last_node_id", b"last_node_id", "learns_ports", b"learns_ports", "local_volumes", b"local_volumes", "loopback_ports", b"loopback_ports", "may_force_start", b"may_force_start", "may_migrate", b"may_migrate", "metadata", b"metadata", "migration_time_s", b"migration_time_s", "name", b"name", "needs", b"needs", "needs_policies", b"needs_policies", "needs_snapshots", b"needs_snapshots", "node_id", b"node_id", "nominated_node_id", b"nominated_node_id", "offline_restart_ban", b"offline_restart_ban", "one_off", b"one_off", "pending_cause", b"pending_cause", "pending_reason", b"pending_reason", "pod", b"pod", "pod_security", b"pod_security", "ports", b"ports", "predecessor_node_id", b"predecessor_node_id", "preferred_node_ids", b"preferred_node_ids", "previous", b"previous", "previous_listening", b"previous_listening", "pushed_images", b"pushed_images", "resumes_on_node", b"resumes_on_node", "sequence", b"sequence", "service_id", b"service_id", "service_labels", b"service_labels", "service_name", b"service_name", "skips_image_health_check", b"skips_image_health_check", "slot", b"slot", "spec", b"spec", "spec_version", b"spec_version", "stack_name", b"stack_name", "start_after_ms", b"start_after_ms", "status", b"status", "stop_first", b"stop_first", "unready_since_ms", b"unready_since_ms", "updated_at_ms", b"updated_at_ms", "version", b"version", "volume_constraints", b"volume_constraints", "volume_drivers", b"volume_drivers", "volumes", b"volumes", "workload", b"workload"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__drain_timeout_s: _TypeAlias = _typing.Literal["drain_timeout_s"]  # noqa: Y015
     _WhichOneofArgType__drain_timeout_s: _TypeAlias = _typing.Literal["_drain_timeout_s", b"_drain_timeout_s"]  # noqa: Y015

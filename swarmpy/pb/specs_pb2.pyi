@@ -2121,6 +2121,7 @@ class StackSpec(_message.Message):
     COLOCATE_FIELD_NUMBER: _builtins.int
     SHARE_PATHS_WITH_FIELD_NUMBER: _builtins.int
     PAUSING_FIELD_NUMBER: _builtins.int
+    BUILT_IMAGES_FIELD_NUMBER: _builtins.int
     BACKUP_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     source: _builtins.str
@@ -2168,6 +2169,10 @@ class StackSpec(_message.Message):
         """the services whose file has an explicit failure_action: pause"""
 
     @_builtins.property
+    def built_images(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """those that the file builds and pushes to a registry"""
+
+    @_builtins.property
     def backup(self) -> _backups_pb2.StackBackup: ...
     def __init__(
         self,
@@ -2191,11 +2196,12 @@ class StackSpec(_message.Message):
         colocate: _builtins.bool | None = ...,
         share_paths_with: _abc.Iterable[_builtins.str] | None = ...,
         pausing: _abc.Iterable[_builtins.str] | None = ...,
+        built_images: _abc.Iterable[_builtins.str] | None = ...,
         backup: _backups_pb2.StackBackup | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_colocate", b"_colocate", "backup", b"backup", "colocate", b"colocate"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_colocate", b"_colocate", "accounts", b"accounts", "backup", b"backup", "colocate", b"colocate", "configs", b"configs", "cron_jobs", b"cron_jobs", "labels", b"labels", "load_balancers", b"load_balancers", "name", b"name", "network_policies", b"network_policies", "networks", b"networks", "pausing", b"pausing", "role_bindings", b"role_bindings", "roles", b"roles", "routes", b"routes", "secrets", b"secrets", "services", b"services", "share_paths_with", b"share_paths_with", "silence", b"silence", "source", b"source", "volumes", b"volumes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_colocate", b"_colocate", "accounts", b"accounts", "backup", b"backup", "built_images", b"built_images", "colocate", b"colocate", "configs", b"configs", "cron_jobs", b"cron_jobs", "labels", b"labels", "load_balancers", b"load_balancers", "name", b"name", "network_policies", b"network_policies", "networks", b"networks", "pausing", b"pausing", "role_bindings", b"role_bindings", "roles", b"roles", "routes", b"routes", "secrets", b"secrets", "services", b"services", "share_paths_with", b"share_paths_with", "silence", b"silence", "source", b"source", "volumes", b"volumes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__colocate: _TypeAlias = _typing.Literal["colocate"]  # noqa: Y015
     _WhichOneofArgType__colocate: _TypeAlias = _typing.Literal["_colocate", b"_colocate"]  # noqa: Y015

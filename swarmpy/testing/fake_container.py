@@ -12,6 +12,7 @@ fake.oom = yes           the exit is an out-of-memory kill
 fake.healthy_after_s     the health check passes from this time on             0
 fake.unhealthy_after_s   the health check fails from this time on              never
 fake.recovers_after_s    that failure ends at this time                        never
+fake.health_output       the output of the failing check
 fake.ports               the TCP ports it listens on, separated by commas      the awaited ones
 fake.listens_after_s     it listens on them from this time on                  0
 fake.stop_s              time to exit after the stop signal                    0
@@ -144,6 +145,7 @@ class FakeContainer:
             exit=self.exit if self.started_at is not None and not running else None,
             healthy=healthy,
             unhealthy=unhealthy,
+            health_output=self.label("health_output") if unhealthy else "",
             health_schedule=schedule_of(self.spec.health_check),
             ports=self.ports if running else (),
             loopback_targets=loopback_targets(self.task) if running else (),

@@ -151,6 +151,7 @@ def test_the_report_counts_a_tasks_503_apart_from_its_other_errors(status, expec
     report = merge_reports([build_report(router.router)])
     assert (report.services[-1].task_errors, report.services[-1].task_unavailable) == expected
     assert report.upstreams[0].server_errors == sum(expected)
+    assert report.services[-1].task_bad_gateway == (status == 502)
 
 
 def test_the_report_tells_a_refused_connection_from_other_local_replies():

@@ -36,6 +36,11 @@ SAFE_TO_IGNORE: dict[str, str] = {
     "TaskStatus.failing_checks": "it judges the task by its readiness",
     "TaskStatus.check_time_s": "the progress deadline is not extended, as in that release",
     "Task.may_migrate": "the version is rolled back with its stack, as in that release",
+    "StackSpec.built_images": "it gives no task time for a migration",
+    "Task.migration_time_s": "it applies the progress deadline to any task that is starting",
+    "TaskStatus.may_be_migrating": "status does not say why the task is awaited",
+    "Verdict.migration_seen_ms": "status does not say why the version is awaited",
+    "ResponseWindow.bad_gateway": "a 502 counts like any other error, as in that release",
 }
 """New fields and enum values that a manager of the latest release may ignore -> why.
 

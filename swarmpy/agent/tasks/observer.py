@@ -21,6 +21,8 @@ from swarmpy.core.container.port_readiness import (
     PortCheck,
     check_ports,
     check_unhealthy,
+    has_no_port,
+    keep_waiting,
     needs_check,
 )
 from swarmpy.core.container.state import Container, Listeners
@@ -32,13 +34,14 @@ from swarmpy.core.container.step import (
     should_stop,
 )
 from swarmpy.core.findings.causes import cause_in, coded
-from swarmpy.core.health.observation import apply_health_rule, overdue_at_ms
+from swarmpy.core.health.observation import apply_health_rule, observe_migration, overdue_at_ms
 from swarmpy.core.model.pod import all_containers, needs_sandbox
 from swarmpy.core.model.requests import limits_of
 from swarmpy.errors import ImageMissing, SwarmPyError, TaskRefused
 from swarmpy.interfaces import Clock, Runtime
 from swarmpy.pb.causes_pb2 import CAUSE_IMAGE_PULL, CAUSE_UNSPECIFIED
 from swarmpy.pb.objects_pb2 import Task, TaskStatus
+from swarmpy.pb.types_pb2 import TASK_STATE_RUNNING
 from swarmpy.task_group import TaskGroup
 
 log = structlog.get_logger()
@@ -119,8 +122,31 @@ class TaskObserver:
             self._stale = False
             await (self._inspect_pod() if needs_sandbox(task.spec) else self._inspect_container())
             self.update(engine_unreachable=self.observed.retry_at_ms > now_ms)
-        if task.awaited_ports or task.learns_ports:
+        awaits_first_port = False
+        if task.migration_time_s:
+            awaits_first_port = await self._awaits_first_port(task)
+            self.observed = observe_migration(self.observed, now_ms, has_no_port=awaits_first_port)
+        if awaits_first_port:
+            self.update(port_check=keep_waiting(now_ms - self._begin_port_wait()))
+        elif task.awaited_ports or task.learns_ports:
             self.update(port_check=await self._check_ports(task))
+
+    async def _awaits_first_port(self, task: Task) -> bool:
+        status, container = self.observed.status, self.observed.container
+        if container is None or not container.running:
+            return False
+        if status.state >= TASK_STATE_RUNNING or should_stop(task):
+            return False
+        found = await self._runtime.listeners(container)
+        if found is None:  # if they were readable before, it has just exited
+            return status.may_be_migrating
+        return has_no_port(task, found)
+
+    def _begin_port_wait(self) -> int:
+        """Return when the wait for a port began, which is now unless one is in progress."""
+        if self._port_wait_since_ms is None:
+            self._port_wait_since_ms = self.now_ms()
+        return self._port_wait_since_ms
 
     async def _check_ports(self, task: Task) -> PortCheck:
         status, container = self.observed.status, self.observed.container
@@ -135,16 +161,23 @@ class TaskObserver:
             self._port_wait_since_ms = None
             return PortCheck() if should_stop(task) else await self._check_overdue(task)
         found = await self._runtime.listeners(container)
-        if self._port_wait_since_ms is None:
-            if found is None:
-                return PortCheck()
-            self._port_wait_since_ms = self.now_ms()
-        waited_ms = self.now_ms() - self._port_wait_since_ms
+        if found is None and self._port_wait_since_ms is None:
+            return PortCheck()
+        began_ms = self._begin_port_wait()
+        waited_ms = self.now_ms() - began_ms
+        migrated_ms = max(0, self.observed.migration_seen_ms - began_ms)
         found = found or Listeners()  # they were readable before, so it has just exited
         found = replace(found, fallback_port=container.fallback_port)
         if is_failing:
-            return check_unhealthy(task, status, found, waited_ms)
-        return check_ports(task, status, found, waited_ms, is_healthy=bool(container.healthy))
+            return check_unhealthy(task, status, found, waited_ms, migrated_ms)
+        return check_ports(
+            task,
+            status,
+            found,
+            waited_ms,
+            is_healthy=bool(container.healthy),
+            migrated_ms=migrated_ms,
+        )
 
     async def _check_overdue(self, task: Task) -> PortCheck:
         """Notice a server that listens while its first pass of the health check is overdue."""

@@ -165,6 +165,7 @@ def _while_running(task: Task, observed: ObservedState, container: Container, no
     if reason := container.unhealthy_reason or observed.failed or check.error:
         return Stop(_grace_s(task), reason=reason)
     has_new_health = tuple(status.failing_checks) != observed.failing_checks
+    has_new_health |= status.may_be_migrating != observed.may_be_migrating
     if state < TASK_STATE_RUNNING and _is_starting(observed, container):
         report = _report(observed, TASK_STATE_STARTING, now_ms)
         if check.is_waiting:
@@ -266,6 +267,7 @@ def _report(
         has_anonymous_volumes=before.has_anonymous_volumes,
         memory_kill_ms=before.memory_kill_ms,
         has_health_check=before.has_health_check,
+        may_be_migrating=observed.may_be_migrating,
         volume_identities=before.volume_identities,
         warnings=before.warnings,
         warning_causes=before.warning_causes,

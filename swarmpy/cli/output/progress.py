@@ -233,7 +233,8 @@ def _line(service: ServiceProgress) -> str:
     if service.blocked:
         return f"{_counts(service)}, {service.blocked}"
     if (task := _first_unconverged(service)) is not None:
-        return f"{_counts(service)}, {task.name} {_state(task.state)}: {task.reason}"
+        line = f"{_counts(service)}, {task.name} {_state(task.state)}: {task.reason}"
+        return f"{line}; {service.phase}" if service.phase else line
     return f"{_counts(service)}, {service.phase}" if service.phase else _counts(service)
 
 

@@ -9,6 +9,9 @@ does not wait if its predecessor did not listen either, or if its sockets cannot
 A service that only other services call names no port. If it has a network or a dependent, its
 tasks wait for a port that their predecessor had. That is a guess, so it never fails or warns.
 A task that has passed a health check only reports its ports.
+
+A task with a migration time (update/migrations.py) waits without a limit while it listens on no
+port. The manager ends that wait at the progress deadline.
 """
 
 from __future__ import annotations
@@ -85,13 +88,29 @@ def needs_check(task: Task, status: TaskStatus, container: Container) -> bool:
     if not is_checked or not container.running or container.healthy is False:
         return False
     is_unsettled = status.listening.fallback_port or not status.listening.found
-    return _gets_no_traffic(status) or (status.HasField("listening") and bool(is_unsettled))
+    return _gets_no_traffic(status) or bool(is_unsettled)
+
+
+def has_no_port(task: Task, found: Listeners) -> bool:
+    """Ephemeral ports and those at localhost, such as the engine's DNS, count only if awaited."""
+    if (found.reachable | found.loopback).intersection(task.awaited_ports):
+        return False
+    return all(port >= FIRST_EPHEMERAL_PORT for port in found.reachable)
 
 
 def check_ports(  # noqa: PLR0911
-    task: Task, status: TaskStatus, found: Listeners, waited_ms: int, *, is_healthy: bool
+    task: Task,
+    status: TaskStatus,
+    found: Listeners,
+    waited_ms: int,
+    *,
+    is_healthy: bool,
+    migrated_ms: int = 0,
 ) -> PortCheck:
-    """Judge the sockets of a task that `needs_check`, and has needed it for `waited_ms`."""
+    """Judge the sockets of a task that `needs_check`, and has needed it for `waited_ms`.
+
+    `migrated_ms` is the part of that time in which it may have been migrating.
+    """
     awaited = frozenset([DEFAULT_PORT] if found.fallback_port else task.awaited_ports)
     previous = task.previous_listening
     others = sorted(port for port in found.reachable - awaited if port < FIRST_EPHEMERAL_PORT)
@@ -123,8 +142,8 @@ def check_ports(  # noqa: PLR0911
     if may_fail:  # a start that is merely slow succeeds on a later attempt
         limit_ms *= 1 + task.previous.failures
     is_skipped = not previous.found and previous.awaited_ports == task.awaited_ports
-    if waited_ms < limit_ms and not is_skipped:
-        return _wait(waited_ms)
+    if waited_ms - migrated_ms < limit_ms and not is_skipped:
+        return keep_waiting(waited_ms)
 
     when = "yet, and neither did its predecessor" if is_skipped else f"after {waited_ms // 1000} s"
     problem = f"the task does not listen on {describe_ports(awaited)} {when}"
@@ -141,20 +160,22 @@ def check_ports(  # noqa: PLR0911
     )
 
 
-def check_unhealthy(task: Task, status: TaskStatus, found: Listeners, waited_ms: int) -> PortCheck:
+def check_unhealthy(
+    task: Task, status: TaskStatus, found: Listeners, waited_ms: int, migrated_ms: int = 0
+) -> PortCheck:
     """Judge the sockets of a task with a failing health check. It is ready only while it listens.
 
     It fails only if its deployment ignores the check, and then as a task without one does.
     """
     may_fail = task.health_rule.is_waived and status.state < TASK_STATE_RUNNING
     waiting = status if may_fail else TaskStatus(state=TASK_STATE_RUNNING, unready=True)
-    check = check_ports(task, waiting, found, waited_ms, is_healthy=False)
+    check = check_ports(task, waiting, found, waited_ms, is_healthy=False, migrated_ms=migrated_ms)
     if check.listening is None:
         return check
     result, known = check.listening, status.listening
     is_server = task.awaited_ports or task.previous_listening.other_ports
     if is_server and not result.found:
-        return _wait(waited_ms)
+        return keep_waiting(waited_ms)
     is_same = (result.found, result.fallback_port) == (known.found, known.fallback_port)
     is_reported = is_same and status.HasField("listening")
     return PortCheck(listening=None if is_reported else result, next_s=LATE_POLL_S)
@@ -167,7 +188,7 @@ def _check_fallback(task: Task, status: TaskStatus, result: Listening, waited_ms
         return PortCheck(next_s=LATE_POLL_S if waited_ms < MAX_LIMIT_MS else None)
     limit_ms = listen_limit_ms(previous, has_started=True) if previous.found else FALLBACK_MS
     if waited_ms < limit_ms and not previous.fallback_port and _gets_no_traffic(status):
-        return _wait(waited_ms)
+        return keep_waiting(waited_ms)
     result.found, result.after_ms = True, waited_ms
     return PortCheck(listening=result, next_s=LATE_POLL_S)
 
@@ -179,7 +200,7 @@ def _check_learned(
     previous, is_starting = task.previous_listening, _gets_no_traffic(status)
     is_missing = not is_healthy and _lacks_learned_ports(previous, ports)
     if is_starting and is_missing and waited_ms < listen_limit_ms(previous, has_started=False):
-        return _wait(waited_ms)
+        return keep_waiting(waited_ms)
     nothing = Listening(spec_version=task.spec_version) if is_starting else None
     next_s = LATE_POLL_S if waited_ms < MAX_LIMIT_MS else None  # a worker never listens
     return None if ports else PortCheck(listening=nothing, next_s=next_s)
@@ -195,7 +216,7 @@ def listen_limit_ms(previous: Listening, *, has_started: bool) -> int:
     return max(STARTED_LIMIT_MS if has_started else LIMIT_MS, usual_ms)
 
 
-def _wait(waited_ms: int) -> PortCheck:
+def keep_waiting(waited_ms: int) -> PortCheck:
     delay_s = min(max(POLL_MIN_S, POLL_SHARE * waited_ms / 1000), POLL_MAX_S)
     return PortCheck(is_waiting=True, next_s=delay_s)
 

@@ -87,6 +87,10 @@ class ObservedState:
     """The state of a pod's containers. For a pod, `container` is None."""
     overdue_run_id: str = ""
     """A run that listens, and has yet to pass its health check long after its start."""
+    may_be_migrating: bool = False
+    """As in TaskStatus."""
+    migration_seen_ms: int = 0
+    """When that was last true. The limits for its ports and its health check count from then."""
     failing_checks: tuple[FailingCheck, ...] = ()
     """Set by `apply_health_rule`, like the next field."""
     is_withheld: bool = False

@@ -11,12 +11,14 @@ from swarmpy.core.findings.causes import coded, set_message
 from swarmpy.core.model.events import describe_failing_check
 from swarmpy.core.model.task import (
     fails_check,
+    has_passed_check,
     is_live,
     is_working,
     should_run,
     since_ms,
     unhealthy_since_ms,
 )
+from swarmpy.core.storage.model import writes_data
 from swarmpy.pb.causes_pb2 import CAUSE_UNHEALTHY
 from swarmpy.pb.objects_pb2 import Task
 from swarmpy.pb.types_pb2 import TASK_STATE_FAILED, TASK_STATE_STARTING
@@ -47,6 +49,11 @@ def check_deadline_ms(task: Task) -> int:
     if not (is_starting and task.status.check_time_s):
         return 0
     return since_ms(task) + int(task.status.check_time_s * 1000)
+
+
+def may_be_changing_data(task: Task) -> bool:
+    """Return whether a restart of an unhealthy task could interrupt an import or a migration."""
+    return writes_data(task) or (task.may_migrate and not has_passed_check(task))
 
 
 def as_crashed(task: Task) -> Task:

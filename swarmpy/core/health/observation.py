@@ -24,6 +24,7 @@ from swarmpy.pb.types_pb2 import TASK_STATE_RUNNING, TASK_STATE_STARTING
 OVERDUE_MS: Final = 60_000
 """A long `interval` or `start_period` keeps traffic from a server that listens only this long."""
 COMMAND_MAX_CHARS: Final = 120
+_BAD_GATEWAY: Final = r"(?<![\w.])502\b(?! ms)"
 _CREDENTIAL_NAME: Final = r"(?i)pass(?!wd\b)|pwd|secret|token|key|auth|credential"
 _CREDENTIAL_ARGUMENT: Final = r"^-([pPawuH]|[a-zA-Z]*[uH]$)|^--(user|header)|[@?]"
 
@@ -56,6 +57,31 @@ def apply_health_rule(task: Task, observed: ObservedState, now_ms: int) -> Obser
         return replace(observed, container=shown.get(""))
     containers = {**observed.pod.containers, **shown}
     return replace(observed, pod=replace(observed.pod, containers=containers))
+
+
+def observe_migration(observed: ObservedState, now_ms: int, *, has_no_port: bool) -> ObservedState:
+    """Note whether a task that has a migration time may be migrating now."""
+    may_be_migrating = has_no_port or _has_only_answered_502(observed)
+    if may_be_migrating or observed.status.may_be_migrating:
+        return replace(observed, may_be_migrating=may_be_migrating, migration_seen_ms=now_ms)
+    return replace(observed, may_be_migrating=False)
+
+
+def _has_only_answered_502(observed: ObservedState) -> bool:
+    """An unhealthy task may get no requests, so its check's output is the only evidence."""
+    container, status = observed.container, observed.status
+    if container is None or not container.running:
+        return False
+    if _has_check_result(status):
+        return False
+    return re.search(_BAD_GATEWAY, container.health_output) is not None
+
+
+def _has_check_result(status: TaskStatus) -> bool:
+    """Return whether its check has passed, or a failure has counted."""
+    if status.failing_checks:
+        return any(check.was_healthy or check.since_ms for check in status.failing_checks)
+    return status.state >= TASK_STATE_RUNNING
 
 
 def overdue_at_ms(task: Task, observed: ObservedState) -> int | None:
@@ -111,7 +137,10 @@ def _failing_check(
         may_not_pass = container.has_check_error or is_overdue or has_failed_before
         if not container.unhealthy and (check.was_healthy or not may_not_pass):
             return None
-    if container.unhealthy:
+    # A failure from during a migration counts only after the check has run again.
+    next_result_ms = observed.migration_seen_ms + 1000 * (schedule.interval_s + schedule.timeout_s)
+    is_outdated = not check.was_healthy and observed.migration_seen_ms and now_ms < next_result_ms
+    if container.unhealthy and not is_outdated:
         check.since_ms = min(check.since_ms or now_ms, now_ms)  # the clock may have been set back
     check.output = container.health_output or check.output
     return check

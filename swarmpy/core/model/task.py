@@ -146,7 +146,8 @@ def may_become_healthy(task: Task) -> bool:
     if not (is_started and should_run(task) and task.HasField("health_rule")):
         return False
     is_crash_loop = task.previous.failures > 1 and not task.status.failing_checks
-    return bool(task.status.check_time_s) and not (is_working(task) or is_crash_loop)
+    is_awaited = bool(task.status.check_time_s) or task.status.may_be_migrating
+    return is_awaited and not (is_working(task) or is_crash_loop)
 
 
 def has_check(task: Task) -> bool:

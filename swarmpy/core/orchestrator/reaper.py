@@ -46,6 +46,7 @@ from swarmpy.core.orchestrator.restart import BACKOFF_RESET_MS, history_needed
 from swarmpy.core.orchestrator.stop_first import is_at_most_one
 from swarmpy.core.stack.objects import StackObject
 from swarmpy.core.status.fallback import last_started
+from swarmpy.core.status.migrations import failed_migrating_task
 from swarmpy.pb.objects_pb2 import (
     Config,
     CronJob,
@@ -174,8 +175,10 @@ def reap(
     deletable = [task for task in all_tasks if _can_delete(task, nodes)]
     ownerless = all_tasks if service is None else []
     excess = [task for slot in slots for task in _excess_history(slot, kept)]
-    if excess and service is not None and _may_fall_back(service, all_tasks):
-        needed = (previous_task(service, all_tasks), last_started(service, all_tasks))
+    if excess and service is not None:
+        needed = [failed_migrating_task(service, all_tasks)]
+        if _may_fall_back(service, all_tasks):
+            needed += (previous_task(service, all_tasks), last_started(service, all_tasks))
         excess = [task for task in excess if task not in needed]
     return batch_steps(
         (

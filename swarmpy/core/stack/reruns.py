@@ -9,12 +9,12 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from typing import Final, NamedTuple
 
+from swarmpy.core.health.deployment import may_be_changing_data
 from swarmpy.core.model.service import dependency_wait, is_job, runs_to_completion
 from swarmpy.core.model.task import may_become_healthy, should_run
 from swarmpy.core.orchestrator.depends_on import has_run_to_completion, run_failure
 from swarmpy.core.stack.plan import StackPlan
 from swarmpy.core.status.replicas import Replicas, ReplicaState
-from swarmpy.core.storage.model import writes_data
 from swarmpy.pb.control_pb2 import FieldChange, StackChange
 from swarmpy.pb.objects_pb2 import (
     REVISION_OUTCOME_FAILED,
@@ -96,8 +96,10 @@ def _state_to_retry(service: Service, tasks: Sequence[Task], reruns: Reruns) -> 
         return _PAUSED
     verdict, slots = reruns.verdict_of(service), Replicas(service, tasks, {}).slots
     has_failed = verdict.outcome == REVISION_OUTCOME_FAILED and not dependency_wait(service)
-    if has_failed and any(may_become_healthy(task) and writes_data(task) for task in tasks):
-        return _UNHEALTHY  # it may be in the middle of an import
+    if has_failed and any(
+        may_become_healthy(task) and may_be_changing_data(task) for task in tasks
+    ):
+        return _UNHEALTHY
     if any(one.state is ReplicaState.ABANDONED for one in slots) or (
         has_failed and not (verdict.is_unplaceable or service.paused)
     ):

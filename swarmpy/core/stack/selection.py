@@ -45,6 +45,7 @@ def selected(spec: StackSpec, names: Iterable[str]) -> StackSpec:
     part = StackSpec(name=spec.name, source=spec.source, labels=spec.labels, silence=spec.silence)
     _copy_placement(spec, part)
     part.pausing.extend(spec.pausing)
+    part.built_images.extend(spec.built_images)
     for table in _TABLES:
         by_name = {item.name: item for item in getattr(spec, table)}
         kept = wanted.get(table, chosen)
@@ -62,6 +63,7 @@ def merged(base: StackSpec, part: StackSpec) -> StackSpec:
     """Return `base` with the objects of a part, which replace those of the same name."""
     spec = deepcopy(base)
     spec.pausing[:] = part.pausing
+    spec.built_images[:] = sorted({*base.built_images, *part.built_images})
     spec.name, spec.source, spec.silence[:] = part.name, part.source, part.silence
     _copy_placement(part, spec)
     for table in _TABLES:

@@ -2,20 +2,34 @@
 
 Most applications do, and their previous version may not work on the new schema. The database is
 another service, so the comparison of a task's own files (status/fallback.py) does not show it.
+
+    starts │ no port, or only 502: it may be migrating │ judged like any other version
+           └─────────────── at most until the progress deadline
+
+The node reports the first stage (health/observation.py), and status/migrations.py explains it.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
+from typing import Final
 
 from swarmpy.core.container.images import digests_for, images_of, pinned_reference
 from swarmpy.core.container.offline_restart import runs_once
 from swarmpy.core.model.references import networks_of
 from swarmpy.core.model.service import is_restored, rules_of
-from swarmpy.core.model.task import is_running
+from swarmpy.core.model.task import is_running, since_ms
 from swarmpy.core.orchestrator.depends_on import ServiceByName, TasksOf, dependencies_of
+from swarmpy.core.status.migrations import migration_deadline_ms
+from swarmpy.core.status.replicas import Replicas
 from swarmpy.core.storage.model import data_of, writes_data
-from swarmpy.pb.objects_pb2 import Revision, Service, Task
+from swarmpy.core.update.responses import Window, total
+from swarmpy.core.update.update import deadline_ms
+from swarmpy.pb.objects_pb2 import Revision, Service, Task, Verdict
+from swarmpy.pb.types_pb2 import FAILURE_ACTION_ROLLBACK, PULL_POLICY_NEVER
+
+VERDICT_TIME_MS: Final = 120_000
+"""How long probation lasts after a migration's deadline, so that further errors can fail it."""
 
 
 def may_migrate_database(
@@ -34,18 +48,18 @@ def may_migrate_database(
         return False
     if is_restored(service) or runs_once(service):
         return False
-    if not new_images(service, proven):
+    if not _has_new_image(service, proven):
         return False
-    dependencies = [row for one in dependencies_of(service, find) if (row := find(one.service))]
-    if any(map(runs_once, dependencies)):
-        return False  # it has a separate migration
+    dependencies = _dependencies(service, find)
+    if any(_is_separate_migration(row, find, tasks_of) for row in dependencies):
+        return False
     networks = networks_of([service.spec])
     reachable = [row for row in siblings if networks & networks_of([row.spec])]
-    return any(_has_data(row, tasks_of) for row in dependencies + reachable)
+    return any(_may_be_database(row, tasks_of) for row in dependencies + reachable)
 
 
-def new_images(service: Service, proven: Revision) -> list[str]:
-    """Return the images that `proven` did not run. Where a digest is unknown, the name decides."""
+def _has_new_image(service: Service, proven: Revision) -> bool:
+    """Where a digest is unknown, the name decides."""
     digests = digests_for(service)
 
     def is_same(image: str, old: str) -> bool:
@@ -55,15 +69,27 @@ def new_images(service: Service, proven: Revision) -> list[str]:
             return True
         return pinned_reference(image, digests) == pinned_reference(old, proven.image_digests)
 
-    return [
-        image
-        for image in images_of(service.spec.task)
-        if not any(is_same(image, old) for old in images_of(proven.spec.task))
-    ]
+    def is_new(image: str) -> bool:
+        return not any(is_same(image, old) for old in images_of(proven.spec.task))
+
+    return any(map(is_new, images_of(service.spec.task)))
 
 
-def _has_data(service: Service, tasks_of: TasksOf) -> bool:
-    """Only its tasks show the volumes that its image declares."""
+def _dependencies(service: Service, find: ServiceByName) -> list[Service]:
+    return [row for one in dependencies_of(service, find) if (row := find(one.service))]
+
+
+def _is_separate_migration(service: Service, find: ServiceByName, tasks_of: TasksOf) -> bool:
+    """A step that awaits no database does something else, such as generating keys."""
+    if not runs_once(service):
+        return False
+    return any(_may_be_database(row, tasks_of) for row in _dependencies(service, find))
+
+
+def _may_be_database(service: Service, tasks_of: TasksOf) -> bool:
+    """Return whether it keeps running and has data. Only its tasks show its image's volumes."""
+    if runs_once(service):
+        return False
     if any(data.is_written for data in data_of(service.spec.task)):
         return True
     return any(map(writes_data, tasks_of(service)))
@@ -72,3 +98,40 @@ def _has_data(service: Service, tasks_of: TasksOf) -> bool:
 def accepts_connections(task: Task) -> bool:
     """Return whether a task is running, and its node has seen it listen on a TCP port."""
     return is_running(task) and task.status.listening.found
+
+
+def migration_time_s(service: Service, task: Task, *, is_built: bool) -> float:
+    """Return how long a new task that may migrate is awaited for that; 0 if it is not.
+
+    If the user's own build does not start, a mistake is more likely than a long migration.
+    """
+    if service.spec.update.failure_action == FAILURE_ACTION_ROLLBACK:
+        return 0
+    if is_built or any(one.pull_policy == PULL_POLICY_NEVER for one in task.spec.containers):
+        return 0
+    previous = task.previous_listening
+    expected_ports = task.awaited_ports or previous.other_ports
+    if not previous.found or not expected_ports:
+        return 0
+    return deadline_ms(service.spec.update) / 1000
+
+
+def postpone_for_migration(
+    verdict: Verdict, replicas: Replicas, windows: Sequence[Window], now_ms: int
+) -> bool:
+    """Return whether the 5xx verdict has to wait, and if so extend the probation in `verdict`.
+
+    It waits while every error of the new tasks is a 502 from their own proxy.
+    """
+    tasks = [task for task in replicas.tasks if task.migration_time_s and is_running(task)]
+    until_ms = migration_deadline_ms(replicas.service, tasks)
+    if until_ms <= now_ms:
+        return False
+    started_ms = min(map(since_ms, tasks))
+    responses = total(*(one for one in windows if one.start_ms >= started_ms))
+    if not responses.errors or responses.bad_gateway < responses.errors:
+        return False
+    verdict.migration_seen_ms = now_ms
+    if verdict.probation_until_ms:
+        verdict.probation_until_ms = max(verdict.probation_until_ms, until_ms + VERDICT_TIME_MS)
+    return True

@@ -22,7 +22,7 @@ from dataclasses import dataclass, replace
 from enum import StrEnum
 
 from swarmpy.core.findings.causes import cause_of
-from swarmpy.core.health.deployment import check_deadline_ms, failure_due_ms
+from swarmpy.core.health.deployment import check_deadline_ms, failure_due_ms, may_be_changing_data
 from swarmpy.core.model.pod import crash_loop_message, follows_kubernetes_rules
 from swarmpy.core.model.service import may_complete
 from swarmpy.core.model.slots import Slot, occupied_slots
@@ -43,7 +43,6 @@ from swarmpy.core.model.task import (
 )
 from swarmpy.core.orchestrator.stop_first import is_held_indefinitely
 from swarmpy.core.orchestrator.task_factory import is_current
-from swarmpy.core.storage.model import writes_data
 from swarmpy.pb.causes_pb2 import CAUSE_INTERRUPTED
 from swarmpy.pb.objects_pb2 import Node, Service, Task
 from swarmpy.pb.types_pb2 import TASK_STATE_COMPLETE
@@ -239,7 +238,7 @@ def _is_ignored_failure(criteria: ProgressCriteria, task: Task) -> bool:
     if task.created_at_ms >= criteria.ignore_failures_before_ms:
         return False
     if fails_check(task) and 0 < unhealthy_since_ms(task) < criteria.ignore_failures_before_ms:
-        return is_terminated(task) or not writes_data(task)
+        return is_terminated(task) or not may_be_changing_data(task)
     return _did_not_stay_up(criteria, task) or awaits_delayed_restart(task)
 
 

@@ -45,6 +45,8 @@ class Window(NamedTuple):
     unavailable: int = 0
     """A task's own 503."""
     missing_reports: int = 0
+    bad_gateway: int = 0
+    """Those `errors` that are a task's own 502."""
 
     @property
     def start_ms(self) -> int:

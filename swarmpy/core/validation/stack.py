@@ -46,7 +46,17 @@ SOURCE_MAX_BYTES = 2 << 20
 OBJECTS_MAX = 20_000
 """Objects in a stack. With the limits above, its deployment fits into one Raft entry."""
 STACK_SETTINGS = frozenset(
-    {"name", "source", "labels", "silence", "pausing", "colocate", "share_paths_with", "backup"}
+    {
+        "name",
+        "source",
+        "labels",
+        "silence",
+        "pausing",
+        "colocate",
+        "share_paths_with",
+        "backup",
+        "built_images",
+    }
 )
 BATCH_MAX = 1000
 """Maximum configs or secrets in one call. A larger batch blocks the leader for longer."""
@@ -225,7 +235,7 @@ def _check_size(spec: StackSpec, errors: ErrorList) -> None:
     specs_bytes += spec.backup.ByteSize()
     specs_bytes += StackSpec(labels=spec.labels, silence=spec.silence).ByteSize()
     specs_bytes += StackSpec(
-        share_paths_with=spec.share_paths_with, pausing=spec.pausing
+        share_paths_with=spec.share_paths_with, pausing=spec.pausing, built_images=spec.built_images
     ).ByteSize()
     for amount, unit, limit in (
         (data_bytes, "bytes in configs and secrets", STACK_MAX_BYTES),

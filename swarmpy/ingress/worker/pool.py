@@ -159,6 +159,7 @@ class Pool:
         """Count a task's 5xx response. Return whether it also counts toward an ejection."""
         stats = self.counts()
         stats.task_unavailable += status == 503
+        stats.task_bad_gateway += status == 502
         stats.task_errors += status != 503
         upstream.server_errors += 1
         return status in GATEWAY_ERRORS

@@ -92,6 +92,7 @@ def _service_report(
         local_replies=stats.local_replies,
         task_errors=stats.task_errors,
         task_unavailable=stats.task_unavailable,
+        task_bad_gateway=stats.task_bad_gateway,
         durations=stats.durations,
         took_s=stats.took_s,
         retries=retries,

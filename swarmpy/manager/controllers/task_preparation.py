@@ -18,10 +18,9 @@ from swarmpy.core.model.references import is_resolved_per_pod
 from swarmpy.core.model.service import NO_STACK, is_job, is_one_off, runs_to_completion
 from swarmpy.core.routes.fallback_port import set_fallback_port
 from swarmpy.core.storage.anonymous import assign_volumes
-from swarmpy.core.update.migrations import may_migrate_database
 from swarmpy.ids import IdSource
+from swarmpy.manager.controllers.startup_migrations import mark_migration
 from swarmpy.manager.queries.deleted_files import deleted_file
-from swarmpy.manager.queries.service_status import service_lookup
 from swarmpy.manager.storage.data_watch import watch_data
 from swarmpy.manager.storage.users import records_locations, tasks_of, workload_name
 from swarmpy.pb.objects_pb2 import Task
@@ -86,7 +85,7 @@ class TaskCreator:
         _set_health_rule(tx.view, task)
         watch_data(tx.view, task, self._now_ms)
         _set_awaited_ports(tx, task, self._readiness, self._now_ms)
-        _mark_migration(tx.view, task)
+        mark_migration(tx.view, task)
         self._last = given, task.SerializeToString()
 
 
@@ -136,23 +135,6 @@ def _set_awaited_ports(tx: Transaction, task: Task, known: dict[str, Task], now_
     if service.id not in known:
         known[service.id] = inherited_readiness(tx.view.tasks.by("service_id", service.id), now_ms)
     task.MergeFrom(known[service.id])
-
-
-def _mark_migration(view: View, task: Task) -> None:
-    """Note whether the task belongs to an unproven version that may migrate a database."""
-    service = view.services.find(task.service_id)
-    if service is None or not service.proven_version < task.spec_version == service.spec_version:
-        return
-    revisions = view.revisions.by("service_id", service.id)
-    proven = next((row for row in revisions if row.number == service.proven_revision), None)
-    if proven is None:
-        return
-    members = view.services.by("stack_id", service.stack_id) if service.stack_id else ()
-    siblings = (row for row in members if row.id != service.id)
-    find = service_lookup(view).find
-    task.may_migrate = may_migrate_database(
-        service, proven, siblings, find, lambda row: view.tasks.by("service_id", row.id)
-    )
 
 
 def _mark_one_off(tx: Transaction, task: Task) -> None:

@@ -98,6 +98,7 @@ class RequestCounts:
     successes: int = 0
     task_errors: int = 0
     task_unavailable: int = 0
+    task_bad_gateway: int = 0
     restarts: int = 0
     local_replies: Counter[int] = field(default_factory=Counter)
     durations: list[int] = field(default_factory=list)
@@ -121,6 +122,7 @@ class RequestCounts:
         self.successes += answers[2] + answers[3]
         self.task_errors += max(0, now.task_errors - before.task_errors)
         self.task_unavailable += max(0, now.task_unavailable - before.task_unavailable)
+        self.task_bad_gateway += max(0, now.task_bad_gateway - before.task_bad_gateway)
         self.local_replies += Counter(dict(now.local_replies)) - Counter(dict(before.local_replies))
 
     def gateway_error(self, stored: int) -> GatewayError.ValueType:
@@ -138,6 +140,7 @@ class RequestCounts:
             errors=self.task_errors + self.local_replies.total() - self.local_replies[0],
             all_5xx=self.errors,
             unavailable=self.task_unavailable,
+            bad_gateway=self.task_bad_gateway,
             missing_reports=empty.missing_reports + self.restarts,
         )
 

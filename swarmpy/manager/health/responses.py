@@ -15,6 +15,7 @@ from typing import Final
 from swarmpy.core.model.references import networks_of
 from swarmpy.core.orchestrator.depends_on import dependencies_of
 from swarmpy.core.status.crashes import Neighbor
+from swarmpy.core.update.migrations import postpone_for_migration
 from swarmpy.core.update.response_verdict import failing_responses, is_judged_by_responses
 from swarmpy.core.update.responses import BASELINE_MS, Window, has_recovered, lasting_errors
 from swarmpy.core.update.verdict import is_open, start_of
@@ -52,7 +53,8 @@ class ResponseMonitor:
         """Add a window to each service; `empty` is for those that had no requests."""
         for key in {*self._windows, *latest}:
             known = self._windows.pop(key, [])
-            kept = [one for one in known if 0 <= empty.end_ms - one.end_ms < RETENTION_MS]
+            retention_ms = _retention_ms(self._ctx.store.view, key)
+            kept = [one for one in known if 0 <= empty.end_ms - one.end_ms < retention_ms]
             if key in latest or any(one.requests for one in kept):
                 self._windows[key] = [*kept, latest.get(key, empty)]
 
@@ -107,7 +109,9 @@ class ResponseMonitor:
                 verdict.routed_service_id = key
                 del verdict.responses[:]
                 has_failed = verdict.outcome == REVISION_OUTCOME_FAILED
-                if found := failing_responses(revision, replicas, windows, now_ms, others):
+                is_postponed = postpone_for_migration(verdict, replicas, windows, now_ms)
+                found = failing_responses(revision, replicas, windows, now_ms, others)
+                if found and not is_postponed:
                     verdict.response_failure = (
                         f"since the update of {service.spec.name}, {found.errors} of "
                         f"{found.requests} requests to {routed.spec.name} got a 5xx response"
@@ -116,6 +120,13 @@ class ResponseMonitor:
                 elif windows[-1].errors > windows[-1].successes and not has_failed:
                     verdict.responses.extend(ResponseWindow(**one._asdict()) for one in windows)
                     yield service.id, verdict
+
+
+def _retention_ms(view: View, service_id: str) -> int:
+    """A longer progress deadline in a service's stack can postpone the verdict by as much."""
+    routed = view.services.find(service_id) or Service()
+    rows = view.services.by("stack_id", routed.stack_id) if routed.stack_id else [routed]
+    return RETENTION_MS + int(1000 * max(row.spec.update.progress_deadline_s for row in rows))
 
 
 def _shares(counts: ResponseCounts) -> tuple[float, float]:

@@ -23,6 +23,7 @@ from swarmpy.core.notifications.receivers import failure_of
 from swarmpy.core.notifications.tracker import Key, key_of
 from swarmpy.core.status.backup import repository_problems, state_backup_problems
 from swarmpy.core.status.cron_job import cron_job_status
+from swarmpy.core.status.migrations import migrated_database_problems, migration_problems
 from swarmpy.core.status.node import node_problems
 from swarmpy.core.status.problem import Problem
 from swarmpy.core.status.service import STARTUP_GRACE_MS, ServiceStatus, slow_start_problems
@@ -47,6 +48,7 @@ from swarmpy.manager.health.offline import unstored_secrets_note
 from swarmpy.manager.health.snapshot import Snapshot
 from swarmpy.manager.queries.route_status import certificate_problems, problems_of_route
 from swarmpy.manager.queries.selectors import cluster_settings
+from swarmpy.manager.queries.service_revisions import verdict_of
 from swarmpy.manager.queries.service_status import service_statuses
 from swarmpy.manager.queries.volumes import volume_finder
 from swarmpy.manager.storage.recovery.migrations import undone_migration
@@ -145,7 +147,10 @@ class _Summary:
 
     def add_passing(self, services: Sequence[ServiceStatus], unconfirmed: Collection[str]) -> None:
         for status in services:
-            problems = list(slow_start_problems(status, self._snapshot.now_ms))
+            now_ms = self._snapshot.now_ms
+            verdict = verdict_of(self._view, status.service)
+            problems = list(migration_problems(status.replicas, verdict, now_ms))
+            problems = problems or list(slow_start_problems(status, now_ms))
             if problems and self._may_read(resource_of(status.service), status.service):
                 self._add_for_row(problems, "service", status.service)
         visible = [key for key in unconfirmed if self._may_list_nodes or self._uses_node(key)]
@@ -222,6 +227,7 @@ class _Summary:
             gateway = gateway_problems(status, self._snapshot.now_ms)
             gateway += own_proxy_problems(status, self._view)
             problems = (*status.problems, *gateway, *undone_migration(self._view, service))
+            problems += tuple(migrated_database_problems(replicas, problems))
             self._add_for_row(problems, "service", service)
             totals.tasks_pending += len(replicas.pending)
             if not is_job(service):

@@ -252,7 +252,7 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
     "Managers do not act on it. Clients turn Traefik labels into routes, which have rules.": {
         "ServiceSpec": "annotations",
         "LoadBalancerSpec": "labels annotations",
-        "StackSpec": "source colocate pausing share_paths_with silence",
+        "StackSpec": "source built_images colocate pausing share_paths_with silence",
         "CronJobSpec": "labels",
         "RouteSpec": "labels",
         "NetworkPolicySpec": "labels",

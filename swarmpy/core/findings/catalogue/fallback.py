@@ -13,6 +13,12 @@ KEEPS_RUNNING = warning(
     "if it is still starting, wait: the services that depend on it start once it is healthy; "
     "otherwise see swarmpy status",
 )
+DATABASE_MAY_BE_MIGRATED = warning(
+    "DatabaseMayBeMigrated",
+    "the previous version of {object} fails too; the newer one may have migrated its database",
+    "see swarmpy service logs {object}; if so, correct and deploy the newer version, or restore "
+    "the database from a backup",
+)
 OLD_VERSION_ON_CHANGED_DATA = risk(
     "OldVersionOnChangedData",
     "an earlier version of {object} starts on data that the failed version may have converted: "

@@ -82,6 +82,11 @@ REASONS: Final = {one.code: one for one in (
         "version has never passed the check, and no update waits for it.", stage_of="TasksFailing"),
     Reason("SlowStart", "warning", "A service that takes requests has had no ready replica for "
         "40 s. It is neither a notification nor a metric."),
+    Reason("MayBeMigrating", "warning", "A new version listens on no port or answers only with "
+        "502, and [gets until its progress deadline](../guides/releases.md"
+        "#applications-that-migrate-as-they-start). It is neither a notification nor a metric."),
+    Reason("DatabaseMayBeMigrated", "warning", "The previous version of a service fails, after a "
+        "newer one that may have migrated its database."),
     Reason("ProxyOnOtherNode", "warning", "A service runs apart from [the proxy that reads its "
         "labels](../guides/placement.md#your-own-proxy) through the Docker socket."),
     Reason("BadGateway", "warning", "Within 30 s, the ingress answered three or more of a "

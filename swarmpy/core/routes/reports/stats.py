@@ -20,6 +20,7 @@ class RequestStats:
         "durations",
         "local_replies",
         "responses",
+        "task_bad_gateway",
         "task_errors",
         "task_unavailable",
         "took_s",
@@ -32,6 +33,7 @@ class RequestStats:
         """Counts of the responses that no task sent, by `GatewayError`."""
         self.task_errors: int = 0
         self.task_unavailable: int = 0
+        self.task_bad_gateway: int = 0
         self.durations: list[int] = [0] * (len(DURATIONS_S) + 1)
         self.took_s: float = 0.0
         """Sum of all durations."""
@@ -88,5 +90,6 @@ def _add(total: ServedReport, part: ServedReport) -> None:
     total.took_s += part.took_s
     total.task_errors += part.task_errors
     total.task_unavailable += part.task_unavailable
+    total.task_bad_gateway += part.task_bad_gateway
     total.retries += part.retries
     total.ejected = max(total.ejected, part.ejected)

@@ -1,0 +1,116 @@
+"""Tells the user that a new version may be migrating its database, or may have done so.
+
+core/update/migrations.py decides for which versions that is possible.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from typing import Final
+
+from swarmpy.core.findings.catalogue.fallback import DATABASE_MAY_BE_MIGRATED
+from swarmpy.core.model.events import format_utc_time
+from swarmpy.core.model.service import is_current_version, is_restored
+from swarmpy.core.model.slots import oldest_first
+from swarmpy.core.model.task import is_live, may_have_started, since_ms
+from swarmpy.core.status.problem import Problem
+from swarmpy.core.status.replicas import Replicas
+from swarmpy.pb.findings_pb2 import Finding
+from swarmpy.pb.monitoring_pb2 import SEVERITY_WARNING
+from swarmpy.pb.objects_pb2 import ROLLOUT_STATE_PAUSED, Service, Task, Verdict
+
+ORDINARY_START_MS: Final = 10_000
+"""A shorter start is no problem in `status`."""
+RECENT_RESPONSE_MS: Final = 35_000
+"""Two samples of the ingress's counts."""
+_FAILURES: Final = frozenset(
+    {"TasksFailing", "Unhealthy", "PortNotListening", "BadGateway", "ErrorResponses"}
+)
+
+
+def migration_deadline_ms(service: Service, tasks: Iterable[Task]) -> int:
+    """Return until when these tasks may migrate, or 0. A user can change the deadline meanwhile."""
+    deadlines = []
+    for task in tasks:
+        if task.migration_time_s and is_live(task) and may_have_started(task):
+            start_ms = max(task.created_at_ms, task.start_after_ms, service.rollout.resumed_at_ms)
+            allowed_s = service.spec.update.progress_deadline_s or task.migration_time_s
+            deadlines.append(start_ms + int(allowed_s * 1000))
+    return max(deadlines, default=0)
+
+
+def migration_phase(replicas: Replicas) -> str:
+    """Return the line for a deployment that waits for a migration, or ""."""
+    until_ms = migration_deadline_ms(replicas.service, _migrating_tasks(replicas))
+    return f"{_describe_wait(until_ms)}; {_way_back(replicas)}" if until_ms else ""
+
+
+def migration_problems(replicas: Replicas, verdict: Verdict, now_ms: int) -> Iterator[Problem]:
+    """Yield a problem while a version is awaited because it may be migrating."""
+    if now_ms - verdict.migration_seen_ms < RECENT_RESPONSE_MS and not verdict.response_failure:
+        tasks = replicas.tasks
+    else:
+        tasks = [x for x in _migrating_tasks(replicas) if now_ms - since_ms(x) >= ORDINARY_START_MS]
+    until_ms = migration_deadline_ms(replicas.service, tasks)
+    if now_ms < until_ms:
+        remedy = f"see swarmpy service logs {replicas.service.spec.name}; {_way_back(replicas)}"
+        yield Problem(SEVERITY_WARNING, "MayBeMigrating", _describe_wait(until_ms), remedy)
+
+
+def _migrating_tasks(replicas: Replicas) -> list[Task]:
+    service = replicas.service
+    if service.rollout.state == ROLLOUT_STATE_PAUSED:
+        return []
+    tasks = (task for task in replicas.tasks if task.status.may_be_migrating)
+    return [task for task in tasks if is_current_version(service, task)]
+
+
+def _describe_wait(until_ms: int) -> str:
+    return f"it may be migrating its database, and is awaited until {format_utc_time(until_ms)}"
+
+
+def _way_back(replicas: Replicas) -> str:
+    return f"to go back sooner: {replicas.rollback_command}"
+
+
+# --- after the previous version has returned
+
+
+def failed_migrating_task(service: Service, tasks: Iterable[Task]) -> Task | None:
+    """Return the last task of a paused or rolled back version that may have migrated a database.
+
+    The reaper keeps it, so that it can explain a later failure of the previous version.
+    """
+    if is_restored(service):
+        version = service.spec_version - 1
+    elif service.rollout.state == ROLLOUT_STATE_PAUSED:
+        version = service.spec_version
+    else:
+        return None
+    marked = (task for task in tasks if task.may_migrate and task.spec_version == version)
+    return max(filter(may_have_started, marked), key=oldest_first, default=None)
+
+
+def failed_rollback(replicas: Replicas) -> Finding | None:
+    """Return the finding for a rollback that has failed, if a migration may be the cause."""
+    service = replicas.service
+    has_failed = is_restored(service) and service.rollout.state == ROLLOUT_STATE_PAUSED
+    if has_failed and _has_returned_from_migration(replicas):
+        return DATABASE_MAY_BE_MIGRATED(service.spec.name)
+    return None
+
+
+def migrated_database_problems(replicas: Replicas, others: Iterable[Problem]) -> Iterator[Problem]:
+    """Yield a problem if a migration may explain the `others` that the service has."""
+    is_failing = any(problem.reason in _FAILURES for problem in others)
+    if is_failing and _has_returned_from_migration(replicas):
+        finding = DATABASE_MAY_BE_MIGRATED(replicas.service.spec.name)
+        yield Problem(SEVERITY_WARNING, "DatabaseMayBeMigrated", finding.message, finding.remedy)
+
+
+def _has_returned_from_migration(replicas: Replicas) -> bool:
+    """Return whether the previous version has replaced one that may have migrated the database."""
+    failed = failed_migrating_task(replicas.service, replicas.all_tasks)
+    if failed is None:
+        return False
+    return all(task.spec_version != failed.spec_version for task in replicas.tasks)
