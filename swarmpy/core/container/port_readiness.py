@@ -87,8 +87,11 @@ def needs_check(task: Task, status: TaskStatus, container: Container) -> bool:
     is_checked = task.awaited_ports or task.learns_ports
     if not is_checked or not container.running or container.healthy is False:
         return False
-    is_unsettled = status.listening.fallback_port or not status.listening.found
-    return _gets_no_traffic(status) or bool(is_unsettled)
+    if _gets_no_traffic(status):
+        return True
+    if not status.HasField("listening"):
+        return task.learns_ports  # release 0.5 did not report them for a task with a health check
+    return bool(status.listening.fallback_port) or not status.listening.found
 
 
 def has_no_port(task: Task, found: Listeners) -> bool:
