@@ -20,24 +20,29 @@ DESCRIPTOR: _descriptor.FileDescriptor
 
 @_typing.final
 class UnhealthyPolicy(_message.Message):
-    """When an unhealthy task is replaced. Without a policy, it is replaced at once."""
+    """When an unhealthy task is replaced. Without a policy, it is replaced at once. A spec without one
+    keeps that of the stored service, because releases before 0.6 do not know it.
+    """
 
     DESCRIPTOR: _descriptor.Descriptor
 
     WAIT_S_FIELD_NUMBER: _builtins.int
     NEVER_FIELD_NUMBER: _builtins.int
+    IMMEDIATELY_FIELD_NUMBER: _builtins.int
     wait_s: _builtins.float
     """for a task that was healthy; unset: 2 minutes, or 10 with data"""
     never: _builtins.bool
+    immediately: _builtins.bool
     def __init__(
         self,
         *,
         wait_s: _builtins.float | None = ...,
         never: _builtins.bool = ...,
+        immediately: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_wait_s", b"_wait_s", "wait_s", b"wait_s"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_wait_s", b"_wait_s", "never", b"never", "wait_s", b"wait_s"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_wait_s", b"_wait_s", "immediately", b"immediately", "never", b"never", "wait_s", b"wait_s"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__wait_s: _TypeAlias = _typing.Literal["wait_s"]  # noqa: Y015
     _WhichOneofArgType__wait_s: _TypeAlias = _typing.Literal["_wait_s", b"_wait_s"]  # noqa: Y015

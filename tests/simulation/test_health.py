@@ -60,9 +60,11 @@ class Scene:
         transport = MemoryTransport(swarm.network, simulation.PEOPLE, swarm.hosts["m1"].identity)
         self.client = Client(Connection([f"m1:{simulated_daemon.API_PORT}"], transport.channel))
 
-    async def deploy(self, **services):
+    async def deploy(self, *, is_old_client=False, **services):
         text = yaml.safe_dump({"services": services, "volumes": {"data": {}}})
         spec = load_stack_text(text, name="shop", deployed={}).spec
+        for one in spec.services if is_old_client else ():
+            one.ClearField("replace_unhealthy")
         self.warnings.clear()
         with call_warnings.handled_by(self.warnings.append):
             response = await self.client.deploy(spec, rollback_on_failure=True)
@@ -144,6 +146,27 @@ def simulated(scenario):
 
 
 # --- running tasks
+
+
+@pytest.mark.parametrize("command", ["old client", "stack rollback", "service rollback", "failure"])
+@simulated
+async def test_a_spec_from_an_earlier_release_keeps_the_policy(scene, command):
+    await scene.deploy(web=service(), is_old_client=True)
+    if command == "failure":
+        await scene.fail(web=service("web:2", WRONG_CHECK))
+    else:
+        await scene.deploy(web=service("web:2"))
+    if command == "old client":
+        await scene.deploy(web=service(), is_old_client=True)
+    elif command == "stack rollback":
+        await scene.client.return_stack("shop")
+    elif command == "service rollback":
+        await scene.client.rollback("shop_web")
+    await scene.run_for(20)
+    runs = scene.runs()
+    scene.hang(*scene.running())
+    await scene.run_for(30)
+    assert (scene.served(), scene.runs()) == (["web:1"], runs)
 
 
 @with_and_without_leader

@@ -19,9 +19,9 @@ from swarmpy.pb.objects_pb2 import Service, Task
 
 def policy_of(service: Service) -> UnhealthyPolicy | None:
     """Return a service's policy. By default, a job or a migration is not left half done."""
-    if not service.spec.HasField("replace_unhealthy"):
-        return None
     policy = service.spec.replace_unhealthy
+    if not service.spec.HasField("replace_unhealthy") or policy.immediately:
+        return None
     if runs_once(service) and not policy.HasField("wait_s"):
         return UnhealthyPolicy(never=True)
     return policy

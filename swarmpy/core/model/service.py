@@ -179,6 +179,14 @@ def with_current_scale(service: Service, spec: ServiceSpec) -> ServiceSpec:
     return sized
 
 
+def keep_unhealthy_policy(spec: ServiceSpec, stored: Service) -> None:
+    """Give the stored policy to a spec from a client or a revision that does not know policies."""
+    if stored.spec.HasField("replace_unhealthy") and not spec.HasField("replace_unhealthy"):
+        spec.replace_unhealthy.CopyFrom(stored.spec.replace_unhealthy)
+    elif spec.replace_unhealthy.immediately and not stored.spec.HasField("replace_unhealthy"):
+        spec.ClearField("replace_unhealthy")  # it means the same, so it is no change
+
+
 def is_current_version(service: Service, task: Task) -> bool:
     """Return whether `task` belongs to the service's current spec version and job run."""
     task_version = (task.spec_version, task.job_iteration)

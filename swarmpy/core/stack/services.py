@@ -17,6 +17,7 @@ from swarmpy.core.model.service import (
     desired_replicas,
     has_unfinished_update,
     is_one_off,
+    keep_unhealthy_policy,
     mode_of,
     resize,
 )
@@ -265,6 +266,7 @@ def plan_services(
         _reject_service_conflict(stored, stack_id)
         _keep_size(resolved, stored)
         _keep_restart_count(resolved, stored)
+        keep_unhealthy_policy(resolved, stored)
         if stored.spec == resolved:
             kept.append(stored.previous_spec)
             actions[spec.name] = "unchanged"

@@ -75,7 +75,7 @@ class HealthController(Controller):
     ) -> Iterable[str]:
         yield from (key for key in sorted(self._failing) if service_id in self._checked[key])
         service = self.store.view.services.find(service_id)
-        if service is None or not service.spec.HasField("replace_unhealthy"):
+        if service is None or policy_of(service) is None:
             return
         if service_id in self._checked or any(one.new and has_check(one.new) for one in changes):
             yield service_id

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from swarmpy.core.container.port_readiness import awaited_ports, inherited_readiness
 from swarmpy.core.container.template import STACK_LABEL, may_use_service_labels
-from swarmpy.core.health.rule import initial_rule
+from swarmpy.core.health.rule import initial_rule, policy_of
 from swarmpy.core.model.file_versions import following_references, newest_id, newest_of
 from swarmpy.core.model.kubernetes.pod_identity import (
     ID_SUFFIX_LENGTH,
@@ -97,7 +97,7 @@ def _copy_stack_name(tx: Transaction, task: Task) -> None:
 
 def _set_health_rule(view: View, task: Task) -> None:
     service = view.services.find(task.service_id)
-    if service is not None and service.spec.HasField("replace_unhealthy"):
+    if service is not None and policy_of(service) is not None:
         tasks = view.tasks.by("service_id", service.id)
         task.health_rule.CopyFrom(initial_rule(service, task, tasks))
 

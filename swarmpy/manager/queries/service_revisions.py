@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from swarmpy.core.container.images import digests_for, restored_pins, set_pins
 from swarmpy.core.findings.causes import cause_of
-from swarmpy.core.model.service import with_current_scale
+from swarmpy.core.model.service import keep_unhealthy_policy, with_current_scale
 from swarmpy.ids import IdSource
 from swarmpy.manager.auth.admission import ACTOR
 from swarmpy.manager.queries.image_pins import digests_of_revision
@@ -42,7 +42,9 @@ def revert_to_revision(
     rows = tx.view.revisions.by("service_id", service.id)
     spec = next(row.spec for row in rows if row.number == number)
     pins = restored_pins(service, spec, digests_of_revision(tx.view, service, spec, number))
-    service.spec.CopyFrom(with_current_scale(service, spec))
+    restored = with_current_scale(service, spec)
+    keep_unhealthy_policy(restored, service)
+    service.spec.CopyFrom(restored)
     service.ClearField("previous_spec")
     service.ClearField("previous_image_digests")
     service.spec_version += 1

@@ -346,7 +346,7 @@ def _placement(placement: Placement, short: ShortName) -> dict[str, Any]:
 
 
 def _replace_unhealthy(policy: UnhealthyPolicy | None) -> str:
-    if policy is None:
+    if policy is None or policy.immediately:
         return "immediately"
     if policy.never:
         return "never"

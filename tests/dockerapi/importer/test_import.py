@@ -121,7 +121,7 @@ def test_a_service_keeps_its_settings(load):
 
 def test_an_unhealthy_task_is_still_replaced_at_once(load):
     [stack] = load(rendered(service("shop_web"))).values()
-    assert not stack.services[0].HasField("replace_unhealthy")
+    assert stack.services[0].replace_unhealthy.immediately
 
 
 def test_resources_keep_their_names_whatever_their_prefix(load):

@@ -26,6 +26,7 @@ from swarmpy.core.model.service import (
     awaits_dependencies,
     is_job,
     is_skipped,
+    keep_unhealthy_policy,
     reports_rollback,
     requests_ports,
     with_current_scale,
@@ -267,6 +268,7 @@ def _mark_proven(service: Service, view: View) -> None:
 def _apply_rollback(
     service: Service, spec: ServiceSpec, digests: Mapping[str, str], now_ms: int
 ) -> None:
+    keep_unhealthy_policy(spec, service)
     pins = restored_pins(service, spec, digests)
     changes_digests = not spec.no_resolve_image and dict(pins.digests) != dict(digests_for(service))
     is_new_version = changes_digests or changes_tasks(service.spec, spec)

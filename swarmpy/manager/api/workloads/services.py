@@ -11,6 +11,7 @@ from swarmpy.core.model.service import (
     can_be_scaled,
     is_bare,
     is_stateful,
+    keep_unhealthy_policy,
     phase,
     resize,
     rules_of,
@@ -117,6 +118,7 @@ class Services:
             reject_stale(f"service {service.spec.name!r}", service.version, request.version)
             validate_service_update(service.spec, request.spec)
             spec = resolve_references(request.spec, names_for(request.spec, tx.view), service)
+            keep_unhealthy_policy(spec, service)
             reject_taken_ports(spec, tx.view.services, (service.id,))
             warn_of_takeover(tx.view, spec)
             reject_invalid_slot_mounts([(spec.name, spec)], volume_finder(tx.view))

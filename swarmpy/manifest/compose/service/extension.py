@@ -221,7 +221,7 @@ def _read_replace_unhealthy(section: Reader, spec: ServiceSpec) -> None:
     value = section.value(key)
     keyword = value.text if isinstance(value, Scalar) else ""
     if keyword == "immediately":
-        spec.ClearField("replace_unhealthy")
+        spec.replace_unhealthy.immediately = True
     elif keyword == "never":
         spec.replace_unhealthy.never = True
     else:
