@@ -8,6 +8,7 @@ from __future__ import annotations
 from contextlib import AbstractAsyncContextManager
 from functools import partial
 
+from swarmpy.manager.api.stack.automatic_rollback import restore
 from swarmpy.manager.auth.join import TokenExpiryController
 from swarmpy.manager.brokers.connectivity import ConnectivityBroker
 from swarmpy.manager.brokers.exec import ExecBroker
@@ -30,6 +31,7 @@ from swarmpy.manager.controllers.gossip_keys import GossipKeyRotator
 from swarmpy.manager.controllers.outdated_files import FileVersionReaper
 from swarmpy.manager.controllers.quorum import QuorumReconciler
 from swarmpy.manager.controllers.registry import ORCHESTRATION_CONTROLLERS, PLACEMENT_CONTROLLERS
+from swarmpy.manager.controllers.stack_outcomes import StackOutcomeController
 from swarmpy.manager.dispatcher.clock_skew import ClockSkewMonitor
 from swarmpy.manager.dispatcher.liveness import LivenessMonitor
 from swarmpy.manager.dispatcher.session_registry import SessionRegistry
@@ -96,6 +98,8 @@ class LeaderState:
                 controller = controller_class(self._ctx.store, self._ctx.clock, self._ctx.ids)
                 controller.kubernetes = self._ctx.kubernetes
                 controller.ask_nodes = self.storage.complete
+                if isinstance(controller, StackOutcomeController):
+                    controller.restore = partial(restore, self._ctx, self.storage)
                 group.create_task(controller.run(), name=controller_class.__name__)
             for name, job in self._jobs().items():
                 group.create_task(rerun_if_refused(job, self._ctx.clock, name), name=name)

@@ -1634,6 +1634,7 @@ class Retirement(_message.Message):
     REPLACED_FIELD_NUMBER: _builtins.int
     DATA_CHANGES_FIELD_NUMBER: _builtins.int
     OBSTACLE_FIELD_NUMBER: _builtins.int
+    SUCCESSOR_IS_UNPLACEABLE_FIELD_NUMBER: _builtins.int
     NETWORK_IDS_FIELD_NUMBER: _builtins.int
     stopped: _builtins.bool
     """it runs no tasks, so that its successors can"""
@@ -1641,6 +1642,8 @@ class Retirement(_message.Message):
     """a successor may have changed its data, so it does not start again"""
     obstacle: _builtins.str
     """why it does not stop for a successor that waits"""
+    successor_is_unplaceable: _builtins.bool
+    """the obstacle is that stopping would not make room"""
     @_builtins.property
     def claims(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """What it cannot use at the same time as a successor: written data, host ports, static addresses."""
@@ -1671,11 +1674,12 @@ class Retirement(_message.Message):
         replaced: _builtins.bool = ...,
         data_changes: Global___DataChanges | None = ...,
         obstacle: _builtins.str = ...,
+        successor_is_unplaceable: _builtins.bool = ...,
         network_ids: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["data_changes", b"data_changes"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["claims", b"claims", "data_changes", b"data_changes", "network_ids", b"network_ids", "obstacle", b"obstacle", "replaced", b"replaced", "sharer_ids", b"sharer_ids", "stopped", b"stopped", "successors", b"successors"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["claims", b"claims", "data_changes", b"data_changes", "network_ids", b"network_ids", "obstacle", b"obstacle", "replaced", b"replaced", "sharer_ids", b"sharer_ids", "stopped", b"stopped", "successor_is_unplaceable", b"successor_is_unplaceable", "successors", b"successors"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -3454,6 +3458,7 @@ class StackRevision(_message.Message):
     ROLLBACK_FIELD_NUMBER: _builtins.int
     ROLLED_BACK_FIELD_NUMBER: _builtins.int
     REMOVED_FIELD_NUMBER: _builtins.int
+    HAD_SUCCEEDED_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     version: _builtins.int
     created_at_ms: _builtins.int
@@ -3472,6 +3477,8 @@ class StackRevision(_message.Message):
     """set if the deployment had to wait for a migration"""
     rolled_back: _builtins.bool
     """by a user, so it is no default target of another rollback"""
+    had_succeeded: _builtins.bool
+    """its success was revoked"""
     @_builtins.property
     def spec(self) -> _specs_pb2.StackSpec:
         """configs and secrets are stored without their content"""
@@ -3504,7 +3511,7 @@ class StackRevision(_message.Message):
 
     @_builtins.property
     def removed(self) -> Global___RemovedServices:
-        """only in the newest revision; never sent to clients"""
+        """only from release 0.5; never sent to clients"""
 
     def __init__(
         self,
@@ -3530,10 +3537,11 @@ class StackRevision(_message.Message):
         rollback: Global___StackRollback | None = ...,
         rolled_back: _builtins.bool = ...,
         removed: Global___RemovedServices | None = ...,
+        had_succeeded: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["failure", b"failure", "removed", b"removed", "rollback", b"rollback", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["awaited_volume_ids", b"awaited_volume_ids", "config_ids", b"config_ids", "created_at_ms", b"created_at_ms", "deployed_by", b"deployed_by", "failure", b"failure", "id", b"id", "image_digests", b"image_digests", "number", b"number", "outcome", b"outcome", "outcome_message", b"outcome_message", "reason", b"reason", "removed", b"removed", "requested_at_ms", b"requested_at_ms", "rollback", b"rollback", "rolled_back", b"rolled_back", "secret_ids", b"secret_ids", "spec", b"spec", "spec_versions", b"spec_versions", "stack_id", b"stack_id", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["awaited_volume_ids", b"awaited_volume_ids", "config_ids", b"config_ids", "created_at_ms", b"created_at_ms", "deployed_by", b"deployed_by", "failure", b"failure", "had_succeeded", b"had_succeeded", "id", b"id", "image_digests", b"image_digests", "number", b"number", "outcome", b"outcome", "outcome_message", b"outcome_message", "reason", b"reason", "removed", b"removed", "requested_at_ms", b"requested_at_ms", "rollback", b"rollback", "rolled_back", b"rolled_back", "secret_ids", b"secret_ids", "spec", b"spec", "spec_versions", b"spec_versions", "stack_id", b"stack_id", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -3541,7 +3549,7 @@ Global___StackRevision: _TypeAlias = StackRevision  # noqa: Y015
 
 @_typing.final
 class RemovedServices(_message.Message):
-    """The retiring services of a revision when it succeeded. They return if it fails its probation."""
+    """The retiring services of a revision when it succeeded, as release 0.5 recorded them."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -3591,20 +3599,56 @@ Global___RemovedServices: _TypeAlias = RemovedServices  # noqa: Y015
 class StackRollback(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
+    @_typing.final
+    class RestoredEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.int
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.int = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     SERVICES_FIELD_NUMBER: _builtins.int
     IS_ONE_WAY_FIELD_NUMBER: _builtins.int
     ONLY_FAILED_FIELD_NUMBER: _builtins.int
     IS_RUNNING_FIELD_NUMBER: _builtins.int
     SUMMARY_FIELD_NUMBER: _builtins.int
+    RESTORED_FIELD_NUMBER: _builtins.int
+    EXCLUDED_FIELD_NUMBER: _builtins.int
     is_one_way: _builtins.bool
-    """its success includes a migration or a removal, and sets only_failed"""
+    """it runs a migration"""
     only_failed: _builtins.bool
     """healthy services keep their new version"""
     is_running: _builtins.bool
     summary: _builtins.str
     """what serves; set when the rollback has ended"""
     @_builtins.property
-    def services(self) -> _containers.RepeatedCompositeFieldContainer[Global___ChangedService]: ...
+    def services(self) -> _containers.RepeatedCompositeFieldContainer[Global___ChangedService]:
+        """Those that it changed. A rollback adds those of the earlier revisions that it undoes too."""
+
+    @_builtins.property
+    def restored(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]:
+        """A service or cron job -> the number of the revision to which it has returned, with its routes.
+        The empty name stands for the routes that lead to no service of the stack.
+        """
+
+    @_builtins.property
+    def excluded(self) -> _containers.RepeatedCompositeFieldContainer[Global___ChangedService]:
+        """The services that it removed, and the cron jobs, whose state the previous revision does not
+        describe, for example because a user had stopped them. They do not return.
+        """
+
     def __init__(
         self,
         *,
@@ -3613,10 +3657,12 @@ class StackRollback(_message.Message):
         only_failed: _builtins.bool = ...,
         is_running: _builtins.bool = ...,
         summary: _builtins.str = ...,
+        restored: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
+        excluded: _abc.Iterable[Global___ChangedService] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["is_one_way", b"is_one_way", "is_running", b"is_running", "only_failed", b"only_failed", "services", b"services", "summary", b"summary"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["excluded", b"excluded", "is_one_way", b"is_one_way", "is_running", b"is_running", "only_failed", b"only_failed", "restored", b"restored", "services", b"services", "summary", b"summary"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -3633,7 +3679,7 @@ class ChangedService(_message.Message):
     kept_because: _builtins.str
     """set if it keeps its new version"""
     was_healthy: _builtins.bool
-    """its new version is being stopped for the failure of another service"""
+    """it worked until this deployment or its rollback stopped it"""
     def __init__(
         self,
         *,
@@ -4453,6 +4499,7 @@ class Route(_message.Message):
     PREVIOUS_BACKENDS_FIELD_NUMBER: _builtins.int
     CLAIMED_AT_MS_FIELD_NUMBER: _builtins.int
     PATH_SPECIFICITY_FIELD_NUMBER: _builtins.int
+    RESTRICTED_PARTS_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     version: _builtins.int
     created_at_ms: _builtins.int
@@ -4482,6 +4529,12 @@ class Route(_message.Message):
         where the spelling, such as "/" for no path, would move requests between stacks.
         """
 
+    @_builtins.property
+    def restricted_parts(self) -> _containers.RepeatedCompositeFieldContainer[_http_pb2.RouteSpec]:
+        """Matches whose requests get other filters, because a version with more access restrictions than
+        `spec` may answer them. Only `matches` and `filters` are set.
+        """
+
     def __init__(
         self,
         *,
@@ -4496,10 +4549,11 @@ class Route(_message.Message):
         previous_backends: _abc.Iterable[_http_pb2.RouteBackend] | None = ...,
         claimed_at_ms: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
         path_specificity: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
+        restricted_parts: _abc.Iterable[_http_pb2.RouteSpec] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["claimed_at_ms", b"claimed_at_ms", "created_at_ms", b"created_at_ms", "id", b"id", "made_from", b"made_from", "path_specificity", b"path_specificity", "previous_backends", b"previous_backends", "retiring", b"retiring", "spec", b"spec", "stack_id", b"stack_id", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["claimed_at_ms", b"claimed_at_ms", "created_at_ms", b"created_at_ms", "id", b"id", "made_from", b"made_from", "path_specificity", b"path_specificity", "previous_backends", b"previous_backends", "restricted_parts", b"restricted_parts", "retiring", b"retiring", "spec", b"spec", "stack_id", b"stack_id", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -125,6 +125,7 @@ def _rollout_phases(service: Service) -> tuple[str, ...]:
 def _response_states(service: Service) -> tuple[str, ...]:
     """Return the reasons for which the leader follows a service's responses."""
     is_changing = service.rollout.state in {ROLLOUT_STATE_UPDATING, ROLLOUT_STATE_ROLLING_BACK}
+    is_changing |= service.HasField("retirement")
     return ("changing",) * is_changing + ("errors",) * service.HasField("error_responses")
 
 
@@ -227,7 +228,14 @@ SCHEMAS: tuple[Schema, ...] = (
             "asked": match_keys,
             "backend": lambda route: {
                 *(backend.service for backend in route.spec.backends),
-                *filter(None, (one.forward_auth.service for one in route.spec.filters)),
+                *filter(
+                    None,
+                    (
+                        one.forward_auth.service
+                        for part in (route.spec, *route.restricted_parts)
+                        for one in part.filters
+                    ),
+                ),
             },
         },
     ),

@@ -267,16 +267,21 @@ class SimulatedSwarm:
         """Return an upstream, and the status with which the ingress answers if that fails.
 
         As in the ingress, a held request does not pass its route's filters again if they change.
+        It is refused if the route gets another access restriction.
         """
         ingress, timeouts = self._hosts[node].ingress, 0
         host, path = request.headers.hop.authority, request.path
-        filtered_by = ""
+        filtered_by, passed = "", None
         while ingress.running and ingress.tables and timeouts < CONNECT_ATTEMPTS:
             rule = ingress._matcher.find(host, path, b"GET", b"", request.forwarded.client)
             if rule is None:
                 return None, "404"
             table = ingress.tables[-1]
             route = table.routes[rule.route]
+            restrictions = set(ingress.config.routes[rule.route].restrictions)
+            if passed is not None and not restrictions <= passed:
+                return None, "503"
+            passed = restrictions
             if route.id != filtered_by:
                 filtered_by = route.id
                 for one in ingress.config.routes[rule.route].filters:

@@ -32,6 +32,10 @@ RELEASED = {
 SAFE_TO_IGNORE: dict[str, str] = {
     "ClosedPort.conflict": "it chooses the remedy from the text, as in that release",
     "ServiceSpec.replace_unhealthy": "new tasks are replaced at once, as in that release",
+    "StackRevision.had_succeeded": "it restores only the removed services that it has recorded",
+    "StackRollback.restored": "it leaves the routes as they are",
+    "StackRollback.excluded": "it restores only the removed services that it has recorded",
+    "Retirement.successor_is_unplaceable": "it reads the text of the obstacle",
     "Task.health_rule": "the task keeps running, and keeps its readiness",
     "TaskStatus.failing_checks": "it judges the task by its readiness",
     "TaskStatus.check_time_s": "the progress deadline is not extended, as in that release",

@@ -8,7 +8,7 @@ import pytest
 from swarmpy.core.model.actions import NO_ACTION
 from swarmpy.core.model.task import is_serving
 from swarmpy.errors import CannotBePlaced, RolledBack, StateConflict, TimedOut, Unhealthy
-from swarmpy.manager.controllers.verdicts import StackOutcomeController
+from swarmpy.manager.controllers.stack_outcomes import StackOutcomeController
 from swarmpy.manager.queries.service_status import service_statuses
 from swarmpy.pb.control_pb2 import DeployStackRequest
 from swarmpy.pb.objects_pb2 import FAILURE_KIND_PAUSED, FAILURE_KIND_UNPLACEABLE, RevisionOutcome

@@ -180,12 +180,17 @@ def conflicting_holder(
         if (
             holder.owner_id != requester.owner_id
             and not holder.is_loopback
-            and not (holder.is_retiring and holder.stack_id == requester.stack_id)
+            and not _is_handover(holder, requester)
             and not (requester.on_host and holder.on_host)
             and addresses_overlap(requester.address, holder.address)
         ):
             return holder
     return None
+
+
+def _is_handover(holder: PortHolder, requester: PortHolder) -> bool:
+    """A rollback creates a retiring service again while its successor holds the port."""
+    return (holder.is_retiring or requester.is_retiring) and holder.stack_id == requester.stack_id
 
 
 def addresses_overlap(address: str, other: str) -> bool:

@@ -372,6 +372,11 @@ TRANSFERS: Final = _register("transfers", "transfer images or volumes")
 TRUSTED_PROXIES: Final = _register(
     "trusted-proxies", "trust an HTTP proxy", fields=("ClusterSpec.trusted_proxies",)
 )
+RESTRICTED_PARTS: Final = _register(
+    "restricted-parts",
+    "keep the access restrictions of an earlier version",
+    fields=("Route.restricted_parts",),
+)
 UNDECLARED_PORTS: Final = _register("undeclared-ports", "forward a port that is not declared")
 UNHEALTHY_POLICIES: Final = _register(
     "unhealthy-policies",

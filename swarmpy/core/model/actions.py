@@ -9,13 +9,14 @@ from typing import TypeAlias
 from swarmpy.core.model.events import RecordEvent
 from swarmpy.core.model.volumes import NO_AFFINITY, VolumeAffinity
 from swarmpy.pb.health_pb2 import HealthRule
-from swarmpy.pb.http_pb2 import RouteBackend
+from swarmpy.pb.http_pb2 import RouteBackend, RouteSpec
 from swarmpy.pb.objects_pb2 import (
     DependencyStatus,
     DeploymentFailure,
     JobStatus,
     NetworkAddress,
     Retirement,
+    Revision,
     RevisionOutcome,
     RolloutStatus,
     Service,
@@ -257,6 +258,22 @@ class CloseRetiringPorts:
 
 
 @dataclass(frozen=True, slots=True)
+class SetRestrictedParts:
+    """Replace the parts of a route that have the access restrictions of another version."""
+
+    route_id: str
+    parts: tuple[RouteSpec, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class ProveRevision:
+    """End the probation of a revision that has been restarted, and make it the rollback target."""
+
+    service_id: str
+    revision: Revision
+
+
+@dataclass(frozen=True, slots=True)
 class SetPreviousBackends:
     """Replace the backends that a route falls back to."""
 
@@ -463,6 +480,8 @@ Action: TypeAlias = (
     | SetRetirement
     | CloseRetiringPorts
     | SetPreviousBackends
+    | SetRestrictedParts
+    | ProveRevision
     | CreateRun
     | RecordSchedule
     | RemoveVolume

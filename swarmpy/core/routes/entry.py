@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from copy import deepcopy
+from dataclasses import dataclass, replace
 
 from swarmpy.core.model.canary import POOL_SUFFIX
 from swarmpy.core.routes.auth_address import auth_port
@@ -14,6 +15,7 @@ from swarmpy.pb.http_pb2 import (
     HttpRoute,
     PoolShare,
     RouteBackend,
+    RouteSpec,
     Upstream,
     UpstreamPool,
 )
@@ -43,10 +45,34 @@ class TableEntry:
 def table_entries(
     stored: Route, services: Mapping[str, ServiceEndpoints], node_id: str
 ) -> Iterator[TableEntry]:
-    """Yield the entries of a route.
+    """Yield the entries of a route. A restricted part precedes the rest at the same rank."""
+    for index, spec in enumerate(served_specs(stored)):
+        part = stored
+        if stored.restricted_parts:
+            part = deepcopy(stored)
+            part.spec.CopyFrom(spec)
+        for entry in _entries(part, services, node_id):
+            yield (
+                replace(entry, rank=(*entry.rank[:-1], f"{stored.id} {index:06}"))
+                if index
+                else entry
+            )
 
-    The share of a backend without tasks goes to the other backends.
-    """
+
+def served_specs(route: Route) -> Iterator[RouteSpec]:
+    """Yield a complete spec for each restricted part of a route, and then its own."""
+    for part in route.restricted_parts:
+        spec = deepcopy(route.spec)
+        del spec.matches[:], spec.filters[:]
+        spec.MergeFrom(part)
+        yield spec
+    yield route.spec
+
+
+def _entries(
+    stored: Route, services: Mapping[str, ServiceEndpoints], node_id: str
+) -> Iterator[TableEntry]:
+    """The share of a backend without tasks goes to the other backends."""
     found = [*_pools(stored, services, node_id)]
     mirrors = [
         (_pool(stored, one, services[one.service], node_id), one.mirror_percent)

@@ -130,6 +130,7 @@ class TableBuilder:
 
 def _service_names(route: Route) -> set[str]:
     backends = [*route.spec.backends, *route.previous_backends, *auth_backends(route.spec)]
+    backends += (one for part in route.restricted_parts for one in auth_backends(part))
     return {backend.service for backend in backends}
 
 

@@ -88,9 +88,11 @@ def has_same_manifest(a: StackRevision, b: StackRevision) -> bool:
     return (a.spec, a.config_ids, a.secret_ids) == (b.spec, b.config_ids, b.secret_ids)
 
 
-def is_same_release(a: StackRevision, b: StackRevision) -> bool:
-    """Return whether two revisions have the same manifest and the same service versions."""
-    return a.spec_versions == b.spec_versions and has_same_manifest(a, b)
+def has_changed(revision: StackRevision, name: str, version: int) -> bool:
+    """Return whether a deployment that asked for a rollback started this version of a service."""
+    if revision.spec_versions.get(name) != version:
+        return False
+    return any(entry.name == name for entry in revision.rollback.services)
 
 
 def rollback_target(revisions: Sequence[StackRevision]) -> StackRevision | None:
@@ -125,6 +127,9 @@ def expired(revisions: Sequence[StackRevision]) -> list[StackRevision]:
     """Return the revisions to delete: the old ones, except those that a rollback may need."""
     needed = [rollback_target(revisions), next(filter(is_good, reversed(revisions)), None)]
     kept = {revision.number for revision in needed if revision is not None}
+    kept.update(
+        number for row in revisions[-REVISIONS_KEPT:] for number in row.rollback.restored.values()
+    )
     newest = revisions[-1].number
     return [
         revision

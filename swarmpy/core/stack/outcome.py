@@ -22,7 +22,15 @@ from swarmpy.core.model.actions import SetRevisionOutcome
 from swarmpy.core.model.service import dependency_wait, is_job, phase, runs_to_completion
 from swarmpy.core.model.standby import conversion_failure, conversion_progress
 from swarmpy.core.status.replicas import Replicas, failing_task_id
-from swarmpy.core.update.verdict import STEADY_MS, SUCCEEDED, Assessment, Convergence, paused, worst
+from swarmpy.core.update.verdict import (
+    STEADY_MS,
+    SUCCEEDED,
+    Assessment,
+    Convergence,
+    has_failed_probation,
+    paused,
+    worst,
+)
 from swarmpy.pb.objects_pb2 import (
     FAILURE_KIND_DEPENDENCY,
     FAILURE_KIND_PAUSED,
@@ -68,6 +76,8 @@ def is_open(revision: StackRevision) -> bool:
 
 
 def set_outcome(revision: StackRevision, action: SetRevisionOutcome) -> None:
+    if revision.outcome == REVISION_OUTCOME_SUCCEEDED and action.outcome != revision.outcome:
+        revision.had_succeeded = True
     revision.outcome, revision.outcome_message = action.outcome, action.message
     if action.failure:
         revision.failure.CopyFrom(action.failure)
@@ -89,7 +99,9 @@ def revocation(
             if created_ms.get(key[0], 0) > revision.created_at_ms:
                 continue
             verdict = verdicts.get(key, Revision()).verdict
-            if verdict.has_crash_loop:
+            # The next deployment accepts ready tasks, so a first verdict can come later too.
+            has_failed = verdict.outcome == REVISION_OUTCOME_FAILED and not verdict.is_unplaceable
+            if has_failed_probation(verdict) or (has_failed and verdict.crashes):
                 remedy = "swarmpy stack rollback also undoes the revision's other changes"
                 failure = DeploymentFailure(kind=FAILURE_KIND_UNHEALTHY, service=key[0])
                 return Assessment(verdict.outcome, f"{verdict.message}; {remedy}", failure=failure)

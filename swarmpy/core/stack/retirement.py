@@ -13,7 +13,7 @@ allocator asks `wait_reason` before it lets any task of either side go to the sc
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 from typing import TypeAlias
@@ -67,7 +67,6 @@ from swarmpy.pb.types_pb2 import (
     PortConfig,
 )
 
-_NO_NODE = "cannot run even without"
 RETURN_WITHIN_MS = 300_000
 """How long after a failed deployment a successor's crash is attributed to its version."""
 
@@ -144,6 +143,8 @@ class Handover:
     tasks_of: Callable[[str], Iterable[Task]]
     find: VolumeLookup
     find_node: Callable[[str], Node | None]
+    answering_with_errors: Container[str] = ()
+    """The ids of the services whose version 5xx responses have failed."""
 
     @cached_property
     def tasks(self) -> Sequence[Task]:
@@ -172,7 +173,7 @@ class Handover:
     def blocked(self) -> list[Task]:
         """The successors that wait for the next deployment, because theirs has failed."""
         state = self.service.retirement
-        stays = state.obstacle and _NO_NODE not in state.obstacle and not state.stopped
+        stays = state.obstacle and not (state.successor_is_unplaceable or state.stopped)
         return self.successors if stays else []
 
     @cached_property
@@ -223,6 +224,9 @@ class Handover:
         is_successor = retirement.successors.get(task.service_id) == task.spec_version
         return "the same port, route or node resources" if is_successor else ""
 
+    def gives_errors(self, task: Task) -> bool:
+        return task.service_id in self.answering_with_errors
+
     def _written_by(self, task: Task) -> str:
         return shared_source(self.service.retirement.claims, written_keys(task.spec, self.find))
 
@@ -259,7 +263,7 @@ def handover_steps(
     """Yield the actions for a retiring service while `revision`, the newest, has not succeeded."""
     service, state = handover.service, Retirement()
     state.CopyFrom(service.retirement)
-    state.replaced, state.obstacle = handover.is_replaced, ""
+    state.replaced = handover.is_replaced
     state.ClearField("data_changes")
     if state.replaced and (changes := handover.fallback.obstacle):
         state.stopped = True
@@ -269,15 +273,20 @@ def handover_steps(
             state.stopped = state.replaced and not handover.fallback.is_allowed
             yield from handover.fallback.requests
         elif not state.stopped and now_ms < revision.updated_at_ms + RETURN_WITHIN_MS:
-            state.successors.update(_crashing_successors(handover, revision, routes))
-        known = service.retirement.obstacle
-        state.obstacle = (
-            known
-            if _NO_NODE in known
-            else _describe_failure(service.spec.name, revision.spec.name, state)
-        )
-    elif revision.outcome == REVISION_OUTCOME_IN_PROGRESS:
+            state.successors.update(_failing_successors(handover, revision, routes))
+        if not state.successor_is_unplaceable:
+            state.obstacle = _describe_failure(service.spec.name, revision.spec.name, state)
+    else:
+        state.obstacle = ""
+        state.successor_is_unplaceable = False
+    if revision.outcome == REVISION_OUTCOME_IN_PROGRESS:
         _make_way(handover, state, place)
+    yield from _apply_state(handover, state)
+
+
+def _apply_state(handover: Handover, state: Retirement) -> Iterator[Action]:
+    """Store whose turn it is, and stop the tasks of the other side."""
+    service = handover.service
     if state != service.retirement:
         yield SetRetirement(service.id, state)
     if state.stopped and not service.retirement.stopped:
@@ -289,20 +298,25 @@ def handover_steps(
         yield SetDesiredState(task.id, TASK_STATE_SHUTDOWN)
 
 
-def _crashing_successors(
+def _failing_successors(
     handover: Handover, revision: StackRevision, routes: Sequence[Route]
 ) -> dict[str, int]:
-    """Return the new services that would take its requests between their crashes."""
-    old, changed = handover.service, {one.name for one in revision.rollback.services}
-    down = (x for x in handover.others if occupies_slot(x) and not is_serving(x))
-    crashing = (handover.stack[task.service_id] for task in down if task.previous.failures > 1)
-    return {
-        row.id: row.spec_version
-        for row in (crashing if any(map(is_serving, handover.tasks)) else ())
-        if row.spec.name in changed
-        and not row.proven_version
-        and takes_requests(row.spec, old.spec.name, old.ports, routes)
-    }
+    """Return the new services that would take its requests or its resources, and fail them."""
+    old = handover.service
+    if not any(is_serving(task) or is_unschedulable(task) for task in handover.tasks):
+        return {}
+    report = revision.rollback
+    new = {one.name for one in report.services if one.kept_because and one.name in report.restored}
+    found = {}
+    for task in filter(occupies_slot, handover.others):
+        row = handover.stack[task.service_id]
+        is_crashing = not is_serving(task) and task.previous.failures > 1
+        if row.spec.name not in new or not (is_crashing or handover.gives_errors(task)):
+            continue
+        has_returned_route = takes_requests(old.spec, row.spec.name, (), routes)
+        if has_returned_route or takes_requests(row.spec, old.spec.name, old.ports, routes):
+            found[row.id] = row.spec_version
+    return found
 
 
 def _describe_failure(name: str, stack: str, state: Retirement) -> str:
@@ -324,7 +338,8 @@ def _should_return(handover: Handover, revision: StackRevision, now_ms: int) -> 
     has_crashed = any(task.status.state == TASK_STATE_FAILED or fails_check(task) for task in tasks)
     has_working = any(is_serving(task) and not fails_check(task) for task in tasks)
     is_recent = now_ms < revision.updated_at_ms + RETURN_WITHIN_MS
-    return has_crashed and is_recent and not has_working
+    has_failed = (has_crashed and not has_working) or any(map(handover.gives_errors, tasks))
+    return has_failed and is_recent
 
 
 def _make_way(handover: Handover, state: Retirement, place: TryPlacement) -> None:
@@ -338,7 +353,8 @@ def _make_way(handover: Handover, state: Retirement, place: TryPlacement) -> Non
             placed = None if state.stopped else place(task, retiring)
             if isinstance(placed, SetPendingReason):
                 name = handover.service.spec.name
-                state.obstacle = f"{task.service_name} {_NO_NODE} {name}: "
+                state.obstacle = f"{task.service_name} cannot run even without {name}: "
+                state.successor_is_unplaceable = True
                 state.obstacle += placed.reason
                 return
         elif state.stopped or not _is_in_the_way(handover.service.id, task, retiring, place):

@@ -93,7 +93,7 @@ class Probation:
         now_ms: int,
         neighbors: Callable[[], Iterable[Neighbor]],
         *,
-        is_successor: Callable[[], bool] = bool,
+        is_successor: Callable[[], bool],
     ) -> None:
         self._replicas, self._verdict, self._neighbors = replicas, verdict, neighbors
         self._started_ms, self._now_ms, self._is_successor = started_ms, now_ms, is_successor

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
+from math import inf
 from typing import Final
 
 from swarmpy.core.model.service import (
@@ -18,23 +19,48 @@ from swarmpy.core.network.paths.broken import has_broken_path
 from swarmpy.core.status.crashes import Neighbor, is_healthy_node
 from swarmpy.core.status.replicas import Replicas
 from swarmpy.core.update.probation import CONFIRM_MS, Probation
-from swarmpy.core.update.responses import Replacement, Window, replacing_errors
+from swarmpy.core.update.responses import FEW_RESPONSES, Replacement, Window, replacing_errors
 from swarmpy.core.update.verdict import start_of
-from swarmpy.pb.objects_pb2 import ROLLOUT_STATE_COMPLETED, Node, Revision, Service
+from swarmpy.pb.objects_pb2 import (
+    REVISION_OUTCOME_SUCCEEDED,
+    REVISION_OUTCOME_SUPERSEDED,
+    ROLLOUT_STATE_COMPLETED,
+    ROLLOUT_STATE_NONE,
+    Node,
+    Revision,
+    Service,
+)
 
 SAMPLE_DELAY_MS: Final = 300
 """The sample that the start of an update triggers still belongs to the previous version."""
+_NOT_FAILED: Final = frozenset({REVISION_OUTCOME_SUCCEEDED, REVISION_OUTCOME_SUPERSEDED})
 
 
 def is_judged_by_responses(service: Service) -> bool:
     rules = rules_of(service.spec)
     return (
-        bool(service.proven_version)
-        and rules.reverts_failures
+        rules.reverts_failures
         and phase(service).is_active
         and not (rules.is_docker or service.spec.update.ignore_responses or is_restored(service))
         and not (is_job(service) or runs_to_completion(service))
     )
+
+
+def unfinished_probations(history: Sequence[Revision]) -> list[Revision]:
+    """Return a service's current version, and those before it that were replaced on probation.
+
+    The errors can have begun with any of them. `history` and the result are newest first.
+    """
+    found = list(history[:1])
+    for row in history:
+        verdict = row.verdict
+        if verdict.spec_version == found[-1].verdict.spec_version:
+            continue
+        was_open = start_of(found[-1]) < (verdict.probation_until_ms or inf)
+        if not (was_open and verdict.outcome in _NOT_FAILED):
+            break
+        found.append(row)
+    return found
 
 
 def failing_responses(
@@ -44,14 +70,16 @@ def failing_responses(
     now_ms: int,
     neighbors: Callable[[], Iterable[Neighbor]],
 ) -> Window | None:
-    """Return the responses that fail the current revision, unless they may have another cause."""
+    """Return responses that fail a revision and all later ones, if nothing else explains them."""
     started_ms, nodes = start_of(revision), replicas.nodes
-    update = _replacement(replicas, started_ms)
+    update = _replacement(replicas, revision, windows)
     if update is None or (found := replacing_errors(windows, update)) is None:
         return None
     if any(max(x.status.since_ms, x.status.path_fault_ms) > started_ms for x in nodes.values()):
         return None
-    probation = Probation(replicas, revision.verdict, started_ms, now_ms, neighbors)
+    probation = Probation(
+        replicas, revision.verdict, started_ms, now_ms, neighbors, is_successor=lambda: False
+    )
     used = {task.node_id for task in replicas.tasks}
     for neighbor in neighbors():
         other, limit_ms = neighbor.replicas, started_ms
@@ -60,32 +88,45 @@ def failing_responses(
             is_migration = is_job(other.service) or runs_to_completion(other.service)
             if other.live if is_migration else has_unfinished_update(other.service):
                 return None
-            if not any(has_failed(x) and since_ms(x) > started_ms for x in other.all_tasks):
-                limit_ms = now_ms - CONFIRM_MS
+        if not any(has_failed(x) and since_ms(x) > started_ms for x in other.all_tasks):
+            limit_ms = now_ms - CONFIRM_MS  # its update or restart only delays the verdict
         if probation.calm_since_ms(neighbor, now_ms) > limit_ms:
             return None
     is_healthy = all(is_healthy_node(nodes.get(x)) and not has_broken_path(x, nodes) for x in used)
     return found if is_healthy else None
 
 
-def _replacement(replicas: Replicas, started_ms: int) -> Replacement | None:
-    """Return None unless an update has replaced every task, and none has failed since."""
-    service, tasks = replicas.service, replicas.all_tasks
-    new = [x for x in tasks if x.spec_version == service.spec_version]
-    new = [x for x in new if x.created_at_ms >= started_ms]
-    old = [x for x in tasks if x.spec_version < service.spec_version and x.status.started_at_ms]
-    ready_ms = [readiness_since_ms(task) for task in new if is_serving(task)]
-    is_done = service.rollout.state == ROLLOUT_STATE_COMPLETED and not any(map(is_live, old))
-    if not (is_done and ready_ms) or any(has_failed(x) and x.status.started_at_ms for x in new):
+def _replacement(
+    replicas: Replicas, revision: Revision, windows: Sequence[Window]
+) -> Replacement | None:
+    """Return None unless every task from before a revision is gone, and none has failed since."""
+    service, started_ms = replicas.service, start_of(revision)
+    if service.rollout.state not in {ROLLOUT_STATE_COMPLETED, ROLLOUT_STATE_NONE}:
         return None
-    old = [task for task in old if since_ms(task) >= started_ms]
+    version = revision.verdict.spec_version
+    tasks = [task for task in replicas.all_tasks if task.status.started_at_ms]
+    outdated = [task for task in tasks if task.spec_version < service.spec_version]
+    new = [x for x in tasks if x.spec_version >= version and x.created_at_ms >= started_ms]
+    ready_ms = [readiness_since_ms(task) for task in new if is_serving(task)]
+    if not ready_ms or any(map(is_live, outdated)) or any(map(has_failed, new)):
+        return None
+    old = [x for x in outdated if x.spec_version < version and since_ms(x) >= started_ms]
+    first_ms = min([*ready_ms, *(x.status.started_at_ms for x in new if not is_live(x))])
     ended_ms = [since_ms(task) for task in old] or [service.rollout.completed_at_ms]
+    if not old and version < service.spec_version:
+        ended_ms = [first_ms]
+    # After a restart or a later update, only the responses of the current tasks are evidence.
+    replaced_ms = max(first_ms, *ended_ms)
+    settled_ms = max(replaced_ms, min(ready_ms), *map(since_ms, outdated))
+    between = (one for one in windows if replaced_ms <= one.start_ms < settled_ms)
+    if sum(one.successes for one in between) >= FEW_RESPONSES:
+        return None
     # A task outlasts an outage of its node, which must not count as a pause in the traffic.
     statuses = ((x.status, replicas.nodes.get(x.node_id, Node()).status) for x in old)
     return Replacement(
         previous_ms=min((max(x.started_at_ms, node.since_ms) for x, node in statuses), default=0),
-        began_ms=min(min(task.created_at_ms for task in new) + SAMPLE_DELAY_MS, *ready_ms),
-        exposed_ms=max(min(ready_ms), min(ended_ms)),
-        settled_ms=max(min(ready_ms), *ended_ms),
+        began_ms=min(min(task.created_at_ms for task in new) + SAMPLE_DELAY_MS, first_ms),
+        exposed_ms=max(first_ms, min(ended_ms)),
+        settled_ms=settled_ms,
         replicas=len(ready_ms),
     )

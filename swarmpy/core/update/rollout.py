@@ -40,6 +40,7 @@ from swarmpy.core.model.actions import (
     Action,
     AdoptTask,
     Decision,
+    ProveRevision,
     SetDesiredState,
     SetRollout,
     batch_steps,
@@ -80,7 +81,7 @@ from swarmpy.core.update.strategies import (
     stop_first,
 )
 from swarmpy.core.update.update import Update, current_update, deadline_ms, stops_at_crashes
-from swarmpy.pb.objects_pb2 import Node, RolloutStatus, Service, Task
+from swarmpy.pb.objects_pb2 import Node, Revision, RolloutStatus, Service, Task
 from swarmpy.pb.types_pb2 import FAILURE_ACTION_CONTINUE, TASK_STATE_READY, TASK_STATE_SHUTDOWN
 
 UNPLACEABLE_MS = 5000
@@ -99,6 +100,8 @@ class ClusterLookup(NamedTuple):
     """Since when the services in its `depends_on` have been available."""
     has_crashes: Callable[[Service], bool] = lambda _: False
     """Whether probation.py holds crashes against its current version, and has yet to decide."""
+    restarted_revision: Callable[[Service], Revision | None] = lambda _: None
+    """The working revision on probation that its current version merely restarts, if any."""
 
 
 NO_LOOKUP = ClusterLookup(
@@ -146,7 +149,7 @@ def _continue(
     update: Update, lookup: ClusterLookup, cleanup: tuple[tuple[Action, ...], ...]
 ) -> Decision:
     if update.has_failed and not is_stalled(update.status):
-        return batch_steps((*cleanup, fail_update(update)))
+        return batch_steps((*cleanup, _fail(update, lookup)))
     if update.outdated and stops_at_crashes(update.service) and lookup.has_crashes(update.service):
         return batch_steps((*cleanup, *_record_status(update)), update.progress.next_ms)
     fit = lookup.check_fit(update, due_replacements(update))
@@ -160,6 +163,13 @@ def _continue(
     stops = may_stop_first(update) or not all(one.starts_first for one in fit.replacements)
     pulling = _await_images(update, lookup.pull_nodes, cleanup) if stops else None
     return pulling or _advance(update, fit.replacements, cleanup)
+
+
+def _fail(update: Update, lookup: ClusterLookup) -> tuple[Action, ...]:
+    """A version that has started before is not rolled back because its restart fails."""
+    if restarted := lookup.restarted_revision(update.service):
+        return (ProveRevision(update.service.id, restarted),)  # the next decision fails it
+    return fail_update(update)
 
 
 def _hold(

@@ -14,6 +14,7 @@ response_verdict.py which 5xx responses do.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
+from copy import deepcopy
 from dataclasses import dataclass, replace
 from math import inf
 
@@ -40,7 +41,7 @@ from swarmpy.core.model.task import (
     since_ms,
     unhealthy_since_ms,
 )
-from swarmpy.core.orchestrator.task_factory import can_create_tasks
+from swarmpy.core.orchestrator.task_factory import can_create_tasks, changes_tasks
 from swarmpy.core.status.crashes import Neighbor, has_crashed
 from swarmpy.core.status.replicas import Replica, Replicas, ReplicaState
 from swarmpy.core.update.probation import CONFIRM_MS, Probation, recovery_ms
@@ -111,6 +112,28 @@ def is_open(verdict: Verdict, now_ms: int) -> bool:
     return verdict.outcome in {REVISION_OUTCOME_IN_PROGRESS, REVISION_OUTCOME_FAILED}
 
 
+def has_failed_probation(verdict: Verdict) -> bool:
+    """Return whether late crashes or 5xx responses have failed a version. Both set one field."""
+    return verdict.has_crash_loop
+
+
+def revoked(verdict: Verdict, message: str) -> Verdict:
+    """Return the verdict of a replaced version whose flaw has shown only in a later one."""
+    failed = deepcopy(verdict)
+    failed.outcome = REVISION_OUTCOME_FAILED
+    failed.message = message
+    failed.has_crash_loop = True
+    return failed
+
+
+def is_same_version(a: Revision, b: Revision) -> bool:
+    """Return whether two revisions run the same. A restart or a rollback changes the number."""
+    spec = deepcopy(a.spec)
+    spec.task.force_update = b.spec.task.force_update
+    has_same_images = all(b.image_digests.get(x, one) == one for x, one in a.image_digests.items())
+    return has_same_images and not changes_tasks(spec, b.spec)
+
+
 def start_of(revision: Revision) -> int:
     """Return when the revision's version was deployed, or last tried again."""
     return revision.verdict.since_ms or revision.created_at_ms
@@ -123,7 +146,7 @@ def judge(
     *,
     find: Callable[[str], Service | None],
     neighbors: Callable[[], Iterable[Neighbor]],
-    is_successor: Callable[[], bool] = bool,
+    is_successor: Callable[[], bool],
 ) -> Decision:
     """Return the actions that update the open verdict of a service's current revision.
 
@@ -142,7 +165,7 @@ def judge(
     if probation.crashes:
         verdict.crashed_after_ms = max(map(ran_ms, probation.crashes))
     steps: tuple[Action, ...] = ()
-    is_handled = stored.has_crash_loop or service.rollout.state == ROLLOUT_STATE_PAUSED
+    is_handled = has_failed_probation(stored) or service.rollout.state == ROLLOUT_STATE_PAUSED
     if not is_handled and (cause := stored.response_failure or probation.failure):
         found = Assessment(REVISION_OUTCOME_FAILED, cause)
         verdict.has_crash_loop, steps = True, _failure_action(replicas, cause, now_ms)
@@ -153,6 +176,7 @@ def judge(
     else:
         found = Convergence(replicas, started_ms, now_ms, find, stored).assess()
         steps = _rollout_steps(replicas, stored, found, now_ms)
+    has_found_node = stored.is_unplaceable and not found.is_unplaceable
     if found == SUCCEEDED:
         verdict.outcome, verdict.message = found.outcome, ""
         verdict.has_crash_loop = verdict.is_unplaceable = False
@@ -160,7 +184,7 @@ def judge(
             verdict.probation_until_ms = stored.probation_until_ms or now_ms + PROBATION_MS
             verdict.succeeded_at_ms, verdict.crashes = now_ms, 0
     elif found.outcome == REVISION_OUTCOME_FAILED and (
-        stored.outcome != found.outcome or stored.is_unplaceable > found.is_unplaceable
+        stored.outcome != found.outcome or has_found_node
     ):
         verdict.outcome, verdict.message = found.outcome, found.message
         verdict.is_unplaceable = found.is_unplaceable

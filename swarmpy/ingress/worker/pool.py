@@ -216,6 +216,13 @@ class Pool:
             self._resume_queued()
         return bool(self._waiting)
 
+    def reject_held(self) -> None:
+        """End the hold for the requests that are waiting now."""
+        if self.is_holding:
+            self.is_holding = False
+            self.release_held()
+            self.is_holding = True
+
     def _resume_queued(self) -> None:
         """Resume one queued request. A loop avoids recursion when requests fail immediately."""
         self._pending_resumes += 1

@@ -60,7 +60,7 @@ class Route:
 
     __slots__ = (
         "_shares", "auth_pools", "compression", "filters", "id", "is_restricted", "mirrors", "name",
-        "preserves_path", "rules",
+        "preserves_path", "restrictions", "rules",
     )  # fmt: skip
 
     def __init__(self, spec: HttpRoute, pools: Mapping[str, Pool], tls_port: int) -> None:
@@ -70,7 +70,8 @@ class Route:
         self.rules = compile_rules(spec)
         filters = [build_filter(one) for one in spec.filters]
         self.auth_pools = _auth_pools(spec, filters, pools)
-        self.is_restricted: bool = bool(restrictions(spec.filters)) or not spec.shares
+        self.restrictions = tuple([one.SerializeToString() for one in restrictions(spec.filters)])
+        self.is_restricted: bool = bool(self.restrictions) or not spec.shares
         """Whether it keeps some requests from its services. A route without any blocks them all."""
         self.preserves_path: bool = spec.preserve_path
         self.compression = CompressionRule(spec.compress) if spec.HasField("compress") else None
@@ -111,6 +112,11 @@ class Route:
                 if has_parent_segment(path):
                     return False
         return normalize_path(path) == normalize_path(normalized)
+
+    def reject_held(self) -> None:
+        """Respond with 503 to the requests that wait for a task of this route's services."""
+        for share in self._shares:
+            share.pool.reject_held()
 
     def mirrors_due(self) -> list[Pool]:
         """Return the pools that mirror the next request. A mirror's weight is a percentage."""

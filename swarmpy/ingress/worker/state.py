@@ -69,15 +69,7 @@ class RouteConfig:
             previous += self._update_pool(spec)
         errors: list[str] = []
         if change.routes or change.routes_gone:
-            for index in reversed(change.routes_gone):
-                del self.routes[index]
-            for index, route in zip(change.places, change.routes, strict=True):
-                route_spec = HttpRoute.FromString(route)
-                self.routes.insert(index, self._route(route_spec, change.tls_port, errors))
-            added = [(index, self.routes[index].rules) for index in change.places]
-            for matcher in self.matchers:
-                matcher.update(list(change.routes_gone), added)
-            self._drop_unused_counters()
+            self._update_routes(change, errors)
         for pool_id in change.pools_gone:
             pool = self._pools.pop(pool_id)
             previous += pool.upstreams
@@ -92,6 +84,21 @@ class RouteConfig:
             self.is_drained = change.settings.is_drained
         self.version = change.version
         return "; ".join(errors)
+
+    def _update_routes(self, change: IngressChange, errors: list[str]) -> None:
+        applied = {x for index in change.routes_gone for x in self.routes[index].restrictions}
+        for index in reversed(change.routes_gone):
+            del self.routes[index]
+        for index, route in zip(change.places, change.routes, strict=True):
+            route_spec = HttpRoute.FromString(route)
+            self.routes.insert(index, self._route(route_spec, change.tls_port, errors))
+        added = [(index, self.routes[index].rules) for index in change.places]
+        for matcher in self.matchers:
+            matcher.update(list(change.routes_gone), added)
+        for index in change.places:
+            if not applied.issuperset(self.routes[index].restrictions):
+                self.routes[index].reject_held()  # they have not passed the new restriction
+        self._drop_unused_counters()
 
     def _drop_unused_counters(self) -> None:
         if self.route_counters:

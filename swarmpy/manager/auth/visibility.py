@@ -116,7 +116,7 @@ class Visibility:
                 row.ClearField("source")
             return any(grant.namespace in {"", namespace} for grant in self.rights.grants)
         if table == "routes":
-            self.hide_password_hashes(namespace, row.spec)
+            self.hide_password_hashes(namespace, row.spec, *row.restricted_parts)
         if self._may_read(table, namespace, whole=table in CONTAINER_FIELDS):
             return True
         if table == "networks" and self._may_join(row):
@@ -124,10 +124,10 @@ class Visibility:
         resource = resource_in(table, row)
         return resource is not None and self._allows("get", resource, row)
 
-    def hide_password_hashes(self, namespace: str, route: RouteSpec) -> None:
+    def hide_password_hashes(self, namespace: str, *routes: RouteSpec) -> None:
         """The users of an Ingress's basic auth are the value of a Secret."""
         if not self._may_read("secrets", namespace, whole=False):
-            for item in route.filters:
+            for item in (item for route in routes for item in route.filters):
                 if item.HasField("basic_auth"):
                     item.basic_auth.ClearField("users")
 
@@ -290,7 +290,9 @@ RESPONSE_FILTERS: Mapping[str, ResponseFilter] = {
     "ListLoadBalancers": _listing("load_balancers", "load_balancer"),
     "ListRoutes": _listing("routes", "route"),
     "GetRoute": lambda user, response: user.hide_password_hashes(
-        namespace_of(user.view, response.route), response.route.spec
+        namespace_of(user.view, response.route),
+        response.route.spec,
+        *response.route.restricted_parts,
     ),
     "ListEvents": _listing("events"),
     "ListPushedImages": _images,

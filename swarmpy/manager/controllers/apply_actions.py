@@ -33,6 +33,7 @@ from swarmpy.core.model.actions import (
     EndTask,
     Evict,
     Nominate,
+    ProveRevision,
     RecordSchedule,
     ReleaseVolume,
     RemoveService,
@@ -48,6 +49,7 @@ from swarmpy.core.model.actions import (
     SetPendingReason,
     SetPreviousBackends,
     SetReplicas,
+    SetRestrictedParts,
     SetRetirement,
     SetRevisionOutcome,
     SetRollout,
@@ -70,6 +72,7 @@ from swarmpy.core.model.task import is_serving, is_valid_transition
 from swarmpy.core.model.volumes import data_kind, volume_uses
 from swarmpy.core.network.loopback import stamp_claims
 from swarmpy.core.routes.traefik_drain import traefik_drain_s
+from swarmpy.core.stack.outcome import set_outcome
 from swarmpy.core.storage.affinity import empty_copy_warning
 from swarmpy.core.storage.recovery.rewinds import record_rewind
 from swarmpy.core.storage.volumes.hold import replacement_of
@@ -79,8 +82,8 @@ from swarmpy.manager.controllers.task_preparation import (
     set_file_versions,
     set_service_variables,
 )
+from swarmpy.manager.history.restarts import prove_restarted
 from swarmpy.manager.queries.deleted_files import deleted_file_reason
-from swarmpy.manager.queries.removed_services import store_outcome
 from swarmpy.manager.queries.service_revisions import revert_to_revision, store_verdict
 from swarmpy.manager.queries.volumes import volume_finder
 from swarmpy.manager.storage.data_watch import end_watch, keep_changes
@@ -125,10 +128,18 @@ def apply_actions(  # noqa: C901, PLR0912  # one case per group of actions
                 | SetVolumeStandby()
             ):
                 _edit_volume(tx, action)
-            case SetRetirement() | CloseRetiringPorts() | SetPreviousBackends():
+            case (
+                SetRetirement()
+                | CloseRetiringPorts()
+                | SetPreviousBackends()
+                | SetRestrictedParts()
+            ):
                 _edit_retiring(tx, action)
             case SetRevisionOutcome():
-                store_outcome(tx, action, ids, now_ms)
+                with tx.stack_revisions.edit(action.revision_id) as revision:
+                    set_outcome(revision, action)
+            case ProveRevision():
+                prove_restarted(tx, action.service_id, action.revision)
             case DeleteTask() | DeleteRow():
                 _delete(tx, action)
             case (
@@ -201,7 +212,8 @@ def _delete(tx: Transaction, action: DeleteTask | DeleteRow) -> None:
 
 
 def _edit_retiring(
-    tx: Transaction, action: SetRetirement | CloseRetiringPorts | SetPreviousBackends
+    tx: Transaction,
+    action: SetRetirement | CloseRetiringPorts | SetPreviousBackends | SetRestrictedParts,
 ) -> None:
     match action:
         case SetRetirement(service_id, retirement):
@@ -214,6 +226,10 @@ def _edit_retiring(
             with tx.routes.edit(route_id) as route:
                 del route.previous_backends[:]
                 route.previous_backends.extend(backends)
+        case SetRestrictedParts(route_id, parts):
+            with tx.routes.edit(route_id) as route:
+                del route.restricted_parts[:]
+                route.restricted_parts.extend(parts)
 
 
 def _extend_drain(tx: Transaction, task: Task, desired_state: int) -> None:

@@ -60,6 +60,7 @@ from swarmpy.manager.controllers.service_base import (
     nodes_of,
     tasks_of,
 )
+from swarmpy.manager.history.restarts import restarted_revision
 from swarmpy.manager.queries.selectors import scheduling_context
 from swarmpy.manager.queries.service_revisions import verdict_of
 from swarmpy.manager.queries.service_status import service_lookup
@@ -294,6 +295,7 @@ class RolloutController(ServiceController):
             partial(_check_fit, view),
             partial(_calm_since_ms, view),
             partial(_has_crashes, view),
+            partial(restarted_revision, view),
         )
         decision = roll_out(service, tasks, nodes, now_ms, is_delayed=is_delayed, lookup=lookup)
         if not decision.actions and (fallback := fall_back(service, tasks, nodes, now_ms)).actions:

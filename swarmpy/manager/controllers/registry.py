@@ -28,10 +28,11 @@ from swarmpy.manager.controllers.orchestrators import (
 )
 from swarmpy.manager.controllers.reaper import StackReaper, TaskReaper, VolumeController
 from swarmpy.manager.controllers.retirement import RetirementController
-from swarmpy.manager.controllers.routes import RouteController
+from swarmpy.manager.controllers.routes import RestrictionController, RouteController
 from swarmpy.manager.controllers.scheduler import Scheduler
+from swarmpy.manager.controllers.stack_outcomes import StackOutcomeController
 from swarmpy.manager.controllers.stop import StopController
-from swarmpy.manager.controllers.verdicts import StackOutcomeController, VerdictController
+from swarmpy.manager.controllers.verdicts import VerdictController
 from swarmpy.manager.storage.anonymous import AnonymousVolumeController
 from swarmpy.manager.storage.backups.stack_policy import StackBackupController
 from swarmpy.manager.storage.locator import DataLocator
@@ -76,5 +77,6 @@ ORCHESTRATION_CONTROLLERS: tuple[type[Controller], ...] = (
     VolumeHoldController,
     VolumeMoveController,
     RouteController,
+    RestrictionController,
 )
 """core/README.md lists which controller owns which field."""

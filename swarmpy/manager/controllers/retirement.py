@@ -29,6 +29,7 @@ from swarmpy.core.stack.route_succession import after_success
 from swarmpy.core.storage.writers import takes_over_data
 from swarmpy.manager.controllers.base import Controller
 from swarmpy.manager.queries.selectors import scheduling_context
+from swarmpy.manager.queries.service_revisions import verdict_of
 from swarmpy.manager.queries.service_status import service_lookup
 from swarmpy.manager.queries.stack_revisions import revisions_of, verdicts_of
 from swarmpy.manager.queries.volumes import volume_finder
@@ -36,6 +37,7 @@ from swarmpy.pb.objects_pb2 import (
     REVISION_OUTCOME_FAILED,
     REVISION_OUTCOME_IN_PROGRESS,
     REVISION_OUTCOME_SUCCEEDED,
+    Revision,
     Route,
     Service,
     StackRevision,
@@ -51,9 +53,17 @@ def handovers(view: View, stack_id: str = "") -> Iterator[Handover]:
     for key in [stack_id] if stack_id else view.services.distinct("retiring_in"):
         rows = [row for row in view.services.by("retiring_in", key) if phase(row).is_retiring]
         stack = {row.id: row for row in view.services.by("stack_id", key)} if rows else {}
+        failed = {row.id for row in stack.values() if verdict_of(view, row).response_failure}
         for row in rows:
             tasks_of = partial(view.tasks.by, "service_id")
-            yield Handover(row, stack, tasks_of, volume_finder(view), view.nodes.find)
+            yield Handover(
+                row,
+                stack,
+                tasks_of,
+                volume_finder(view),
+                view.nodes.find,
+                failed,
+            )
 
 
 def awaits_successor(view: View, service: Service) -> bool:
@@ -65,23 +75,40 @@ def awaits_successor(view: View, service: Service) -> bool:
     """
     if not service.retiring_ports:
         return False
-    tasks = view.tasks.by("service_id", service.id)
-    name, find = service.spec.name, service_lookup(view).find
+    if not (revisions := revisions_of(view, service.stack_id)):
+        return False
+    newest, name = revisions[-1], service.spec.name
+    if is_restored(service):
+        if newest.spec_versions.get(name) != service.spec_version:
+            return False
+        if not any(map(is_serving, view.tasks.by("service_id", service.id))):
+            return False
     routes = view.routes.by("stack_id", service.stack_id)
     verdicts = verdicts_of(view, service.stack_id)
-    return any(
-        takes_requests(spec, name, service.retiring_ports, routes)
-        and (deployed := verdicts.get((spec.name, newest.spec_versions.get(spec.name, 0))))
-        and deployed.verdict.outcome in {REVISION_OUTCOME_IN_PROGRESS, REVISION_OUTCOME_FAILED}
-        and (row := find(spec.name))
-        and not (row.retiring_ports or row.removing)
-        and all(one.service != name for one in dependencies_of(row, find))
-        and not takes_over_data(row, service, tasks)
-        for newest in revisions_of(view, service.stack_id)[-1:]
-        if not is_restored(service)
-        or (newest.spec_versions.get(name) == service.spec_version and any(map(is_serving, tasks)))
-        for spec in newest.spec.services
-    )
+    for spec in newest.spec.services:
+        if not takes_requests(spec, name, service.retiring_ports, routes):
+            continue
+        deployed = verdicts.get((spec.name, newest.spec_versions.get(spec.name, 0)), Revision())
+        is_open = deployed.verdict.outcome in {
+            REVISION_OUTCOME_IN_PROGRESS,
+            REVISION_OUTCOME_FAILED,
+        }
+        if is_open and _can_go_first(view, spec.name, service):
+            return True
+    return False
+
+
+def _can_go_first(view: View, name: str, old: Service) -> bool:
+    """Return whether the named service can be updated while `old` waits."""
+    find = service_lookup(view).find
+    successor = find(name)
+    if successor is None or successor.removing:
+        return False
+    if successor.retiring_ports:
+        return False  # it may be waiting for a successor itself
+    if any(one.service == old.spec.name for one in dependencies_of(successor, find)):
+        return False
+    return not takes_over_data(successor, old, view.tasks.by("service_id", old.id))
 
 
 class RetirementController(Controller):

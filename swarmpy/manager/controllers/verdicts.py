@@ -1,38 +1,29 @@
-"""Records the verdict of each service's current revision, and the outcome of each stack's."""
+"""Records the verdict of each service's current revision."""
 
 from __future__ import annotations
 
 from abc import abstractmethod
 from collections.abc import Iterable, Iterator, Sequence
-from copy import deepcopy
-from dataclasses import replace
 from typing import ClassVar
 
-from swarmpy.core.model.actions import NO_ACTION, Action, Decision, SetRevisionOutcome
+from swarmpy.core.model.actions import NO_ACTION, Decision
 from swarmpy.core.model.pod import crash_loop_message
 from swarmpy.core.model.references import networks_of
-from swarmpy.core.model.service import desired_replicas, is_one_off, phase
+from swarmpy.core.model.service import desired_replicas, is_one_off
 from swarmpy.core.model.task import just_terminated, should_run
 from swarmpy.core.orchestrator.depends_on import dependencies_of
-from swarmpy.core.stack.history import is_same_release
-from swarmpy.core.stack.outcome import evaluate_outcome, is_open, revocation, set_outcome
-from swarmpy.core.stack.retirement import takes_requests
-from swarmpy.core.stack.rollback import Rollback
 from swarmpy.core.status.crashes import Neighbor
 from swarmpy.core.status.service import ServiceLookup
 from swarmpy.core.update import verdict
 from swarmpy.ids import IdSource
 from swarmpy.interfaces import Clock
 from swarmpy.manager.controllers.base import Controller
-from swarmpy.manager.queries.removed_services import is_successor
+from swarmpy.manager.history.removed_services import is_successor
 from swarmpy.manager.queries.service_revisions import current_revision
 from swarmpy.manager.queries.service_status import service_lookup
-from swarmpy.manager.queries.stack_revisions import revisions_of, state_of, verdicts_of
-from swarmpy.manager.queries.volumes import volume_finder
 from swarmpy.pb.objects_pb2 import (
     REVISION_OUTCOME_IN_PROGRESS,
     REVISION_OUTCOME_SUCCEEDED,
-    REVISION_OUTCOME_SUPERSEDED,
     Service,
     Task,
 )
@@ -45,7 +36,7 @@ TASKS_PER_MS = 5
 """Rate limit: a key with 5,000 tasks is evaluated at most once per second."""
 
 
-class _OpenKeyController(Controller):
+class OpenKeyController(Controller):
     """Follows tasks and nodes only for the keys whose result can still change."""
 
     def __init__(self, store: Store, clock: Clock, ids: IdSource) -> None:
@@ -72,7 +63,7 @@ class _OpenKeyController(Controller):
         self._open[key] = range(now_ms, now_ms + size // TASKS_PER_MS)
 
 
-class VerdictController(_OpenKeyController):
+class VerdictController(OpenKeyController):
     """One key per service."""
 
     tables: ClassVar[tuple[str, ...]] = ("revisions", "services", "tasks", "nodes")
@@ -140,7 +131,7 @@ class VerdictController(_OpenKeyController):
             now_ms,
             find=lookup.find,
             neighbors=neighbors,
-            is_successor=lambda: is_successor(view, service) or _takes_requests(view, service),
+            is_successor=lambda: is_successor(view, service),
         )
         is_undecided = stored.outcome == REVISION_OUTCOME_IN_PROGRESS and not decision.actions
         until_ms = verdict.start_of(revision) + verdict.UNPLACED_MS
@@ -151,16 +142,6 @@ class VerdictController(_OpenKeyController):
         if is_calm and decision == NO_ACTION and key not in self._neighbor_ids:
             self._quiet.add(key)
         return decision
-
-
-def _takes_requests(view: View, service: Service) -> bool:
-    """Return whether it takes the requests of a removed service that can still return."""
-    rows = [x for x in view.services.by("retiring_in", service.stack_id) if phase(x).is_retiring]
-    routes = list(view.routes.by("stack_id", service.stack_id))
-    for newest in revisions_of(view, service.stack_id)[-1:]:
-        rows += newest.removed.services
-        routes += newest.removed.routes
-    return any(takes_requests(service.spec, old.spec.name, old.ports, routes) for old in rows)
 
 
 def _is_starting(task: Task | None) -> bool:
@@ -188,73 +169,3 @@ def neighbors_of(
             revision = current_revision(view, row)
             is_together = revision is not None and verdict.start_of(revision) == started_ms
             yield Neighbor(lookup.replicas_of(row), row.spec.name in declared, is_together)
-
-
-class StackOutcomeController(_OpenKeyController):
-    """One key per stack."""
-
-    tables: ClassVar[tuple[str, ...]] = (
-        "stack_revisions", "revisions", "services", "tasks", "nodes", "volumes",
-    )  # fmt: skip
-
-    def keys(self, view: View) -> Iterable[str]:
-        self._open.clear()
-        return [stack.id for stack in view.stacks]
-
-    def affected_keys(self, change: RowChange) -> Iterable[str]:
-        row = change.new or change.old
-        if change.table == "nodes":
-            return list(self._open)
-        if change.table == "revisions":
-            service = self.store.view.services.find(row.service_id)
-            if service is None or not service.stack_id:
-                return []
-            is_relevant = service.stack_id in self._open or row.verdict.message
-            return [service.stack_id] if is_relevant else []
-        is_relevant = change.table == "stack_revisions" or row.stack_id in self._open
-        return [row.stack_id] if is_relevant else []
-
-    def affected_keys_for_tasks(
-        self, service_id: str, changes: Sequence[RowChange]
-    ) -> Iterable[str]:
-        service = self.store.view.services.find(service_id)
-        return [service.stack_id] if service is not None and service.stack_id in self._open else []
-
-    def _evaluate(self, view: View, key: str, now_ms: int) -> Decision:
-        revisions = revisions_of(view, key)
-        if not revisions:
-            return NO_ACTION
-        # A leader of an older release adds revisions without closing the previous one.
-        actions: list[Action] = [
-            SetRevisionOutcome(row.id, REVISION_OUTCOME_SUPERSEDED, "")
-            for row in revisions[:-1]
-            if row.outcome == REVISION_OUTCOME_IN_PROGRESS
-        ]
-        verdicts = verdicts_of(view, key)
-        created_ms = {x.spec.name: x.created_at_ms for x in view.services.by("stack_id", key)}
-        newest = revisions[-1]
-        for row in revisions:
-            if (found := revocation(row, verdicts, created_ms)) is None:
-                continue
-            change = SetRevisionOutcome(row.id, found.outcome, found.message, found.failure)
-            actions.append(change)
-            lacks_plan = row.rollback.services and not newest.rollback.services
-            if found.failure and lacks_plan and is_same_release(row, newest):
-                # A repetition gets the plan only now, so that its own failure rolls nothing back.
-                plan = deepcopy(row.rollback)
-                plan.is_running = found.failure.service in {one.name for one in plan.services}
-                return Decision((*actions, replace(change, revision_id=newest.id, rollback=plan)))
-        if not is_open(newest):
-            return Decision(tuple(actions))
-        state = state_of(view, key)
-        self._keep_open(view, key, state.services.values(), now_ms)
-        found = evaluate_outcome(newest, state, now_ms)
-        revision = deepcopy(newest)
-        change = SetRevisionOutcome(newest.id, found.outcome, found.message, found.failure)
-        set_outcome(revision, change)
-        if revision.HasField("rollback"):
-            actions += Rollback(revision, state, volume_finder(view), now_ms).steps()
-            change = replace(change, rollback=revision.rollback)
-        if revision != newest:
-            actions.append(change)
-        return Decision(tuple(actions), found.requeue_at_ms)

@@ -5,20 +5,26 @@ The counts are in the leader's memory. While errors prevail, an open verdict has
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from copy import deepcopy
 from functools import partial
+from itertools import product
 from operator import attrgetter
 from typing import Final
 
 from swarmpy.core.model.references import networks_of
+from swarmpy.core.model.service import phase
 from swarmpy.core.orchestrator.depends_on import dependencies_of
 from swarmpy.core.status.crashes import Neighbor
 from swarmpy.core.update.migrations import postpone_for_migration
-from swarmpy.core.update.response_verdict import failing_responses, is_judged_by_responses
-from swarmpy.core.update.responses import BASELINE_MS, Window, has_recovered, lasting_errors
-from swarmpy.core.update.verdict import is_open, start_of
+from swarmpy.core.update.response_verdict import (
+    failing_responses,
+    is_judged_by_responses,
+    unfinished_probations,
+)
+from swarmpy.core.update.responses import BASELINE_MS, Window, has_recovered, lasting_errors, total
+from swarmpy.core.update.verdict import is_open, revoked, start_of
 from swarmpy.errors import SwarmPyError
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.verdicts import neighbors_of
@@ -51,6 +57,12 @@ class ResponseMonitor:
 
     async def add(self, latest: Mapping[str, Window], empty: Window) -> None:
         """Add a window to each service; `empty` is for those that had no requests."""
+        latest = dict(latest)
+        for new, old in _renamed(self._ctx.store.view):  # the old name's responses are the baseline
+            self._windows.setdefault(new, self._windows.get(old, []))
+            if old in latest:
+                both = total(latest.get(new, empty), latest[old])
+                latest[new] = both._replace(duration_ms=empty.duration_ms)
         for key in {*self._windows, *latest}:
             known = self._windows.pop(key, [])
             retention_ms = _retention_ms(self._ctx.store.view, key)
@@ -65,7 +77,7 @@ class ResponseMonitor:
                     if not counts.errors:
                         service.ClearField("error_responses")
             failures_last = sorted(self._verdicts(tx.view), key=lambda x: x[1].response_failure)
-            for key, verdict in dict(failures_last).items():
+            for key, verdict in failures_last:
                 store_verdict(tx, key, verdict)
 
         if any(self._problems(self._ctx.store.view)) or any(self._verdicts(self._ctx.store.view)):
@@ -104,19 +116,22 @@ class ResponseMonitor:
             if routed is None or routed.spec.update.ignore_responses:
                 continue
             for service, revision in _suspects(view, routed, now_ms):
-                others = partial(_neighbors, view, routed, service, start_of(revision))
-                replicas, verdict = lookup.replicas_of(service), deepcopy(revision.verdict)
+                verdict = deepcopy(revision.verdict)
                 verdict.routed_service_id = key
                 del verdict.responses[:]
                 has_failed = verdict.outcome == REVISION_OUTCOME_FAILED
+                replicas = lookup.replicas_of(service)
                 is_postponed = postpone_for_migration(verdict, replicas, windows, now_ms)
-                found = failing_responses(revision, replicas, windows, now_ms, others)
-                if found and not is_postponed:
+                failure = None if is_postponed else _failure(view, routed, service, windows, now_ms)
+                if failure:
+                    found, earlier = failure
                     verdict.response_failure = (
                         f"since the update of {service.spec.name}, {found.errors} of "
                         f"{found.requests} requests to {routed.spec.name} got a 5xx response"
                     )
                     yield service.id, verdict
+                    for row in earlier:
+                        yield service.id, revoked(row.verdict, verdict.response_failure)
                 elif windows[-1].errors > windows[-1].successes and not has_failed:
                     verdict.responses.extend(ResponseWindow(**one._asdict()) for one in windows)
                     yield service.id, verdict
@@ -131,6 +146,33 @@ def _retention_ms(view: View, service_id: str) -> int:
 
 def _shares(counts: ResponseCounts) -> tuple[float, float]:
     return counts.errors / (counts.requests or 1), counts.unavailable / (counts.requests or 1)
+
+
+def _renamed(view: View) -> list[tuple[str, str]]:
+    """Return the ids of each new service that takes over a route, and of the removed one."""
+    pairs = {
+        (new.id, old.id)
+        for route in view.routes
+        for before, after in product(route.previous_backends, route.spec.backends)
+        for old in view.services.by("name", before.service)
+        for new in view.services.by("name", after.service)
+        if phase(old).is_retiring and phase(new).is_active and not new.proven_version
+    }
+    return sorted(pairs)
+
+
+def _failure(
+    view: View, routed: Service, service: Service, windows: Sequence[Window], now_ms: int
+) -> tuple[Window, list[Revision]] | None:
+    """Return the responses that fail a service, and its earlier versions that gave them too."""
+    history = sorted(view.revisions.by("service_id", service.id), key=lambda row: -row.number)
+    versions = unfinished_probations(history)
+    replicas = service_lookup(view).replicas_of(service)
+    for count, first in enumerate(versions, 1):
+        others = partial(_neighbors, view, routed, service, start_of(first))
+        if found := failing_responses(first, replicas, windows, now_ms, others):
+            return found, versions[1:count]
+    return None
 
 
 def _reached_by(view: View, routed: Service) -> tuple[list[Service], list[Service]]:
@@ -160,6 +202,7 @@ def _suspects(view: View, routed: Service, now_ms: int) -> list[tuple[Service, R
         (row, revision)
         for row, revision in (*declared, *(x for x in reachable if start_of(x[1]) not in starts))
         if is_judged_by_responses(row)
+        and (row.proven_version or row.id == routed.id)
         and is_open(revision.verdict, now_ms)
         and not revision.verdict.response_failure
     ]

@@ -169,7 +169,11 @@ class MetricSampler:
 
 def _routed(view: View) -> dict[str, set[str]]:
     """Return the service ids of each backend of a route."""
-    names = {backend.service for route in view.routes for backend in route.spec.backends}
+    names = {
+        backend.service
+        for route in view.routes
+        for backend in (*route.spec.backends, *route.previous_backends)
+    }
     return {name: _services_behind(view, name) for name in names}
 
 

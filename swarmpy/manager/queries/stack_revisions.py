@@ -6,13 +6,13 @@ from collections.abc import Mapping
 
 from swarmpy.core.container.images import common_digests, images_of
 from swarmpy.core.model.actions import SetRevisionOutcome
-from swarmpy.core.model.service import is_job, phase, runs_to_completion
+from swarmpy.core.model.service import phase, runs_to_completion
 from swarmpy.core.model.task import is_serving
 from swarmpy.core.stack.history import (
     expired,
+    has_changed,
     has_same_manifest,
     is_good,
-    is_same_release,
     mark_rolled_back,
     new_stack_revision,
     restore_stack_spec,
@@ -33,7 +33,7 @@ from swarmpy.core.update.verdict import SUCCEEDED, Convergence
 from swarmpy.errors import NotFound
 from swarmpy.manager.auth.admission import ACTOR
 from swarmpy.manager.context import ManagerContext
-from swarmpy.manager.queries.removed_services import record_cron_jobs
+from swarmpy.manager.history.exclusions import exclusions
 from swarmpy.manager.queries.service_revisions import verdict_of
 from swarmpy.pb.control_pb2 import DeployStackRequest
 from swarmpy.pb.objects_pb2 import (
@@ -130,8 +130,7 @@ def record(
             revision.awaited_volume_ids.extend(before[-1].awaited_volume_ids)
         mark_rolled_back(before, request.revision)
         if request.rollback_on_failure:
-            _plan_rollback(tx, revision, before[-1], services, planned)
-        _inherit_removed(revision, last)
+            _record_changes(tx, revision, before, services, planned)
     revision.id, revision.stack_id = ctx.ids.new_id(), stack.id
     revision.number, revision.reason = before[-1].number + 1 if before else 1, request.reason
     revision.requested_at_ms = request.waiting_since_ms
@@ -147,51 +146,39 @@ def record(
     return revision.number
 
 
-def _plan_rollback(
+def _record_changes(
     tx: Transaction,
     revision: StackRevision,
-    last: StackRevision,
+    before: list[StackRevision],
     services: list[Service],
     planned: StackPlan,
 ) -> None:
-    """List the versions that a deployment starts, tries again, or takes over from `last`."""
+    """List the versions that a deployment starts or tries again, so that they can be undone."""
     if any(row.spec.update.failure_action == FAILURE_ACTION_CONTINUE for row in services):
         return
-    view, rollback, updated = tx.view, revision.rollback, dict(planned.update_services)
-    is_unfinished = last.outcome == REVISION_OUTCOME_SUPERSEDED or not (
-        is_good(last) or last.rollback.summary
-    )
-    inherited = {one.name for one in last.rollback.services if is_unfinished}
+    view, rollback = tx.view, revision.rollback
+    updated = dict(planned.update_services)
+    rollback.SetInParent()
     for row in services:
-        name, old = row.spec.name, view.services.find(row.id) or Service()
-        is_inherited = name in inherited and last.spec_versions[name] == old.spec_version
+        old = view.services.find(row.id) or Service()
         is_retry = row.id in updated and verdict_of(view, old).outcome == REVISION_OUTCOME_FAILED
-        if old.spec_version != row.spec_version or is_inherited or is_retry:
-            entry = rollback.services.add(name=name)
-            rollback.is_one_way |= runs_to_completion(row)
-            serving = filter(is_serving, view.tasks.by("service_id", row.id))
-            oldest = min((task.spec_version for task in serving), default=0)
-            if oldest > row.proven_version and not (is_inherited or is_retry):
-                entry.kept_because = "the version before it had not succeeded"
-    if not rollback.services:
-        return
-    record_cron_jobs(tx, revision, view.stack_revisions.get(last.id), inherits=bool(inherited))
-    jobs = {x.spec.name for x in map(view.services.get, planned.remove_services) if is_job(x)}
-    unneeded = {("service", name) for name in jobs if not view.services.by("depends_on", name)}
-    for change in (one for one in planned.changes if (one.kind, one.name) not in unneeded):
-        is_removed = change.action == "removed" and change.kind in {"service", "route", "network"}
-        rollback.is_one_way |= is_removed or (change.kind, change.action) == ("route", "updated")
-        rollback.only_failed |= is_removed and not change.deferred
+        if old.spec_version == row.spec_version and not is_retry:
+            continue
+        entry = rollback.services.add(name=row.spec.name)
+        rollback.is_one_way |= runs_to_completion(row)
+        serving = filter(is_serving, view.tasks.by("service_id", row.id))
+        oldest = min((task.spec_version for task in serving), default=0)
+        if oldest > row.proven_version and not (is_retry or _may_be_undone(before, old)):
+            entry.kept_because = "the version before it had not succeeded"
+    rollback.excluded.extend(exclusions(tx, before, revision))
 
 
-def _inherit_removed(revision: StackRevision, last: StackRevision) -> None:
-    """Keep what returns if the repeated release fails its probation."""
-    if (
-        last.HasField("removed")
-        and is_same_release(revision, last)
-        and not revision.rollback.services
-    ):
-        revision.removed.CopyFrom(last.removed)
+def _may_be_undone(revisions: list[StackRevision], service: Service) -> bool:
+    """Return whether the deployment of a service's version asked for a rollback and had none."""
+    return any(
+        has_changed(row, service.spec.name, service.spec_version) and not row.rollback.summary
+        for row in revisions
+    )
 
 
 def _restart_conversions(tx: Transaction) -> list[str]:

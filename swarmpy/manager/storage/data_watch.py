@@ -8,7 +8,7 @@ from swarmpy.core.model.pod import follows_kubernetes_rules
 from swarmpy.core.status.fallback import final_changes
 from swarmpy.core.storage.model import written_keys
 from swarmpy.core.update.verdict import is_open, start_of
-from swarmpy.manager.queries.removed_services import is_successor
+from swarmpy.manager.history.removed_services import writes_removed_data
 from swarmpy.manager.queries.service_revisions import current_revision
 from swarmpy.manager.version_gate import may_use
 from swarmpy.pb.objects_pb2 import REVISION_OUTCOME_SUCCEEDED, Service, Task
@@ -59,4 +59,8 @@ def _unproven_service(view: View, task: Task) -> Service | None:
     is_update = 0 < service.proven_version < task.spec_version and not runs_once(service)
     retiring = view.services.by("retiring_in", service.stack_id)
     may_replace = retiring and service not in retiring
-    return service if is_update or may_replace or is_successor(view, service) else None
+    return (
+        service
+        if is_update or may_replace or writes_removed_data(view, service.stack_id, task.spec)
+        else None
+    )

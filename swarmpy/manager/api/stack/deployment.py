@@ -15,17 +15,15 @@ from swarmpy.core.findings.catalogue.rollout import KUBERNETES_OBJECT_REPLACED
 from swarmpy.core.findings.finding import merged
 from swarmpy.core.findings.policy import refuse, unsilenced
 from swarmpy.core.model.file_versions import newest_of
-from swarmpy.core.stack.history import is_good
 from swarmpy.core.stack.manual_changes import undone_scales, with_suspensions
 from swarmpy.core.stack.plan import StackPlan
 from swarmpy.core.stack.reruns import Reruns
-from swarmpy.core.stack.selection import selected
 from swarmpy.core.storage.binds.plan import BindPlan, without_node_ids
 from swarmpy.core.storage.policy_changes import Expiry
 from swarmpy.core.storage.survey import Survey
 from swarmpy.core.validation.stack import validate_stack
 from swarmpy.errors import NotFound, StateConflict
-from swarmpy.manager.api.stack import partial_deployment
+from swarmpy.manager.api.stack.request_kinds import WholeFile, kind_of
 from swarmpy.manager.api.stack.stack_changes import StackChanges
 from swarmpy.manager.api.stack.stack_preview import (
     forecast_tasks,
@@ -50,6 +48,8 @@ from swarmpy.manager.api.workloads.cron_jobs import pin_cron_jobs
 from swarmpy.manager.api.workloads.stop import keep_stopped, start_deployed
 from swarmpy.manager.brokers.storage import StorageBroker
 from swarmpy.manager.context import ManagerContext, WriteGuard
+from swarmpy.manager.controllers.apply_actions import apply_actions
+from swarmpy.manager.history.restrictions import restriction_changes
 from swarmpy.manager.queries import stack_revisions
 from swarmpy.manager.queries.git_sources import warn_of_stored_values
 from swarmpy.manager.queries.service_revisions import verdict_of
@@ -114,14 +114,16 @@ class ApiCall:
 class Intent:
     """A request, and what had to be found out for it outside the transaction."""
 
-    request: DeployStackRequest
-    """With `services`, it has only what belongs to them."""
-    file: StackSpec
+    kind: WholeFile
     origin: Origin
     survey: Survey
     binds: BindPlan | None
     check_index: int
     expiring: dict[str, Expiry]
+
+    @property
+    def request(self) -> DeployStackRequest:
+        return self.kind.request
 
     def report(self, finding: Finding) -> None:
         """Pass a finding to the origin, unless it is about a directory that no task has written."""
@@ -149,15 +151,17 @@ async def deploy(
 async def resolve(
     ctx: ManagerContext, broker: StorageBroker | None, request: DeployStackRequest, origin: Origin
 ) -> Intent:
-    own = partial_deployment.narrowed(request) if request.services else request
-    survey, binds, check_index = Survey(), None, request.check_index
+    kind = kind_of(request)
+    own = kind.request
+    survey = Survey()
+    binds = None
+    check_index = request.check_index
     if broker is not None:
-        file = request.spec if request.services else None
-        binds, check_index = await plan_storage(ctx, broker, own, survey, file)
-        if not (own.revision or own.services):
+        binds, check_index = await plan_storage(ctx, broker, own, survey, kind.file)
+        if kind.sets_backups:
             await note_disk_space(ctx.store.view, broker, binds or BindPlan(own.spec))
     expiring = await expiring_snapshots(ctx, own.spec)
-    return Intent(own, request.spec, origin, survey, binds, check_index, expiring)
+    return Intent(kind, origin, survey, binds, check_index, expiring)
 
 
 def plan(ctx: ManagerContext, intent: Intent, tx: Transaction) -> DeployStackResponse:
@@ -170,18 +174,15 @@ def plan(ctx: ManagerContext, intent: Intent, tx: Transaction) -> DeployStackRes
     _check_index(spec.name, index, intent.check_index)
     planned = _apply(changes, stack, spec, digests, intent)
     is_changed = any(one.action != "unchanged" for one in planned.changes)
-    if is_changed and not (request.ignore_stored or request.revision):
+    if is_changed and intent.kind.may_lack_stored_values:
         warn_of_stored_values(tx.view, spec.name, ctx.git_backend)
     recorded = spec if binds is None else without_node_ids(spec)
     number = stack_revisions.record(ctx, tx, stack, recorded, planned, request)
+    apply_actions(tx, restriction_changes(tx, stack.id), ctx.ids, ctx.now_ms)
     record_directories(tx, spec.name, binds, planned.remove_services)
     record_setting(tx, stack, spec, binds, ctx.now_ms)
     preview = preview_data(tx, spec, intent.survey)
-    if request.services:
-        partial_deployment.check(tx.view, intent.file, spec, request.services, preview)
-        partial_deployment.warn_of_skipped_migrations(
-            tx.view, stack.id, intent.file, request.services, digests
-        )
+    intent.kind.check_rest(tx.view, stack.id, spec, digests, preview)
     updated = {one.name for _, one in planned.update_services}
     for finding in (*(binds.findings_for(updated) if binds else ()), *preview.findings()):
         warn(finding)
@@ -227,13 +228,12 @@ def _stack_spec(view: View, intent: Intent) -> tuple[StackSpec, dict[str, str]]:
     request = intent.request
     spec, digests = requested(view, request)
     if intent.binds is not None:
-        spec = intent.binds.spec
-        if request.services:  # the other services may have changed since then
-            spec = partial_deployment.whole_stack(view, selected(spec, request.services))
+        spec = intent.kind.refreshed(view, intent.binds.spec)
     if request.keep_content:
         spec = _with_deployed_content(view, spec, request.keep_content)
-    if request.revision or request.services:  # only a whole file changes the backup setting
-        copy_setting(next(iter(view.stacks.by("name", spec.name)), intent.file), spec)
+    if not intent.kind.sets_backups:
+        file = intent.kind.file or request.spec
+        copy_setting(next(iter(view.stacks.by("name", spec.name)), file), spec)
     validate_stack(spec)
     return spec, digests
 
@@ -264,24 +264,19 @@ def _with_deployed_content(view: View, spec: StackSpec, kept: Sequence[ObjectNam
     return filled
 
 
-def _mark_released(tx: Transaction, stack_id: str) -> None:
-    for old in tx.view.services.by("stack_id", stack_id):
-        if (tx.services.find(old.id) or old).spec_version != old.spec_version:
-            with tx.services.edit(old.id) as service:
-                service.released_version = service.spec_version
-
-
 def _apply(
-    changes: StackChanges, stack: Stack, spec: StackSpec, digests: Mapping[str, str], intent: Intent
+    changes: StackChanges,
+    stack: Stack,
+    whole: StackSpec,
+    digests: Mapping[str, str],
+    intent: Intent,
 ) -> StackPlan:
     """Write a deployment's changes, and report their findings, except those of mounts."""
-    tx, view, request = changes.tx, changes.tx.view, intent.request
+    tx, view = changes.tx, changes.tx.view
+    request, kind = intent.request, intent.kind
     revisions = stack_revisions.revisions_of(view, stack.id)
     previous = revisions[-1].spec if revisions else StackSpec()
-    whole, pruning = spec, _take_ownership(tx, stack, spec, previous)
-    if request.services:
-        spec, pruning = selected(whole, request.services), Pruning(lambda *_: False, ())
-        partial_deployment.reject_pending_removals(view, stack.id, spec)
+    spec, pruning = kind.scope(view, stack.id, whole, _take_ownership(tx, stack, whole, previous))
     warnings = [
         *check_secrets(view, request, stack.id),
         *encrypted_values(request),
@@ -292,25 +287,20 @@ def _apply(
         stack.id,
         pruning,
         digests,
-        is_rollback=bool(request.revision)
-        and stack_revisions.has_succeeded(view, stack.id, request.revision),
+        is_rollback=kind.has_run_migrations(view, stack.id),
         reruns=Reruns(
             partial(verdict_of, view), request.take_over, partial(undone_migration, view)
         ),
         defer_removal=not request.remove_now,
     )
-    if not request.revision and any(is_good(row) and not row.rolled_back for row in revisions):
-        _mark_released(tx, stack.id)
+    kind.mark_released(tx, stack.id)
     planned = pin_cron_jobs(tx, planned, digests)
-    if request.services:
-        planned = partial_deployment.with_stopped_dependencies(view, stack.id, spec, planned)
-    if request.revision or not intent.origin.starts_stopped_services:
-        keep_stopped(tx, stack.id)
-    else:
+    planned = kind.with_dependencies(view, stack.id, spec, planned)
+    if kind.starts_stopped_services and intent.origin.starts_stopped_services:
         start_deployed(tx, planned, stack.id, changes.ctx.now_ms)
-    if request.services:
-        planned = partial_deployment.with_effects(tx, spec, whole, planned)
-        partial_deployment.warn_of_earlier_failures(view, stack.id, spec, planned)
+    else:
+        keep_stopped(tx, stack.id)
+    planned = kind.with_effects(tx, stack.id, spec, whole, planned)
     for finding in (
         *warnings,
         *check_migrations(view, request, stack.id, planned, changes.ctx.now_ms),

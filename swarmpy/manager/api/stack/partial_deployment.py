@@ -20,6 +20,8 @@ from swarmpy.core.model.service import dependency_wait, phase, with_current_scal
 from swarmpy.core.model.volumes import mount_sources
 from swarmpy.core.stack.history import restore_stack_spec
 from swarmpy.core.stack.plan import StackPlan
+from swarmpy.core.stack.rollback.restrictions import with_restrictions
+from swarmpy.core.stack.rollback.target import rollback_spec
 from swarmpy.core.stack.selection import merged, selected
 from swarmpy.core.storage.binds.plan import without_node_ids
 from swarmpy.core.storage.binds.sources import workloads_of
@@ -65,6 +67,8 @@ def whole_stack(view: View, part: StackSpec) -> StackSpec:
     """
     last = _last_revision(view, part.name)
     base = restore_stack_spec(last, view.configs.find, view.secrets.find)
+    if last.rollback.restored:
+        _apply_rollback(view, last, base)
     existing = {x.spec.name: x for x in workloads_in(view, last.stack_id) if not x.removing}
     for table in (base.services, base.cron_jobs):
         for index in (i for i in reversed(range(len(table))) if table[i].name not in existing):
@@ -77,6 +81,16 @@ def whole_stack(view: View, part: StackSpec) -> StackSpec:
             for reference in file_references(spec.task):
                 reference.id = ""
     return merged(without_node_ids(base), part)
+
+
+def _apply_rollback(view: View, last: StackRevision, spec: StackSpec) -> None:
+    """Give the spec of a revision the cron jobs and the routes that its rollback has left."""
+    running = rollback_spec(last, revisions_of(view, last.stack_id))
+    del spec.cron_jobs[:], spec.routes[:]
+    spec.cron_jobs.extend(running.cron_jobs)
+    for route in running.routes:
+        for row in view.routes.by("name", route.name):
+            spec.routes.extend(with_restrictions(row))
 
 
 def reject_pending_removals(view: View, stack_id: str, part: StackSpec) -> None:

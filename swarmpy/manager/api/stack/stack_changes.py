@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from copy import deepcopy
 from dataclasses import dataclass, field, replace
 from functools import partial
 
@@ -38,6 +39,8 @@ from swarmpy.manager.api.workloads.service_changes import (
 from swarmpy.manager.api.workloads.stop import reject_if_stopped
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.apply_actions import apply_actions
+from swarmpy.manager.history.restarts import continue_probation
+from swarmpy.manager.history.restoration import Restoration
 from swarmpy.manager.queries.git_sources import stop_following
 from swarmpy.manager.queries.image_pins import record_platforms
 from swarmpy.manager.queries.route_policies import policy_warnings
@@ -147,6 +150,34 @@ class StackChanges:
             _retry_waiting(self.tx, stack_id, planned, self.ctx.now_ms)
         return planned
 
+    def restore(self, stack_id: str, restoration: Restoration) -> None:
+        """Write a part of an earlier revision, for an automatic rollback. Raises as `apply`."""
+        tx, spec = self.tx, restoration.spec
+        pruning = Pruning(lambda kind, name: (kind, name) in restoration.removed)
+        current = current_state(tx.view, spec, stack_id, pruning)
+        # A cron job whose runs are still stopping returns without waiting for them.
+        stored_jobs = list(map(deepcopy, current.cron_jobs))
+        names = {one.name for one in spec.cron_jobs}
+        for row in (row for row in stored_jobs if row.spec.name in names and row.removing):
+            with tx.cron_jobs.edit(row.id) as edited:
+                row.removing = edited.removing = False
+        current = replace(current, cron_jobs=stored_jobs)
+        planned = plan(spec, stack_id, current, self.ctx.ids.new_id, pruning.accepts)
+        own_ids = {row.id for row in tx.view.services.by("stack_id", stack_id)}
+        for service in planned.create_services:
+            reject_taken_ports(service.spec, tx.view.services, own_ids)
+            service.retirement.SetInParent()
+            service.retirement.MergeFrom(restoration.retirements[service.spec.name])
+            service.restored_version = 1
+        deferral = Deferral(tx, spec, stack_id, planned, is_wanted=True)
+        _write(self.ctx, tx, deferral.immediate, stack_id, self.reason, restoration.digests)
+        deferral.write(self.ctx.ids)
+        for old, route in list(tx.routes.written()):
+            if route.retiring and not (old and old.retiring):
+                tx.routes.delete(route.id)  # only the failed release had these matches
+        _write_route_claims(tx, stack_id, self.ctx.now_ms)
+        cron_jobs.pin_cron_jobs(tx, planned, restoration.digests)
+
     def remove(self, stack: Stack, *, volumes: bool) -> None:
         """Mark a stack and its workloads for removal. Its volumes are removed only with `volumes`.
 
@@ -233,6 +264,8 @@ def _write(
     for service_id, service_spec in planned.update_services:
         with tx.services.edit(service_id) as updated:
             set_spec(updated, service_spec, tx.view, digests)
+            if updated.spec_version == tx.view.services.get(service_id).spec_version:
+                continue_probation(tx, updated, ctx.now_ms)
             record_platforms(tx, updated, ctx.image_platforms)
             record_revision(tx, updated, reason or "deployed", ctx.ids)
     for cron_job in planned.create_cron_jobs:

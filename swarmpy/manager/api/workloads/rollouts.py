@@ -18,6 +18,7 @@ from swarmpy.manager.api.workloads.services import edit_service, names_for
 from swarmpy.manager.api.workloads.stop import reject_if_stopped
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.apply_actions import apply_actions
+from swarmpy.manager.history.restarts import continue_probation
 from swarmpy.manager.queries.image_pins import digests_of_revision
 from swarmpy.manager.queries.service_revisions import record_revision, reopen_verdict
 from swarmpy.manager.storage.preview import check_update
@@ -114,6 +115,7 @@ class Rollouts:
         def change(tx: Transaction, service: Service) -> None:
             reject_if_stopped(service)
             restart(service, tx.view)
+            continue_probation(tx, service, self._ctx.now_ms)
             record_revision(tx, service, "restarted", self._ctx.ids)
 
         return await edit_service(self._ctx, request.service, change)

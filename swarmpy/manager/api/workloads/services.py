@@ -36,6 +36,7 @@ from swarmpy.manager.api.workloads.service_changes import (
 )
 from swarmpy.manager.api.workloads.stop import reject_if_stopped
 from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.history.restarts import continue_probation
 from swarmpy.manager.kubernetes.derived import Part, owners_of
 from swarmpy.manager.queries.image_pins import record_platforms
 from swarmpy.manager.queries.service_revisions import record_revision
@@ -134,6 +135,7 @@ class Services:
             elif is_changed:
                 set_spec(service, spec, tx.view, digests)
             if is_changed:
+                continue_probation(tx, service, self._ctx.now_ms)
                 record_platforms(tx, service, self._ctx.image_platforms)
                 record_revision(tx, service, request.reason or "updated", self._ctx.ids)
 

@@ -15,7 +15,7 @@ that the deployment can still succeed.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from copy import deepcopy
 
 from swarmpy.core.findings.causes import set_message
@@ -33,19 +33,30 @@ from swarmpy.core.model.service import (
     runs_to_completion,
 )
 from swarmpy.core.model.slots import occupied_slots
-from swarmpy.core.model.task import is_serving, may_become_healthy, may_have_started, should_run
+from swarmpy.core.model.task import (
+    is_serving,
+    is_working,
+    may_become_healthy,
+    may_have_started,
+    should_run,
+)
 from swarmpy.core.model.volumes import VolumeLookup
 from swarmpy.core.orchestrator.depends_on import dependencies_of
 from swarmpy.core.orchestrator.previous_version import previous_version
 from swarmpy.core.orchestrator.replacement import start_previous
 from swarmpy.core.stack.outcome import StackState
 from swarmpy.core.stack.retirement import claims_of, takes_unserved_port
+from swarmpy.core.stack.rollback.target import NO_SERVICE, RollbackTarget, has_rolled_back
 from swarmpy.core.status.fallback import assess, describe_changes, may_still_write
-from swarmpy.core.storage.model import written_keys
+from swarmpy.core.storage.model import writes_data, written_keys
 from swarmpy.core.storage.writers import shared_source
+from swarmpy.core.update.migrations import accepts_connections
+from swarmpy.core.update.progress import DEFAULT_MONITOR_MS
+from swarmpy.core.update.verdict import has_failed_probation, revoked
 from swarmpy.pb.objects_pb2 import (
     FAILURE_KIND_PAUSED,
     REVISION_OUTCOME_FAILED,
+    REVISION_OUTCOME_IN_PROGRESS,
     REVISION_OUTCOME_SUCCEEDED,
     ROLLOUT_STATE_PAUSED,
     ROLLOUT_STATE_ROLLED_BACK,
@@ -56,37 +67,67 @@ from swarmpy.pb.objects_pb2 import (
     RolloutState,
     RolloutStatus,
     Service,
-    StackRevision,
     Task,
 )
 from swarmpy.pb.specs_pb2 import ServiceSpec
 from swarmpy.pb.types_pb2 import FAILURE_ACTION_ROLLBACK, TASK_STATE_SHUTDOWN
 
+_FAILED_TOO = "the previous version has failed too"
+
+
+def active_services(
+    entries: Iterable[ChangedService], state: StackState
+) -> list[tuple[ChangedService, Service]]:
+    """Return the entries with their services, except those that a user has stopped or paused."""
+    return [
+        (entry, row)
+        for entry in entries
+        if (row := state.services.get(entry.name)) and phase(row).is_active and not row.paused
+    ]
+
 
 class Rollback:
-    """Decides the next steps for a stack's newest revision, and updates `revision.rollback`."""
+    """Decides the next steps for a stack's failed newest revision, and updates its report."""
 
     def __init__(
-        self, revision: StackRevision, state: StackState, find: VolumeLookup, now_ms: int
+        self, target: RollbackTarget, state: StackState, find: VolumeLookup, now_ms: int
     ) -> None:
-        self._revision, self._state, self._find, self._now_ms = revision, state, find, now_ms
-        self._status = revision.rollback
-        self._changed = [
-            (entry, row)
-            for entry in self._status.services
-            if (row := state.services.get(entry.name)) and phase(row).is_active and not row.paused
-        ]
+        self._target = target
+        self._state = state
+        self._find = find
+        self._now_ms = now_ms
+        self._revision = target.newest
+        self._status = target.newest.rollback
+        self._changed = active_services(self._status.services, state)
+
+    def begin(self) -> bool:
+        """Return whether a rollback has to start, continue or start again."""
+        status = self._status
+        earlier = self._target.earlier_changes()
+        has_new_failure = any(self._has_failed(*x) for x in active_services(earlier, self._state))
+        if has_rolled_back(self._revision):
+            is_due = any(self._has_failed_since(*one) for one in self._changed)
+        else:
+            is_due = status.is_running or any(self._has_failed(*one) for one in self._changed)
+        if not (is_due or has_new_failure):
+            return False
+        status.services.extend(earlier)
+        status.is_running = True
+        status.summary = ""
+        self._changed = active_services(status.services, self._state)
+        return True
 
     def steps(self) -> list[Action]:
-        status, outcome = self._status, self._revision.outcome
-        status.only_failed |= status.is_one_way and outcome == REVISION_OUTCOME_SUCCEEDED
-        has_begun = status.is_running or status.summary
-        is_due = has_begun or any(self._has_failed(*one) for one in self._changed)
-        if outcome != REVISION_OUTCOME_FAILED or not is_due:
-            return []
-        actions = [step for one in self._changed for step in self._come_back(*one)]
-        left = [] if status.summary else [one for one in self._changed if self._is_left(*one)]
-        while kept := [  # one that stays can keep others
+        actions: list[Action] = []
+        for entry, service in self._changed:
+            steps = list(self._after_failed_return(entry, service))
+            if steps and entry.was_healthy:
+                entry.kept_because = _FAILED_TOO
+                self._status.restored.pop(entry.name, None)
+            actions += steps
+        left = [one for one in self._changed if self._is_left(*one)]
+        # A service that keeps its new version can force its dependencies to keep theirs.
+        while kept := [
             (entry, why)
             for entry, row in left
             if not entry.kept_because and (why := self._obstacle(entry, row))
@@ -98,10 +139,88 @@ class Rollback:
                 actions += self._roll_back(entry, service)
             elif entry.was_healthy:  # `_stop_writers` has paused it
                 actions.append(self._rollout(service, ROLLOUT_STATE_UPDATING, ""))
-        if actions or not status.summary:
-            status.is_running = bool(actions) or any(self._is_busy(*one) for one in self._changed)
-            status.summary = "" if status.is_running else self._summary()
+        self._status.restored.update(dict(self._restored()))
         return actions
+
+    def is_busy(self) -> bool:
+        return any(self._is_busy(*one) for one in self._changed)
+
+    def is_whole(self) -> bool:
+        """Return whether the stack returns, and not only what has failed.
+
+        Until a service has returned, the deployment can still succeed.
+        """
+        return not self._status.only_failed and any(self._has_returned(*x) for x in self._changed)
+
+    def _restored(self) -> Iterator[tuple[str, int]]:
+        """Yield the services whose routes return, each with the revision that has those."""
+        target = self._target
+        for entry, row in self._changed:
+            if self._is_failed_addition(entry, row):  # it gives back the routes that it took over
+                yield entry.name, target.source_of(entry.name).number
+            elif self._has_returned(entry, row):
+                yield entry.name, target.revision_with(self._stored(row, row.spec_version)).number
+        for name in target.removed_services():
+            old = self._state.services.get(name)
+            if old and phase(old).is_retiring and not old.retirement.HasField("data_changes"):
+                yield name, target.source_of(name).number
+        if self.is_whole():
+            yield from ((name, target.source_of(name).number) for name in self._unchanged())
+
+    def _is_failed_addition(self, entry: ChangedService, service: Service) -> bool:
+        is_new = entry.name not in self._target.source_of(entry.name).spec_versions
+        return is_new and bool(entry.kept_because) and self._is_failing(service)
+
+    def _has_failed_since(self, entry: ChangedService, service: Service) -> bool:
+        """Return whether a service has a failure that the finished rollback has not handled."""
+        if self._is_failed_addition(entry, service):
+            return entry.name not in self._status.restored
+        return any(self._after_failed_return(entry, service))
+
+    def _unchanged(self) -> Iterator[str]:
+        """Yield the unchanged services whose requests reach no service with a new version."""
+        pending = {
+            entry.name
+            for entry, row in self._changed
+            if row.proven_version
+            and not (self._has_returned(entry, row) or runs_to_completion(row))
+        }
+        for name in self._target.unchanged_services():
+            row = self._state.services.get(name, Service())
+            if pending.isdisjoint(self._needed_by(row)):
+                yield name
+        routed = (one.service for route in self._revision.spec.routes for one in route.backends)
+        if pending.isdisjoint(routed):
+            yield NO_SERVICE
+
+    def _needed_by(self, service: Service) -> set[str]:
+        return {one.service for one in dependencies_of(service, self._state.services.get)}
+
+    def _has_returned(self, entry: ChangedService, service: Service) -> bool:
+        return not entry.kept_because and self._versions_since(service) > 0 and is_restored(service)
+
+    def _previous(self, service: Service) -> Revision | None:
+        """Return the revision to which a service returns: usually the proven one.
+
+        If the release of that one has failed its probation since, it is the one before. Nothing is
+        known about the changes to the data since then.
+        """
+        proven = self._stored(service, service.proven_version)
+        is_usable = proven.number and service.proven_version not in {0, service.spec_version}
+        deployed = self._target.revoked_version(proven)
+        if deployed is not None:
+            tasks = self._state.tasks[service.id]
+            is_bad = deployed.verdict.outcome == REVISION_OUTCOME_FAILED
+            earlier = None if self._has_data(service) else self._target.version_before(proven)
+            if is_bad:
+                return earlier
+            if earlier is not None and not any(task.may_migrate for task in tasks):
+                return earlier
+        return proven if is_usable else None
+
+    def _has_data(self, service: Service) -> bool:
+        is_trusted = service.spec.update.failure_action == FAILURE_ACTION_ROLLBACK
+        return not is_trusted and any(map(writes_data, self._state.tasks[service.id]))
 
     def _versions_since(self, service: Service) -> int:
         return service.spec_version - self._revision.spec_versions[service.spec.name]
@@ -116,7 +235,10 @@ class Rollback:
 
     def _has_failed(self, entry: ChangedService, service: Service) -> bool:
         if self._versions_since(service):
-            return self._versions_since(service) == 1 and reports_rollback(service)
+            if self._versions_since(service) > 1 and entry.name not in self._status.restored:
+                return False  # a user has updated it
+            fails_again = self._is_failing(service) and entry.name in self._status.restored
+            return reports_rollback(service) or (fails_again and not entry.was_healthy)
         failure = self._revision.failure
         is_named = entry.name == failure.service and failure.kind != FAILURE_KIND_PAUSED
         is_own = self._is_failing(service) and not dependency_wait(service)
@@ -125,7 +247,15 @@ class Rollback:
         return (is_named or is_own) and not entry.was_healthy
 
     def _is_left(self, entry: ChangedService, service: Service) -> bool:
-        return not (entry.kept_because or self._versions_since(service))
+        if entry.kept_because:
+            return False
+        if not self._versions_since(service):
+            return True
+        is_automatic = is_restored(service) and service.proven_version == service.spec_version
+        if not is_automatic:
+            return False
+        is_new = entry.name not in self._target.source_of(entry.name).spec_versions
+        return self._previous(service) is not None or (is_new and self._is_failing(service))
 
     def _is_busy(self, entry: ChangedService, service: Service) -> bool:
         is_changing = service.rollout.state in {ROLLOUT_STATE_ROLLING_BACK, ROLLOUT_STATE_UPDATING}
@@ -136,15 +266,14 @@ class Rollback:
 
     def _dependents(self, service: Service) -> Iterator[tuple[ChangedService, Service]]:
         for entry, row in self._changed:
-            needs = dependencies_of(row, self._state.services.get)
-            if any(one.service == service.spec.name for one in needs):
+            if service.spec.name in self._needed_by(row):
                 yield entry, row
 
     def _awaited_to_recover(self, service: Service) -> Iterator[tuple[ChangedService, Service]]:
         """Yield the failed services that may yet become healthy, if `service` waits for them."""
         if not dependency_wait(service):
             return
-        names = {one.service for one in dependencies_of(service, self._state.services.get)}
+        names = self._needed_by(service)
         for entry, row in self._changed:
             may_recover = awaits_health(row) or (self._is_failing(row) and not row.proven_version)
             is_running = any(map(may_become_healthy, self._new_tasks(row)))
@@ -175,11 +304,13 @@ class Rollback:
 
     def _obstacle(self, entry: ChangedService, service: Service) -> str:
         """Return why a service must keep its new version, or ""."""
-        tasks, target = self._state.tasks[service.id], self._stored(service, service.proven_version)
+        tasks = self._state.tasks[service.id]
+        target = self._previous(service)
         has_failed = self._has_failed(entry, service)
         has_started = any(map(may_have_started, self._new_tasks(service)))
-        if not target.number or service.proven_version in {0, service.spec_version}:
-            return "it has no previous version"
+        if target is None:
+            has_one = service.proven_version not in {0, service.spec_version}
+            return _FAILED_TOO if has_one else "it has no previous version"
         if reason := self._recovery_obstacle(service):
             return reason
         if runs_to_completion(service):  # a restored migration does not run
@@ -218,6 +349,8 @@ class Rollback:
             for row in self._state.services.values()
         ):
             return "the deployment has migrated or removed what the previous version may need"
+        if any(map(_is_working_server, self._migrating_tasks(service))):
+            return "it works, and may have migrated its database"
         if service.spec.HasField("revisions_kept") and not service.spec.revisions_kept:
             return "it could not come back with revisions_kept: 0"
         leaves_network = networks_of([service.spec]) - networks_of([target])
@@ -233,9 +366,26 @@ class Rollback:
                 return f"it must match {entry.name}"
         return ""
 
+    def _migrating_tasks(self, service: Service) -> list[Task]:
+        """Return the new tasks that may migrate a database, unless they need a failed service."""
+        tasks = [x for x in self._new_tasks(service) if x.may_migrate and should_run(x)]
+        needed = self._needed_by(service) if tasks else ()
+        if any(entry.name in needed and self._has_failed(entry, x) for entry, x in self._changed):
+            return []
+        return tasks
+
+    def _is_undecided(self, entry: ChangedService, service: Service) -> bool:
+        """Return whether it may be in the middle of a migration, and has yet to work or to fail."""
+        verdict = self._stored(service, service.spec_version).verdict
+        if verdict.outcome != REVISION_OUTCOME_IN_PROGRESS or self._has_failed(entry, service):
+            return False
+        return not entry.was_healthy and any(map(may_have_started, self._migrating_tasks(service)))
+
     def _roll_back(self, entry: ChangedService, service: Service) -> Iterator[Action]:
         if any(self._awaited_to_recover(service)) or self._recoverable_failures(service):
             return  # until it is known whether the failed services stay, and this one works
+        if self._is_undecided(entry, service):
+            return
         tasks, cause = self._state.tasks[service.id], ""
         verdict = deepcopy(self._stored(service, service.spec_version).verdict)
         if self._has_failed(entry, service):
@@ -256,7 +406,12 @@ class Rollback:
         if cause and verdict.outcome != REVISION_OUTCOME_FAILED:
             verdict.outcome, verdict.message = REVISION_OUTCOME_FAILED, cause
             yield SetVerdict(service.id, verdict)
-        yield from self._restore(service, service.proven_revision, cause)
+        previous = self._previous(service)
+        assert previous is not None, "otherwise it has an obstacle"
+        is_proven = previous.verdict.spec_version == service.proven_version
+        yield from self._restore(
+            service, service.proven_revision if is_proven else previous.number, cause
+        )
 
     def _must_wait(self, service: Service) -> bool:
         """A healthy service follows its dependents, once it is known which services must stay."""
@@ -288,15 +443,22 @@ class Rollback:
         ):
             yield from step
 
-    def _come_back(self, entry: ChangedService, service: Service) -> Iterator[Action]:
-        """Restore a healthy version whose predecessor has failed."""
-        is_mine = (
-            entry.was_healthy and not entry.kept_because and self._versions_since(service) == 1
-        )
-        number = self._stored(service, service.spec_version - 1).number
-        if is_mine and number and is_restored(service) and self._is_failing(service):
-            entry.kept_because = "the previous version has failed too"
-            yield from self._restore(service, number, entry.kept_because)
+    def _after_failed_return(self, entry: ChangedService, service: Service) -> Iterator[Action]:
+        """If the restored version fails, restore the healthy one, or go back one more revision."""
+        is_first_return = self._has_returned(entry, service) and self._versions_since(service) == 1
+        if not (is_first_return and self._is_failing(service)):
+            return
+        if entry.was_healthy:
+            if number := self._stored(service, service.spec_version - 1).number:
+                yield from self._restore(service, number, _FAILED_TOO)
+            return
+        restored = self._stored(service, service.spec_version)
+        original = self._target.version_on_probation(restored)
+        # The original got past its start, so a failure to start has another cause.
+        verdict = restored.verdict
+        is_late = has_failed_probation(verdict) or verdict.crashed_after_ms >= DEFAULT_MONITOR_MS
+        if original is not None and is_late and not self._has_data(service):
+            yield SetVerdict(service.id, revoked(original.verdict, verdict.message))
 
     def _restore(self, service: Service, number: int, cause: str) -> Iterator[Action]:
         """Only a service with a `cause` of its own is a problem in `status` afterwards."""
@@ -316,22 +478,6 @@ class Rollback:
         status.spec_version = service.spec_version
         return SetRollout(service.id, status)
 
-    def _summary(self) -> str:
-        groups: dict[str, list[str]] = {}
-        for entry, service in self._changed:
-            serving = {x.spec_version for x in self._state.tasks[service.id] if is_serving(x)}
-            is_done = is_job(service) or runs_to_completion(service)
-            is_new = entry.kept_because and (is_done or service.spec_version in serving)
-            is_new = is_new and not dependency_wait(service)
-            text = "the new version" if is_new else "the previous version"
-            text = text if serving or is_done else "no ready task"
-            if not (serving or is_done) and any(map(may_become_healthy, self._new_tasks(service))):
-                text = "no healthy task"  # it may be about to get the traffic
-            because = entry.kept_because and f" ({entry.kept_because})"
-            if entry.kept_because or not is_done:
-                groups.setdefault(text, []).append(entry.name + because)
-        for name, row in self._state.services.items():
-            if phase(row).is_retiring and phase(row).wants_tasks:
-                groups.setdefault("the previous version", []).append(name)
-        parts = (f"{text} of {', '.join(names)}" for text, names in sorted(groups.items())[::-1])
-        return f"the stack now has {'; '.join(parts) or 'its previous version'}"
+
+def _is_working_server(task: Task) -> bool:
+    return is_working(task) and accepts_connections(task)

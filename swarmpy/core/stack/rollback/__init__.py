@@ -1,0 +1,1 @@
+"""The automatic rollback of a stack. ../README.md has its timeline."""

@@ -1,0 +1,117 @@
+"""Finds the earlier revisions whose versions may answer the requests of a stack's routes.
+
+core/stack/rollback/restrictions.py turns their routes into restrictions.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Any
+
+from swarmpy.core.cluster.capabilities import RESTRICTED_PARTS
+from swarmpy.core.model.actions import SetRestrictedParts
+from swarmpy.core.model.service import is_job, runs_to_completion
+from swarmpy.core.model.task import is_live, should_run
+from swarmpy.core.orchestrator.depends_on import dependencies_of
+from swarmpy.core.routes.filter import restrictions
+from swarmpy.core.stack.outcome import is_open
+from swarmpy.core.stack.rollback.restrictions import restricted_parts
+from swarmpy.core.stack.rollback.target import rollback_spec
+from swarmpy.core.status.fallback import assess
+from swarmpy.core.update.verdict import is_same_version
+from swarmpy.manager.version_gate import may_use
+from swarmpy.pb.objects_pb2 import (
+    REVISION_OUTCOME_FAILED,
+    REVISION_OUTCOME_IN_PROGRESS,
+    REVISION_OUTCOME_SUCCEEDED,
+    Revision,
+    Service,
+    StackRevision,
+)
+from swarmpy.store.transaction import Transaction
+
+
+def has_restrictions(revisions: Iterable[StackRevision]) -> bool:
+    return any(restrictions(route.filters) for row in revisions for route in row.spec.routes)
+
+
+def restriction_changes(tx: Transaction, stack_id: str) -> list[SetRestrictedParts]:
+    """Return the changes that a stack's routes need after what `tx` has written."""
+    routes = _rows(tx, "routes", "stack_id", stack_id)
+    revisions = _rows(tx, "stack_revisions", "stack_id", stack_id) if routes else []
+    if not (has_restrictions(revisions) and may_use(tx.view, RESTRICTED_PARTS)):
+        return [SetRestrictedParts(row.id, ()) for row in routes if row.restricted_parts]
+    revisions.sort(key=lambda row: row.number)
+    newest = revisions[-1]
+    services = {row.spec.name: row for row in _rows(tx, "services", "stack_id", stack_id)}
+    stored = [row.spec for row in routes if not row.retiring]
+    is_rolled_back = any(one not in stored for one in newest.spec.routes)
+    changes = []
+    for route in routes:
+        names = {one.service for one in route.spec.backends} & services.keys()
+        if is_open(newest):  # the backend may be a proxy for the service that changes
+            names |= {
+                x.service for one in names for x in dependencies_of(services[one], services.get)
+            }
+        answering = {
+            row.number: row
+            for name in sorted(names & services.keys())
+            for row in _answering_revisions(tx, services[name], revisions)
+            if row is not newest
+        }
+        earlier = [rollback_spec(row, revisions).routes for _, row in sorted(answering.items())]
+        added = newest.spec.routes if names and is_rolled_back else ()
+        parts = restricted_parts(route.spec, stored, earlier, added)
+        if parts != list(route.restricted_parts):
+            changes.append(SetRestrictedParts(route.id, tuple(parts)))
+    return changes
+
+
+def _rows(tx: Transaction, table: str, field: str, value: str) -> list[Any]:
+    """Return the rows with a value in an indexed field, as the transaction leaves them."""
+    writer = tx.table(table)
+    created = (new for old, new in writer.written() if old is None and getattr(new, field) == value)
+    stored = (writer.find(row.id) for row in tx.view.table(table).by(field, value))
+    return [*filter(None, stored), *created]
+
+
+def _answering_revisions(
+    tx: Transaction, service: Service, revisions: Sequence[StackRevision]
+) -> Iterator[StackRevision]:
+    """Yield the newest revision with each version of a service that may get a request."""
+    if is_job(service) or runs_to_completion(service):
+        return
+    history = sorted(_rows(tx, "revisions", "service_id", service.id), key=lambda row: row.number)
+    by_version = {row.verdict.spec_version: row for row in history}
+    tasks = tx.view.tasks.by("service_id", service.id)
+    versions = {task.spec_version for task in tasks if is_live(task) and should_run(task)}
+    versions.add(service.spec_version)
+    outcome = by_version.get(service.spec_version, Revision()).verdict.outcome
+    if outcome == REVISION_OUTCOME_IN_PROGRESS:
+        versions.update(task.spec_version for task in tasks if is_live(task))
+    is_unproven = outcome in {REVISION_OUTCOME_IN_PROGRESS, REVISION_OUTCOME_FAILED}
+    is_restart = _has_succeeded_before(service, by_version)
+    if is_unproven and not is_restart and assess(service, tasks, {}).obstacle is None:
+        versions.add(service.proven_version)  # a held request can still reach it
+    name = service.spec.name
+    # A service that was created again counts its versions from 1.
+    own = [row for row in revisions[:-1] if row.created_at_ms >= service.created_at_ms > 0]
+    deployed = [(row.spec_versions.get(name, 0), row) for row in (*own, revisions[-1])]
+    for version in sorted(versions - {0}):
+        same = {version, *_same_versions(version, by_version)}
+        found = [row for number, row in deployed if number in same]
+        # After a separate update, the routes are those of the deployment before it.
+        found = found or [row for number, row in deployed if 0 < number <= min(same)]
+        yield from found[-1:]
+
+
+def _same_versions(version: int, by_version: dict[int, Revision]) -> list[int]:
+    own = by_version.get(version)
+    return [number for number, row in by_version.items() if own and is_same_version(own, row)]
+
+
+def _has_succeeded_before(service: Service, by_version: dict[int, Revision]) -> bool:
+    """Return whether the current version restarts one that is on probation, and has not failed."""
+    same = _same_versions(service.spec_version, by_version)
+    outcomes = {by_version[x].verdict.outcome for x in same if x > service.proven_version}
+    return REVISION_OUTCOME_SUCCEEDED in outcomes and REVISION_OUTCOME_FAILED not in outcomes
