@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import socket
 import subprocess
 import sys
 from collections.abc import Callable
@@ -239,15 +240,32 @@ def test_a_standalone_container_can_join_an_attachable_network(cluster: Cluster)
     cluster.swarmpy(first, "service", "rm", "guest")
 
 
+PRINT_SENT_FRAMES = """
+import select, socket, sys
+capture = socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(3))
+print("ready")
+while capture in select.select([capture, sys.stdin], [], [])[0]:
+    frame, (device, _, kind, *_) = capture.recvfrom(64)
+    if device.startswith("swx") and kind == socket.PACKET_OUTGOING:
+        print(frame.hex())
+"""
+
+
 def test_nothing_is_flooded_to_other_hosts(cluster: Cluster) -> None:
     containers = ServiceContainers(cluster, "lan_web")
     host = cluster.hosts[0]
     subnet = containers.address[host.address].rpartition(".")[0]
-    before = _packets(host, "tx")
-    assert not containers.reachable_addresses(
-        host, *(f"{subnet}.{last}" for last in range(200, 210))
-    )
-    assert _packets(host, "tx") == before, "no packets for unassigned addresses"
+    unassigned = [f"{subnet}.{last}" for last in range(200, 210)]
+    remote = containers.address[cluster.hosts[1].address]
+    # The probes of virtual IPs use the overlay too, so a packet count would not do.
+    command = host.inside(sys.executable, "-u", "-c", PRINT_SENT_FRAMES)
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as capture:
+        assert capture.stdout.readline() == b"ready\n"
+        assert not containers.reachable_addresses(host, *unassigned)
+        assert containers.reachable_addresses(host, remote)
+        frames = capture.communicate(timeout=60)[0].decode()
+    seen = {one for one in (*unassigned, remote) if socket.inet_aton(one).hex() in frames}
+    assert seen == {remote}
 
 
 def _packets(host: Host, direction: str) -> dict[str, int]:
