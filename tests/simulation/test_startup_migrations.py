@@ -9,6 +9,8 @@ from swarmpy.core.container.state import Exit
 from swarmpy.core.update.migrations import accepts_connections
 from swarmpy.errors import RolledBack, Unhealthy
 from swarmpy.manifest.load import load_stack_text
+from swarmpy.pb.images_pb2 import PushedImage
+from tests.manager.one_manager import put
 from tests.simulation import test_responses
 from tests.simulation.test_health import DATA, Scene, now_s, service, simulated
 from tests.simulation.test_verdicts import app
@@ -193,6 +195,21 @@ async def test_deploying_again_with_more_time_does_not_restart_it(scene, keys, a
     await scene.client.wait_done(await begin(scene, with_deadline(web, "5m")))
     await scene.run_for(5)
     assert scene.runs() == {(task_id, 1)}
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("reason", ["pushed", "never pulled", "no port before"])
+@simulated
+async def test_only_a_pulled_server_gets_time_to_migrate(scene, reason):
+    behavior = {} if reason == "no port before" else {"ports": 80}
+    await scene.deploy(db=DB, web=service("app:1", behavior))
+    if reason == "pushed":
+        image = PushedImage(id="i", namespace="shop", name="app:2", content_id=f"sha256:{'0' * 64}")
+        await put(scene.swarm.stores()["m1"], pushed_images=[image])
+    policy = "never" if reason == "never pulled" else "missing"
+    await begin(scene, service("app:2", behavior, pull_policy=policy))
+    await scene.run_for(20)
+    assert (newest_task(scene).may_migrate, newest_task(scene).migration_time_s) == (True, 0)
 
 
 # --- behind its own proxy

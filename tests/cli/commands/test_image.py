@@ -92,6 +92,8 @@ def test_a_deployment_pushes_what_it_builds_unless_it_names_a_registry(
         ("shop", name, True) for name in pushed
     ]
     assert deployed_images(swarm) == deployed
+    marked = [image for row in swarm.rows("stack_revisions") for image in row.spec.built_images]
+    assert marked == [image for image in deployed if image.startswith("r.example/")]
 
 
 def test_no_build_deploys_without_a_local_image(deploy, swarm, tmp_path, monkeypatch):
