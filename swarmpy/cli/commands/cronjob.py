@@ -163,7 +163,7 @@ def run(
             raise InUse(overlap, remedy="wait for it to end, or pass --force")
         started = client.run_cron_job(cron_job)
         render.echo(f"{started.id} {started.spec.name}")
-        wait(client, started, flags)
+        wait(client, started, flags, "run")
 
 
 @app.command("suspend")

@@ -55,7 +55,7 @@ def scale(
     with SyncClient.connect() as client:
         for scaled, size in [(client.scale(service, size), size) for service, size in sizes]:
             render.echo(f"{scaled.spec.name} scaled to {size}")
-            wait(client, scaled, flags)
+            wait(client, scaled, flags, "scaling")
 
 
 @app.command("rollback")
@@ -78,7 +78,7 @@ def rollback(
     with SyncClient.connect() as client:
         rolled_back = client.rollback(service, revision=to)
         render.echo(f"{rolled_back.id} {rolled_back.spec.name}")
-        wait(client, rolled_back, flags)
+        wait(client, rolled_back, flags, "rollback")
 
 
 _REVISION_COLUMNS: Columns[Revision] = {
@@ -122,7 +122,7 @@ def resume(service: ServiceArgument, flags: WaitFlags) -> None:
     with SyncClient.connect() as client:
         resumed = client.resume(service)
         render.echo(resumed.spec.name)
-        wait(client, resumed, flags)
+        wait(client, resumed, flags, "update", f"swarmpy service rollback {resumed.spec.name}")
 
 
 @app.command("promote")
@@ -135,7 +135,7 @@ def promote(service: ServiceArgument, flags: WaitFlags) -> None:
     with SyncClient.connect() as client:
         promoted = client.promote(service)
         render.echo(promoted.spec.name)
-        wait(client, promoted, flags)
+        wait(client, promoted, flags, "update", f"swarmpy service rollback {promoted.spec.name}")
 
 
 @app.command("restart")
@@ -149,7 +149,7 @@ def restart(service: ServiceArgument, flags: WaitFlags) -> None:
             return
         restarted = client.restart(found.id)
         render.echo(f"{restarted.id} {restarted.spec.name}")
-        wait(client, restarted, flags)
+        wait(client, restarted, flags, "restart")
 
 
 @app.command("stop")

@@ -73,7 +73,9 @@ def create(
     _set_mode(spec, mode)
     apply_flags(spec, flags)
     with SyncClient.connect() as client:
-        _print_and_wait(client, client.create_service(spec), flags)
+        created = client.create_service(spec)
+        undo = f"swarmpy service rm {created.spec.name}"
+        _print_and_wait(client, created, flags, "deployment", undo)
 
 
 @app.command(
@@ -98,10 +100,11 @@ def update(
         if flags.rollback:
             if spec != found.spec:
                 raise typer.BadParameter("--rollback cannot be combined with other changes")
-            updated = client.rollback(found.id)
+            _print_and_wait(client, client.rollback(found.id), flags, "rollback")
         else:
             updated = _update(client, found, spec, flags)
-        _print_and_wait(client, updated, flags)
+            undo = f"swarmpy service rollback {found.spec.name}"
+            _print_and_wait(client, updated, flags, "update", undo)
 
 
 def _update(client: SyncClient, found: Service, spec: ServiceSpec, flags: UpdateFlags) -> Service:
@@ -119,9 +122,11 @@ def _update(client: SyncClient, found: Service, spec: ServiceSpec, flags: Update
     )
 
 
-def _print_and_wait(client: SyncClient, service: Service, flags: WaitFlags) -> None:
+def _print_and_wait(
+    client: SyncClient, service: Service, flags: WaitFlags, what: str, undo: str = ""
+) -> None:
     render.echo(service.id if flags.quiet else f"{service.id} {service.spec.name}")
-    wait(client, service, flags)
+    wait(client, service, flags, what, undo)
 
 
 def default_service_name(image: str) -> str:

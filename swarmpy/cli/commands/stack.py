@@ -47,7 +47,7 @@ from swarmpy.cli.output import render, time
 from swarmpy.cli.output.changes import plain_change, show_changes, show_deployed
 from swarmpy.cli.output.findings import FindingPrinter, older_notes
 from swarmpy.cli.output.logs import LogFlags, print_merged_logs
-from swarmpy.cli.output.progress import wait
+from swarmpy.cli.output.progress import undo_command, wait
 from swarmpy.cli.output.serialize import enum_value_name, plain
 from swarmpy.cli.output.services import report_and_wait, show_services
 from swarmpy.cli.output.table import Columns
@@ -310,7 +310,7 @@ def deploy(
         for note in older_notes(response):
             render.note(note)
         try:
-            wait(client, response, flags)
+            wait(client, response, flags, "deployment", undo_command(response))
         except (Unhealthy, CannotBePlaced) as error:
             with suppress(SwarmPyError):
                 if "serving" not in error.fields:
@@ -417,7 +417,7 @@ def restart(words: ServicesArgument = None, *, flags: WaitFlags) -> None:
         for row in restarted:
             render.echo(row.spec.name)
         for row in restarted:
-            wait(client, row, flags)
+            wait(client, row, flags, "restart")
 
 
 @app.command("stop")
@@ -664,7 +664,8 @@ def rollback(  # noqa: PLR0913  one for each flag
         )
         render.echo(f"rolling back {stack} to revision {number}")
         show_changes(response.changes, show_values=show_values)
-        wait(client, response, flags)
+        undo = f"swarmpy stack rollback {stack} --to {response.revision - 1}"
+        wait(client, response, flags, "rollback", undo if response.revision != number else "")
 
 
 def _last_good(client: SyncClient, stack: str) -> int:

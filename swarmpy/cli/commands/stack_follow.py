@@ -18,7 +18,7 @@ from swarmpy.cli.lazy import group_app
 from swarmpy.cli.output import render, time
 from swarmpy.cli.output.changes import show_deployed
 from swarmpy.cli.output.findings import FindingPrinter, older_notes
-from swarmpy.cli.output.progress import wait
+from swarmpy.cli.output.progress import explain_interrupt, wait
 from swarmpy.cli.output.serialize import plain
 from swarmpy.cli.output.table import Columns
 from swarmpy.client._commits import until_decided, until_ready
@@ -192,21 +192,11 @@ def follow(
             else:
                 render.inspect(source, flags.output)
             return
-        action: Literal["check", "deploy", "pause", "resume", "stop"] = "deploy" if url else "check"
-        action = (
-            "pause"
-            if flags.pause
-            else "stop"
-            if flags.stop
-            else "resume"
-            if flags.resume
-            else action
-        )
         response = client.follow_stack(
             stack,
             url,
             secrets,
-            action=action,
+            action=_action(flags, has_url=bool(url)),
             approve=flags.approve,
             allow_build=flags.allow_build,
             take_over=flags.take_over,
@@ -222,6 +212,18 @@ def follow(
             chosen or not response.source.paused or response.HasField("deployment")
         ):
             _report(client, _until_ready(client, response, flags), flags)
+
+
+def _action(
+    flags: FollowFlags, *, has_url: bool
+) -> Literal["check", "deploy", "pause", "resume", "stop"]:
+    if flags.pause:
+        return "pause"
+    if flags.stop:
+        return "stop"
+    if flags.resume:
+        return "resume"
+    return "deploy" if has_url else "check"
 
 
 def _settings(flags: FollowFlags) -> dict[str, Any]:
@@ -275,7 +277,8 @@ def _until_ready(
         render.note(f"{title(commit)} is waiting: {commit.message}; {commit.remedy}")
 
     timeout_s = None if flags.detach else flags.timeout
-    return client.run(until_ready(client.client, response, timeout_s, show))
+    with explain_interrupt("deployment", f"swarmpy stack follow {response.source.name} --pause"):
+        return client.run(until_ready(client.client, response, timeout_s, show))
 
 
 def _report(client: SyncClient, response: FollowStackResponse, flags: FollowFlags) -> None:
@@ -306,9 +309,16 @@ def _report(client: SyncClient, response: FollowStackResponse, flags: FollowFlag
             render.warn(_drift(response.source))
             return
     if not flags.detach:
+        can_roll_back = commit.revision > 1
+        undo = (
+            f"swarmpy stack rollback {response.source.name}"
+            if can_roll_back
+            else "revert the commit"
+        )
         if deployment.services:
-            wait(client, deployment, flags)
-        _await_outcome(client, response.source, flags.timeout)
+            wait(client, deployment, flags, "deployment", undo)
+        with explain_interrupt("deployment", undo):
+            _await_outcome(client, response.source, flags.timeout)
 
 
 def _await_outcome(client: SyncClient, source: GitSource, timeout_s: float) -> None:

@@ -15,7 +15,7 @@ from swarmpy.cli.kubectl.flags import NAMESPACE_VARIABLE
 from swarmpy.cli.kubectl.objects import fetch_all_kinds, wait_until
 from swarmpy.cli.output import render, time
 from swarmpy.cli.output.findings import FindingPrinter
-from swarmpy.cli.output.progress import wait
+from swarmpy.cli.output.progress import explain_interrupt, wait
 from swarmpy.client.cache import ObjectCache
 from swarmpy.core.model.kubernetes.kubernetes_object import TABLE, display_name
 from swarmpy.errors import InvalidInput, NotFound
@@ -117,11 +117,17 @@ def apply_manifests(flags: ApplyFlags, mode: ApplyMode.ValueType) -> Manifests:
             render.echo(f"{name} {outcome}{dry_run_suffix(flags)}")
         if flags.waits and not flags.dry_run:
             waiting = (row for row in applied.waiting if row.kind in WORKLOADS)
-            later = [
-                name for row in waiting for name in _wait_for_services(client, row, flags.timeout)
-            ]
+            undo = "apply the previous manifests"
+            with explain_interrupt("rollout", undo):
+                later = [
+                    name
+                    for row in waiting
+                    for name in _wait_for_services(client, row, flags.timeout)
+                ]
             for name in dict.fromkeys([*applied.services, *later]):
-                wait(client, client.service(name), WaitFlags(timeout=flags.timeout))
+                wait(
+                    client, client.service(name), WaitFlags(timeout=flags.timeout), "rollout", undo
+                )
     return loaded
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 
 from swarmpy import SyncClient
 from swarmpy.cli.flags.base import WaitFlags
@@ -20,6 +20,7 @@ from swarmpy.core.model.task import is_terminated
 from swarmpy.core.network.ports import closed_ports
 from swarmpy.errors import SwarmPyError, TimedOut, Unhealthy
 from swarmpy.pb.causes_pb2 import CAUSE_NOT_LISTENING
+from swarmpy.pb.control_pb2 import DeployStackResponse
 from swarmpy.pb.objects_pb2 import (
     CANARY_STATE_INCONCLUSIVE,
     CANARY_STATE_RUNNING,
@@ -38,15 +39,38 @@ HOST_PORTS_NOTE = (
 )
 
 
-def wait(client: SyncClient, target: Asked, flags: WaitFlags) -> None:
+@contextmanager
+def explain_interrupt(what: str, undo: str = "") -> Iterator[None]:
+    """On Ctrl-C, say that only the wait has ended. `undo` says how to revert `what`."""
+    try:
+        yield
+    except KeyboardInterrupt:
+        advice = f"to undo it: {undo}" if undo else "to check on it: swarmpy status"
+        render.warn(f"stopped waiting, but the {what} continues; {advice}")
+        raise
+
+
+def undo_command(deployment: DeployStackResponse) -> str:
+    """Return the command that reverts a deployment, or "" if there is none."""
+    actions = {change.action for change in deployment.changes} - {"unchanged"}
+    if deployment.revision > 1 and actions:
+        return f"swarmpy stack rollback {deployment.stack.name}"
+    if deployment.revision == 1 and actions == {"created"}:
+        return f"swarmpy stack rm {deployment.stack.name}"
+    return ""
+
+
+def wait(client: SyncClient, target: Asked, flags: WaitFlags, what: str, undo: str = "") -> None:
     """Wait for `target` to converge, unless --detach is set. Raises as `Client.wait` does.
 
     Before an error is raised, the last log lines and the warnings of the failing task are printed.
+    `what` and `undo` are as in `explain_interrupt`.
     """
     if flags.detach:
         return
     try:
-        _wait(client, target, flags)
+        with explain_interrupt(what, undo):
+            _wait(client, target, flags)
     except (Unhealthy, TimedOut) as error:
         if task_id := error.fields.get("task"):
             _print_last_lines(client, task_id)

@@ -88,4 +88,4 @@ def report_and_wait(client: SyncClient, response: SetStoppedResponse, flags: Wai
     """Print what a stop or a start is about, and wait until it has finished."""
     for name in sorted((*(row.spec.name for row in response.services), *response.cron_jobs)):
         render.echo(name)
-    wait(client, response, flags)
+    wait(client, response, flags, "operation")

@@ -26,6 +26,7 @@ from swarmpy.cli.kubectl.objects import (
 from swarmpy.cli.kubectl.output import describe_fields
 from swarmpy.cli.kubectl.verb import Verb
 from swarmpy.cli.lazy import group_app
+from swarmpy.cli.output.progress import explain_interrupt
 from swarmpy.cli.output.table import align_rows, write_lines
 from swarmpy.client.cache import ObjectCache
 from swarmpy.client.progress import ServiceProgress
@@ -101,7 +102,8 @@ def status(
     namespace: NamespaceOption = DEFAULT_NAMESPACE,
 ) -> None:
     """Wait until all pods are up to date and ready. Fails if the rollout fails."""
-    with SyncClient.connect() as client:
+    undo = f"swarmpy rollout undo {' '.join(targets or ())} -n {namespace}"
+    with SyncClient.connect() as client, explain_interrupt("rollout", undo):
         for kind, entry in _find_workloads(client, targets, Selection(namespace)):
             name, last_message = entry.object["metadata"]["name"], ""
             service_id = (
