@@ -15,8 +15,10 @@ from typing import Final, Protocol, TypeVar
 
 from swarmpy.core.container.images import always_pulled, images_of, replace_image, stack_tasks
 from swarmpy.core.findings.catalogue.git import OVERRIDE_NOT_READ
+from swarmpy.core.model.volumes import mount_sources
 from swarmpy.core.stack.builds import BuiltImages, apply_lookups, lookup_request
 from swarmpy.core.stack.git_source import content_hash, short_id, title
+from swarmpy.core.stack.selection import selected
 from swarmpy.errors import InvalidInput, InvalidManifest, NotFound
 from swarmpy.gitops.builds.inputs import resolve_builds, without_documents
 from swarmpy.gitops.manifests import LeaderObjects, load_manifests, reject_kustomization
@@ -126,7 +128,7 @@ class GitDeployer:
         for image in (*_placeholders(unbuilt), *(built or {}).values()):
             commit.images.pop(image, None)
         findings = [*ignored, *loaded.findings]
-        return _ComposeCommit(calls, loaded, commit, findings, spec.silence[:], unbuilt)
+        return _ComposeCommit(calls, loaded, inputs, commit, findings, spec.silence[:], unbuilt)
 
     async def _confined(self, checkout: Checkout, work: Callable[[], T]) -> T:
         context = copy_context()
@@ -207,10 +209,21 @@ class _ComposeCommit:
 
     calls: ControlCalls
     loaded: LoadedStack
+    inputs: StackSpec
+    """The spec in which each built image is named after its build's inputs, except documents."""
     commit: GitCommit
     findings: Sequence[Finding]
     silence: Sequence[str]
     unbuilt: BuildInputs | None
+
+    def service_hash(self, name: str) -> bytes | None:
+        if all(one.name != name for one in self.inputs.services):
+            return None
+        part = selected(self.inputs, [name])
+        [service] = part.services
+        paths = set(mount_sources(service.task))
+        mounted = (one for one in self.loaded.bind_sources if one.path in paths)
+        return content_hash(service, *part.routes, *part.configs, *part.secrets, *mounted)
 
     async def _look_up_images(self) -> ResolveImagesResponse:
         spec, call = self.loaded.spec, self.calls.call

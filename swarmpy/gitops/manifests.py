@@ -148,6 +148,14 @@ class KubernetesCommit:
 
     unbuilt = None
 
+    def service_hash(self, name: str) -> bytes | None:
+        for one in self.documents:
+            spec = one.object.get("spec")
+            has_pods = isinstance(spec, dict) and "template" in spec
+            if has_pods and name == f"{self.stack}_{one.resource.name}":
+                return content_hash(json.dumps(spec["template"], sort_keys=True).encode())
+        return None
+
     async def missing_images(self) -> dict[str, str]:
         """Only images that are named after the commit count. Others are pulled until they exist."""
         images = {image for one in self.documents for image in _images(one.object)}

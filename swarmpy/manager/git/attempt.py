@@ -7,15 +7,16 @@ and one that was being loaded cannot undo `--pause`, `--stop` or `stack rm`.
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from contextlib import suppress
 from copy import deepcopy
-from typing import Any, Final, Literal
+from enum import IntEnum
+from typing import Any, Final
 
 from swarmpy.core.findings.approvals import Approval, holds, stored_sentence, unapproved
 from swarmpy.core.findings.catalogue.git import (
     DELETED_AT_ONCE,
     FAILED_IMAGE_SKIPPED,
     POD_MOUNT_DROPPED,
+    ROLLBACK_UNDONE,
     TAG_NOT_CHECKED,
 )
 from swarmpy.core.findings.finding import merged
@@ -41,6 +42,7 @@ from swarmpy.manager.git.builds import Builds, built_images
 from swarmpy.manager.git.images import failed_digests, look_up, moved_tags, running_digests
 from swarmpy.manager.git.interface import LoadedCommit
 from swarmpy.manager.git.owner import OwnerCalls
+from swarmpy.manager.git.rollbacks import rollback_since, unchanged_services
 from swarmpy.manager.git.settings import keep_rejected
 from swarmpy.manager.git.status import (
     DATA_KINDS,
@@ -77,8 +79,15 @@ PLAN_LINES: Final = 20
 _FINAL_ERRORS: Final = (InvalidInput, PermissionDenied, NotFound, StateConflict)
 _SIGNS: Final = {"created": "+", "updated": "~", "removed": "-"}
 
-Retries = Literal["", "rejected", "unchanged", "failed images"]
-"""What a user's command tries again, unlike a poll. Each value includes those before it."""
+
+class Retries(IntEnum):
+    """What a user's command tries again, unlike a poll. Each value includes those before it."""
+
+    NOTHING = 0
+    REJECTED = 1
+    UNCHANGED = 2
+    EVERYTHING = 3
+    """Also failed images and rolled-back services: a user approves the deployed commit again."""
 
 
 class SourceChanged(SwarmPyError):
@@ -134,7 +143,7 @@ class Attempt:
         commit: GitCommit,
         builds: Builds,
         *,
-        retries: Retries = "",
+        retries: Retries = Retries.NOTHING,
     ) -> None:
         self._ctx = ctx
         self._source = with_outcomes(ctx.store.view, source, ctx.now_ms)
@@ -173,15 +182,19 @@ class Attempt:
             self._refuse(error)
             return
         if commit.id != expected_id:  # the branch has moved, and an approval is for one commit
-            approved, needs_images = approved and GitCommit(), True
+            approved = approved and GitCommit()
+            needs_images = True
+            self._retries = min(self._retries, Retries.UNCHANGED)
         self._approvals = approved and [self._lasting, Approval(approved.holds, approved.risks)]
         self._file_findings = loaded.findings
         self.findings, self.silence = [*loaded.findings], loaded.silence
         self._match_stopped_release()
         try:
             keep_rejected(self._source, commit)
-            if not await self._is_new_release():
+            moved = await self._choose_digests()
+            if not await self._is_new_release(moved):
                 return
+            await self._check_rollback(loaded, moved)
             plan = await self._deploy(loaded, dry_run=True)
             changes = [
                 f"{_SIGNS[x.action]} {x.kind} {x.name}" for x in plan.changes if x.action in _SIGNS
@@ -231,14 +244,16 @@ class Attempt:
             return True
         return False
 
-    async def _is_new_release(self) -> bool:
+    async def _is_new_release(self, moved: Sequence[str]) -> bool:
         """Return whether to deploy the commit. If not, give it the outcome of its predecessor."""
-        commit, source, moved = self._commit, self._source, await self._choose_digests()
-        last, newest = last_deployed(source), source.commits[-1] if source.commits else GitCommit()
-        if self._retries not in {"", "rejected"}:
+        commit, source = self._commit, self._source
+        last = last_deployed(source)
+        newest = source.commits[-1] if source.commits else GitCommit()
+        if self._retries >= Retries.UNCHANGED:
             return True
         is_repeated = (newest.content_hash, newest.images) == (commit.content_hash, commit.images)
-        if newest.state == COMMIT_STATE_REJECTED and is_repeated and not self._retries:
+        stays_rejected = newest.state == COMMIT_STATE_REJECTED and self._retries < Retries.REJECTED
+        if is_repeated and stays_rejected:
             self.findings, commit.build_log = [*newest.findings], newest.build_log
             raise InvalidInput(newest.message, remedy=newest.remedy)
         if last is None or await self._content_hash(last) != commit.content_hash:
@@ -269,13 +284,36 @@ class Attempt:
         if not last.content_hash:
             again = self._commit
             if (last.id, last.ref) != (again.id, again.ref):
-                again = GitCommit(id=last.id, ref=last.ref, is_earlier=True)
-                with suppress(InvalidInput, WrongState):  # a forced push may have removed it
-                    hosts = self._owner.excluded_hosts()
-                    await self._ctx.git_backend().load(self._source, again, hosts, self)
+                again, _ = await self._load_again(last)
             last.content_hash = again.content_hash
             last.images.update(dict.fromkeys(again.images, ""))
         return last.content_hash
+
+    async def _load_again(self, last: GitCommit) -> tuple[GitCommit, LoadedCommit | None]:
+        """Load a deployed commit with the current settings, if that is still possible."""
+        again = GitCommit(id=last.id, ref=last.ref, is_earlier=True)
+        hosts = self._owner.excluded_hosts()
+        try:
+            return again, await self._ctx.git_backend().load(self._source, again, hosts, self)
+        except (InvalidInput, WrongState):  # a forced push may have removed it
+            return again, None
+
+    async def _check_rollback(self, loaded: LoadedCommit, moved: Sequence[str]) -> None:
+        """Report the risk if the commit brings back, unchanged, what a user has rolled back."""
+        commit, source = self._commit, self._source
+        last = last_release(source)
+        rollback = last and rollback_since(self._ctx.store.view, source, last, moved)
+        if last is None or rollback is None:
+            return
+        old, old_loaded = (commit, loaded) if last.id == commit.id else await self._load_again(last)
+        names = unchanged_services(rollback.services, old_loaded, loaded)
+        is_same_release = old.input_hash == commit.input_hash and not moved
+        if not names and not (rollback.has_other_file and is_same_release):
+            return
+        finding = ROLLBACK_UNDONE(*(names or [source.name]), commit=short_id(last))
+        self._head_findings.append(finding)
+        if self._retries == Retries.EVERYTHING and self._approvals is not None:
+            self._approvals = [*self._approvals, Approval([finding], ())]
 
     async def _choose_digests(self) -> list[str]:
         """Set the digests of the commit's `images`, and return the tags that have moved."""
@@ -283,7 +321,7 @@ class Attempt:
         found = await look_up(self._ctx, source, commit.images if source.spec.watch_images else ())
         self.missing_images.update(found.errors if self._ctx.images else {})
         running = running_digests(self._ctx.store.view, source)
-        failed = () if self._retries == "failed images" else failed_digests(source)
+        failed = () if self._retries == Retries.EVERYTHING else failed_digests(source)
         for image in sorted(commit.images):
             commit.images[image] = found.digests.get(image) or running.get(image, "")
             if commit.images[image] in failed and image in running:

@@ -119,9 +119,9 @@ async def _poll(
         )
     is_setting = has_settings(request)
     is_watched = source.spec.watch_images and (known.images or not known.content_hash)
-    if not is_forced and (
-        (known.deployed_at_ms and not is_watched) or (source.paused and is_setting)
-    ):
+    is_up_to_date = known.deployed_at_ms and not is_watched
+    only_stores_settings = source.paused and is_setting
+    if not is_forced and (is_up_to_date or only_stores_settings):
         await ctx.write(lambda tx: save(ctx, tx, source))
         return
     # As with stack deploy, the user reads the warnings of a new stack, which has nothing to lose.
@@ -130,30 +130,22 @@ async def _poll(
         stored.version or any(ctx.store.view.services.by("stack_id", x.id) for x in stacks)
     )
     approved = known if request.approve else earlier_approval(source, head)
-    retries: Retries = "unchanged" if is_forced else "rejected"
-    attempt = Attempt(
-        ctx,
-        source,
-        head,
-        poller.builds,
-        retries="failed images" if request.approve and known.deployed_at_ms else retries,
-    )
+    retries = Retries.UNCHANGED if is_forced else Retries.REJECTED
+    if request.approve and known.deployed_at_ms:
+        retries = Retries.EVERYTHING
+    attempt = Attempt(ctx, source, head, poller.builds, retries=retries)
     needs_images = not (request.approve and known.waits_for_image)
     await attempt.run(None if is_new else approved, needs_images=needs_images)
-    response.findings.extend(merged(unsilenced(attempt.findings, attempt.silence)))
-    shown = (x for x in response.findings if x.severity > FINDING_SEVERITY_NOTE and not x.verbose)
-    response.warnings.extend(map(sentence, shown))
+    _add_findings(response, attempt)
     if attempt.deployment is not None:
         response.deployment.CopyFrom(attempt.deployment)
         return
     # A token can be replaced although the newest commit is invalid.
-    is_stored = attempt.error is None or not (
-        is_forced and (known.deployed_at_ms or has_new_inputs)
-    )
+    needs_valid_commit = has_new_inputs or (is_forced and known.deployed_at_ms)
     # An administrator can allow builds only for a source that exists.
-    is_stored |= bool(
-        attempt.error and "allow_build" in attempt.error.fields and not stored.version
-    )
+    may_not_build = attempt.error is not None and "allow_build" in attempt.error.fields
+    awaits_permission = may_not_build and not stored.version
+    is_stored = attempt.error is None or not needs_valid_commit or awaits_permission
     if is_stored:
         await attempt.store()
         await poller.deploy_earlier(source.name)
@@ -162,3 +154,9 @@ async def _poll(
         error.message = f"{prefix}{title(head)} was not deployed: {error.message}"
         error.args = (error.message,)
         raise error
+
+
+def _add_findings(response: FollowStackResponse, attempt: Attempt) -> None:
+    response.findings.extend(merged(unsilenced(attempt.findings, attempt.silence)))
+    shown = (x for x in response.findings if x.severity > FINDING_SEVERITY_NOTE and not x.verbose)
+    response.warnings.extend(map(sentence, shown))

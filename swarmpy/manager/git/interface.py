@@ -48,6 +48,9 @@ class LoadedCommit(Protocol):
     def unbuilt(self) -> BuildInputs | None:
         """If set, it can only be planned, and must be loaded again after the build."""
 
+    def service_hash(self, name: str) -> bytes | None:
+        """Return a hash of a service with the files that it uses; None if the commit lacks it."""
+
     async def missing_images(self) -> Mapping[str, str]:
         """Return the error for each new image that its registry does not have."""
 

@@ -22,6 +22,11 @@ STORED_VALUES_UNUSED = risk(
     "{object} follows Git, and this deployment does not get its stored values: {names}",
     "set them yourself, or return to Git: swarmpy stack follow {object} --approve {commit}",
 )
+ROLLBACK_UNDONE = risk(
+    "RollbackUndone",
+    "this would undo a user's rollback of {objects}, and bring back the version of commit {commit}",
+    "push a revert or a correction; new variables and settings take effect with it",
+)
 DELETED_TAG = warning(
     "DeletedTag", "the deployed tag {object} was deleted, so this may be a downgrade"
 )

@@ -1,0 +1,76 @@
+"""Finds what a user has rolled back since a commit, and what a later commit would bring back.
+
+Both commits are loaded with the current settings, so a new variable is no difference between them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from copy import deepcopy
+from typing import NamedTuple
+
+from swarmpy.core.container.images import digests_for, images_of
+from swarmpy.core.findings.causes import cause_of
+from swarmpy.core.stack.history import has_same_manifest
+from swarmpy.manager.git.interface import LoadedCommit
+from swarmpy.manager.queries.stack_revisions import revisions_of
+from swarmpy.pb.causes_pb2 import CAUSE_MANUAL_ROLLBACK
+from swarmpy.pb.git_pb2 import COMMIT_STATE_FAILED, GitCommit, GitSource
+from swarmpy.pb.objects_pb2 import Service, StackRevision
+from swarmpy.store.view import View
+
+
+class UserRollback(NamedTuple):
+    services: list[str]
+    """Those that no longer have the commit's version, including the ones that were removed."""
+    has_other_file: bool
+    """The stack was rolled back to another file, which may differ only in a route or a cron job."""
+
+
+def rollback_since(
+    view: View, source: GitSource, commit: GitCommit, moved_tags: Collection[str]
+) -> UserRollback | None:
+    """Return what a user has rolled back of a deployed commit, except services with a new image."""
+    revisions = revisions_of(view, source.stack_id)
+    own = next((row for row in revisions if row.number == commit.revision), StackRevision())
+    rows = view.services.by("stack_id", source.stack_id)
+    current = {row.spec.name: row for row in rows if not row.removing}
+    renewed = {
+        one.name for one in own.spec.services if any(x in moved_tags for x in images_of(one.task))
+    }
+    names = []
+    for name, version in sorted((own.spec_versions or commit.spec_versions).items()):
+        service = current.get(name, Service())
+        if name in renewed or _runs_version(view, service, version):
+            continue
+        if own.rolled_back or _was_restored_by_user(service, version, commit):
+            names.append(name)
+    has_other_file = own.rolled_back and not has_same_manifest(own, revisions[-1])
+    return UserRollback(names, has_other_file) if names or has_other_file else None
+
+
+def unchanged_services(
+    names: Collection[str], old: LoadedCommit | None, new: LoadedCommit
+) -> list[str]:
+    """Return the services that are the same in both commits, or may be if `old` is unknown."""
+    hashes = {name: found for name in names if (found := new.service_hash(name))}
+    return [name for name in hashes if old is None or old.service_hash(name) == hashes[name]]
+
+
+def _was_restored_by_user(service: Service, version: int, commit: GitCommit) -> bool:
+    if service.restored_version <= version:
+        return False
+    may_be_automatic = commit.state == COMMIT_STATE_FAILED
+    return not may_be_automatic or cause_of(service.rollout) == CAUSE_MANUAL_ROLLBACK
+
+
+def _runs_version(view: View, service: Service, version: int) -> bool:
+    """A version has a new number after a restart, and after a user has undone a rollback."""
+    for row in view.revisions.by("service_id", service.id):
+        if row.verdict.spec_version == version:
+            task = deepcopy(row.spec.task)
+            task.force_update = service.spec.task.force_update
+            running = digests_for(service)
+            has_same_images = all(running.get(key) == one for key, one in row.image_digests.items())
+            return task == service.spec.task and has_same_images
+    return service.spec_version == version
