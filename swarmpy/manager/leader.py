@@ -37,6 +37,7 @@ from swarmpy.manager.dispatcher.liveness import LivenessMonitor
 from swarmpy.manager.dispatcher.session_registry import SessionRegistry
 from swarmpy.manager.dispatcher.statuses import StatusBatcher
 from swarmpy.manager.git.lazy import LeaderGit
+from swarmpy.manager.health.problem_recorder import ProblemRecorder
 from swarmpy.manager.health.sampler import MetricSampler
 from swarmpy.manager.health.servers import watch_servers
 from swarmpy.manager.images.keeper import ImageKeeper
@@ -128,6 +129,7 @@ class LeaderState:
             "volume leases": self.leases.run,
             "volume restores": partial(run_restores, ctx, self.transfers),
             "state backups": partial(run_state_backups, ctx, self.transfers, self.backups.locks),
+            "problem events": ProblemRecorder(ctx).run,
             "notifications": partial(send_notifications, ctx),
             "git sources": self.git.run,
             "outdated files": FileVersionReaper(ctx).run,

@@ -1133,21 +1133,27 @@ class ResponseCounts(_message.Message):
     REQUESTS_FIELD_NUMBER: _builtins.int
     ERRORS_FIELD_NUMBER: _builtins.int
     UNAVAILABLE_FIELD_NUMBER: _builtins.int
+    SPEC_VERSION_FIELD_NUMBER: _builtins.int
     requests: _builtins.int
     errors: _builtins.int
     """responses with a 5xx status"""
     unavailable: _builtins.int
     """those that are a task's own 503; not counted for a canary"""
+    spec_version: _builtins.int
+    """In Service.error_responses: the version that the errors are attributed to, or 0. While that
+    version is the current one, a lack of requests does not end the problem.
+    """
     def __init__(
         self,
         *,
         requests: _builtins.int = ...,
         errors: _builtins.int = ...,
         unavailable: _builtins.int = ...,
+        spec_version: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["errors", b"errors", "requests", b"requests", "unavailable", b"unavailable"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["errors", b"errors", "requests", b"requests", "spec_version", b"spec_version", "unavailable", b"unavailable"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -3902,6 +3908,8 @@ class Event(_message.Message):
     REASON_FIELD_NUMBER: _builtins.int
     MESSAGE_FIELD_NUMBER: _builtins.int
     SERVICE_NAME_FIELD_NUMBER: _builtins.int
+    PROBLEM_FIELD_NUMBER: _builtins.int
+    STACK_ID_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     version: _builtins.int
     created_at_ms: _builtins.int
@@ -3916,6 +3924,10 @@ class Event(_message.Message):
     message: _builtins.str
     service_name: _builtins.str
     """for task events: the task's service"""
+    problem: _builtins.str
+    """for ProblemStarted and ProblemEnded: the problem's reason in `status`"""
+    stack_id: _builtins.str
+    """for the same: the stack of the object, if it has one"""
     def __init__(
         self,
         *,
@@ -3930,10 +3942,12 @@ class Event(_message.Message):
         reason: _builtins.str = ...,
         message: _builtins.str = ...,
         service_name: _builtins.str = ...,
+        problem: _builtins.str = ...,
+        stack_id: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["created_at_ms", b"created_at_ms", "id", b"id", "kind", b"kind", "level", b"level", "message", b"message", "object_id", b"object_id", "object_name", b"object_name", "reason", b"reason", "service_name", b"service_name", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["created_at_ms", b"created_at_ms", "id", b"id", "kind", b"kind", "level", b"level", "message", b"message", "object_id", b"object_id", "object_name", b"object_name", "problem", b"problem", "reason", b"reason", "service_name", b"service_name", "stack_id", b"stack_id", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

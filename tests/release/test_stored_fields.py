@@ -31,6 +31,9 @@ RELEASED = {
 }
 SAFE_TO_IGNORE: dict[str, str] = {
     "ClosedPort.conflict": "it chooses the remedy from the text, as in that release",
+    "Event.problem": "it records no problems, and the message has the reason too",
+    "Event.stack_id": "it finds the namespace through the object, or treats it as cluster-wide",
+    "ResponseCounts.spec_version": "the problem ends when the requests do, as in that release",
     "ServiceSpec.replace_unhealthy": "new tasks are replaced at once, as in that release",
     "StackRevision.had_succeeded": "it restores only the removed services that it has recorded",
     "StackRollback.restored": "it leaves the routes as they are",

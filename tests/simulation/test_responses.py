@@ -141,3 +141,21 @@ async def test_a_new_leader_continues_the_verdict(site):
     await site.swarm.run_for(3)
     await site.send(70)
     assert site.state() == ("failed", "web:1")
+
+
+@simulated
+async def test_events_explain_an_outage_of_a_quiet_site_across_a_change_of_leader(site):
+    def events():
+        rows = site.swarm.newest_view().events
+        return [(row.reason, row.problem, row.object_name) for row in rows if row.problem]
+
+    await site.release(app(1), wait_s=0)
+    await site.swarm.run_for(20)
+    await site.release(app(2), wait_s=80)
+    await site.swarm.stop("m1")
+    site.swarm.restart("m1")
+    await site.swarm.run_for(150)
+    assert events() == [("ProblemStarted", "ErrorResponses", "shop_web")]
+    await site.release(app(3), wait_s=0)
+    await site.swarm.run_for(150)
+    assert events()[1:] == [("ProblemEnded", "ErrorResponses", "shop_web")]

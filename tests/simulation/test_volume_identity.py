@@ -40,7 +40,11 @@ class Scene(Site):
         return self.swarm.hosts[node].runtime.volume_data
 
     def reasons(self):
-        return [event.reason for event in self.view.events.by("object_id", self.row.id)]
+        return [
+            event.reason
+            for event in self.view.events.by("object_id", self.row.id)
+            if not event.problem
+        ]
 
     def waiting_reason(self):
         [task] = filter(should_run, self.view.tasks)

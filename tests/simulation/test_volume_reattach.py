@@ -44,9 +44,9 @@ def test_the_operator_chooses_between_two_holders_once_the_owner_is_removed(scop
         assert not any(swarm.running_on().values())
         [reason] = [task.pending_reason for task in view.tasks if task.pending_reason]
         assert f"swarmpy volume reattach {volume.spec.name} NODE" in reason
-        assert [event.reason for event in view.events.by("object_id", volume.id)] == [
-            "VolumeStranded"
-        ]
+        assert [
+            event.reason for event in view.events.by("object_id", volume.id) if not event.problem
+        ] == ["VolumeStranded"]
 
         await client.ReattachVolume(request, timeout=15)
         await swarm.run_for(10)

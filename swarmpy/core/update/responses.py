@@ -27,6 +27,7 @@ PAUSES: Final = 6
 """Successes must be gone for this multiple of the longest pause between earlier ones."""
 UNOBSERVED_MAX_MS: Final = 20_000
 PROBLEM_SHARE: Final = 0.25
+RECOVERED_SHARE: Final = PROBLEM_SHARE / 2
 PERIOD_MS: Final = 14_000
 """Just under the time between two regular samples."""
 
@@ -88,29 +89,48 @@ def replacing_errors(windows: Sequence[Window], update: Replacement) -> Window |
     pauses = (b.start_ms - a.end_ms for a, b in pairwise(active))
     pause_ms = max(pauses, default=0)
     during = [x for x in complete if old.end_ms < x.end_ms <= after[0].start_ms]
-    if (
-        new.duration_ms < CONFIRM_MS + PAUSES * pause_ms
-        or _had_changed(before, total(*during), pause_ms)
-        or _has_worked(windows, update)
-        or any(_contradicts(old, part, pause_ms) for part in (*accumulate(after, total), *after))
-    ):
+    if new.duration_ms < CONFIRM_MS + PAUSES * pause_ms:
         return None
+    if _had_changed(before, total(*during), pause_ms) or _has_worked(windows, update):
+        return None
+    if any(_contradicts(old, part, pause_ms) for part in (*accumulate(after, total), *after)):
+        return None
+    if _errors_replace_successes(old, new, [*before, *during]) and _errors_last(
+        old, after, pause_ms
+    ):
+        return new
+    return None
+
+
+def _errors_replace_successes(old: Window, new: Window, earlier: Sequence[Window]) -> bool:
+    """Return whether enough successes are missing, and enough errors are new."""
     scale = new.duration_ms / old.duration_ms
-    missing, usual = old.successes * scale - new.successes, old.errors * scale
+    missing = old.successes * scale - new.successes
+    usual = old.errors * scale
     added = new.errors - usual
     # One error can replace many successes, because a failed page loads no images.
-    is_new = added >= min(missing / 2, FACTOR * usual) and added >= 5 * sqrt(usual * (1 + scale))
-    earlier = [*before, *during]
+    is_proportionate = added >= min(missing / 2, FACTOR * usual)
+    is_significant = added >= 5 * sqrt(usual * (1 + scale))
+    if min(missing, added) < MIN_RESPONSES or not (is_proportionate and is_significant):
+        return False
     successes = total(*earlier).successes
-    if successes < MIN_RESPONSES or sum(bool(one.successes) for one in earlier) < 3:
-        # This may have been a single visit, so the same clients must evidently still be there.
-        peak = max(one.successes / max(one.duration_ms, 1000) for one in earlier)
-        is_new &= successes >= FEW_RESPONSES and missing / 2 <= added <= 2 * peak * new.duration_ms
+    if successes >= MIN_RESPONSES and sum(bool(one.successes) for one in earlier) >= 3:
+        return True
+    # This may have been a single visit, so the same clients must evidently still be there.
+    peak = max(one.successes / max(one.duration_ms, 1000) for one in earlier)
+    return successes >= FEW_RESPONSES and missing / 2 <= added <= 2 * peak * new.duration_ms
+
+
+def _errors_last(old: Window, after: Sequence[Window], pause_ms: int) -> bool:
+    """Return whether the new errors began with the new version, and continue."""
+
+    def added(window: Window) -> float:
+        return window.errors - old.errors * window.duration_ms / old.duration_ms
+
+    new = total(*after)
     first = total(*(x for x in after if x.start_ms < after[0].start_ms + PERIOD_MS + 2 * pause_ms))
     last = total(*(one for one in after if one.end_ms > new.end_ms - new.duration_ms / 3))
-    added_last = last.errors - old.errors * last.duration_ms / old.duration_ms
-    is_lasting = first.errors and after[-1].errors and added_last >= added / 6
-    return new if is_new and is_lasting and min(missing, added) >= MIN_RESPONSES else None
+    return first.errors > 0 and after[-1].errors > 0 and added(last) >= added(new) / 6
 
 
 def _baseline(windows: Sequence[Window], update: Replacement) -> list[Window]:
@@ -160,7 +180,9 @@ def _contradicts(old: Window, new: Window, pause_ms: int) -> bool:
 
 def lasting_errors(windows: Sequence[Window], *, is_reported: bool) -> Window | None:
     """Return the last period if two in a row have a high share of 5xx, and fewer successes."""
-    share, rest, periods = PROBLEM_SHARE / (2 if is_reported else 1), list(windows), []
+    share = RECOVERED_SHARE if is_reported else PROBLEM_SHARE
+    rest = list(windows)
+    periods = []
     for _ in range(2):
         period = Window()
         while rest and period.duration_ms < PERIOD_MS:
@@ -174,6 +196,14 @@ def lasting_errors(windows: Sequence[Window], *, is_reported: bool) -> Window | 
     is_extra = recent.successes > (1 - share) * expected > 0
     is_new = recent.all_5xx > FEW_RESPONSES and not is_extra
     return periods[0] if is_reported or is_new else None
+
+
+def last_requests_succeeded(windows: Sequence[Window]) -> bool:
+    """Return whether the newest window with a success or a 5xx has few 5xx. False without one."""
+    for window in reversed(windows):
+        if window.successes or window.all_5xx:
+            return window.successes > 0 and window.all_5xx < RECOVERED_SHARE * window.requests
+    return False
 
 
 def has_recovered(windows: Sequence[Window], now_ms: int) -> bool:

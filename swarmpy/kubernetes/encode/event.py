@@ -10,7 +10,7 @@ from swarmpy.core.model.kubernetes.kubernetes_object import TABLE, object_of
 from swarmpy.core.model.pod import follows_kubernetes_rules
 from swarmpy.core.model.service import API_VERSION, kind_of
 from swarmpy.core.model.task import has_node
-from swarmpy.kubernetes.encode.cluster import DEFAULT_NAMESPACE, ClusterView, Object
+from swarmpy.kubernetes.encode.cluster import ClusterView, Object
 from swarmpy.kubernetes.encode.columns import field_text
 from swarmpy.kubernetes.encode.kind import Column
 from swarmpy.kubernetes.encode.metadata import format_age, metadata, parse_timestamp, timestamp
@@ -37,7 +37,7 @@ _EVENTS_NAMES = {core: name for name, core in _CORE_NAMES.items()}
 def events(swarm: ClusterView) -> Iterator[Object]:
     computed = (event for task in swarm.sources("tasks") for event in _start_events(swarm, task))
     for event in sorted((*swarm.sources("events"), *computed), key=lambda one: one.created_at_ms):
-        namespace, involved = DEFAULT_NAMESPACE, _recorded_object(event)
+        namespace, involved = swarm.namespace(event.stack_id), _recorded_object(event)
         task = swarm.find("tasks", event.object_id)
         service = swarm.service(task.service_id if task is not None else event.object_id)
         if service is not None:

@@ -129,7 +129,7 @@ def namespace_of(view: View, row: Any) -> str:
             service = view.services.find(row.service_id)
             return "" if service is None else namespace_of(view, service)
         case Event():
-            subject = _subject_of(view, row)
+            subject = view.stacks.find(row.stack_id) or _subject_of(view, row)
             return "" if subject is None else namespace_of(view, subject)
         case _:
             return Namespaces(view).of_object(row)

@@ -31,19 +31,13 @@ _EXPLAINING: Final = frozenset({
 
 def gateway_problems(status: ServiceStatus, now_ms: int) -> list[Problem]:
     """Return the problem, unless it has another cause. Anyone can send requests: not critical."""
-    tasks, nodes = status.replicas.tasks, status.replicas.nodes
-    cause, counts = _CAUSES.get(status.service.gateway_error), status.service.error_responses
-    if not (cause or counts.errors) or not status.replicas.ready:
+    cause = _CAUSES.get(status.service.gateway_error)
+    counts = status.service.error_responses
+    if not (cause or counts.errors) or _is_unreachable(status):
         return []
-    is_settling = any(0 <= now_ms - readiness_since_ms(task) < SETTLE_MS for task in tasks)
     # A slow update explains a few 502s, but not lasting error responses.
     is_slow_update = not cause and status.state == ServiceState.UPDATING
-    if (is_settling or status.state in _EXPLAINING) and not is_slow_update:
-        return []
-    used = [nodes[key] for key in {task.node_id for task in tasks} if key in nodes]
-    if any(
-        one.severity == SEVERITY_CRITICAL for node in used for one in node_problems(node)
-    ) or any(x.description.missing_addresses or has_broken_path(x.id, nodes) for x in used):
+    if _is_unsettled(status, now_ms) and not is_slow_update:
         return []
     if not cause:
         kind = "503 from its tasks" if counts.unavailable >= counts.errors else "a 5xx response"
@@ -53,6 +47,31 @@ def gateway_problems(status: ServiceStatus, now_ms: int) -> list[Problem]:
     remedy = "route to a port that serves HTTP without TLS (HTTP/2 needs protocol: h2c), and see: "
     remedy += f"swarmpy service logs {status.service.spec.name}"
     return [Problem(SEVERITY_WARNING, "BadGateway", f"every request gets 502: {cause}", remedy)]
+
+
+def is_version_at_fault(status: ServiceStatus, now_ms: int) -> bool:
+    """Return whether recent errors come from the current version, and have no other known cause."""
+    if status.replicas.has_outdated:
+        return False
+    return not (_is_unreachable(status) or _is_unsettled(status, now_ms))
+
+
+def _is_unsettled(status: ServiceStatus, now_ms: int) -> bool:
+    """Return whether tasks are failing or being replaced, or were a moment ago."""
+    ages_ms = (now_ms - readiness_since_ms(task) for task in status.replicas.tasks)
+    return status.state in _EXPLAINING or any(0 <= age_ms < SETTLE_MS for age_ms in ages_ms)
+
+
+def _is_unreachable(status: ServiceStatus) -> bool:
+    """Return whether no task is ready, or the node of a task has a fault that fails requests."""
+    nodes = status.replicas.nodes
+    for node_id in {task.node_id for task in status.replicas.tasks} & nodes.keys():
+        node = nodes[node_id]
+        if any(one.severity == SEVERITY_CRITICAL for one in node_problems(node)):
+            return True
+        if node.description.missing_addresses or has_broken_path(node_id, nodes):
+            return True
+    return not status.replicas.ready
 
 
 def own_proxy_problems(status: ServiceStatus, view: View) -> list[Problem]:

@@ -5,7 +5,7 @@ The counts are in the leader's memory. While errors prevail, an open verdict has
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from copy import deepcopy
 from functools import partial
@@ -17,17 +17,26 @@ from swarmpy.core.model.references import networks_of
 from swarmpy.core.model.service import phase
 from swarmpy.core.orchestrator.depends_on import dependencies_of
 from swarmpy.core.status.crashes import Neighbor
+from swarmpy.core.status.service import service_status
 from swarmpy.core.update.migrations import postpone_for_migration
 from swarmpy.core.update.response_verdict import (
     failing_responses,
     is_judged_by_responses,
     unfinished_probations,
 )
-from swarmpy.core.update.responses import BASELINE_MS, Window, has_recovered, lasting_errors, total
+from swarmpy.core.update.responses import (
+    BASELINE_MS,
+    Window,
+    has_recovered,
+    last_requests_succeeded,
+    lasting_errors,
+    total,
+)
 from swarmpy.core.update.verdict import is_open, revoked, start_of
 from swarmpy.errors import SwarmPyError
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.verdicts import neighbors_of
+from swarmpy.manager.health.gateway import is_version_at_fault
 from swarmpy.manager.queries.service_revisions import current_revision, store_verdict
 from swarmpy.manager.queries.service_status import service_lookup
 from swarmpy.pb.objects_pb2 import (
@@ -55,7 +64,9 @@ class ResponseMonitor:
             values = map(attrgetter(*Window._fields), verdict.responses)
             self._windows[verdict.routed_service_id] = list(map(Window._make, values))
 
-    async def add(self, latest: Mapping[str, Window], empty: Window) -> None:
+    async def add(
+        self, latest: Mapping[str, Window], empty: Window, routed_ids: Collection[str]
+    ) -> None:
         """Add a window to each service; `empty` is for those that had no requests."""
         latest = dict(latest)
         for new, old in _renamed(self._ctx.store.view):  # the old name's responses are the baseline
@@ -71,7 +82,7 @@ class ResponseMonitor:
                 self._windows[key] = [*kept, latest.get(key, empty)]
 
         def decide(tx: Transaction) -> None:
-            for key, counts in list(self._problems(tx.view)):
+            for key, counts in list(self._problems(tx.view, routed_ids)):
                 with tx.services.edit(key) as service:
                     service.error_responses.CopyFrom(counts)
                     if not counts.errors:
@@ -80,24 +91,38 @@ class ResponseMonitor:
             for key, verdict in failures_last:
                 store_verdict(tx, key, verdict)
 
-        if any(self._problems(self._ctx.store.view)) or any(self._verdicts(self._ctx.store.view)):
+        view = self._ctx.store.view
+        if any(self._problems(view, routed_ids)) or any(self._verdicts(view)):
             with suppress(SwarmPyError):  # the next round tries again
                 await self._ctx.write(decide)
 
-    def _problems(self, view: View) -> Iterator[tuple[str, ResponseCounts]]:
-        """Yield the counts to store. They are not written again while the shares are similar."""
-        for key in sorted(
-            {*self._windows, *(x.id for x in view.services.by("responses", "errors"))}
-        ):
-            if (service := view.services.find(key)) is not None:
-                old, windows = service.error_responses, self._windows.get(key, ())
-                found = lasting_errors(windows, is_reported=bool(old.errors)) or Window()
-                new = ResponseCounts(
-                    requests=found.requests, errors=found.all_5xx, unavailable=found.unavailable
-                )
-                changes = (abs(a - b) for a, b in zip(_shares(old), _shares(new), strict=True))
-                if bool(old.errors) != bool(new.errors) or max(changes) > 0.25:
-                    yield key, new
+    def _problems(
+        self, view: View, routed_ids: Collection[str]
+    ) -> Iterator[tuple[str, ResponseCounts]]:
+        """Yield the counts to store, by service id."""
+        reported = (row.id for row in view.services.by("responses", "errors"))
+        for service in filter(None, map(view.services.find, sorted({*self._windows, *reported}))):
+            counts = self._errors(view, service) if service.id in routed_ids else ResponseCounts()
+            if _is_worth_storing(service.error_responses, counts):
+                yield service.id, counts
+
+    def _errors(self, view: View, service: Service) -> ResponseCounts:
+        """Return the counts of a service's problem. They are empty if it has none."""
+        now_ms = self._ctx.now_ms
+        stored = service.error_responses
+        windows = self._windows.get(service.id, ())
+        is_attributed = stored.errors > 0 and stored.spec_version == service.spec_version
+        found = lasting_errors(windows, is_reported=stored.errors > 0)
+        if found is None:
+            is_unresolved = is_attributed and not last_requests_succeeded(windows)
+            return stored if is_unresolved else ResponseCounts()
+        counts = ResponseCounts(
+            requests=found.requests, errors=found.all_5xx, unavailable=found.unavailable
+        )
+        status = service_status(service, service_lookup(view), now_ms)
+        if is_attributed or is_version_at_fault(status, now_ms):
+            counts.spec_version = service.spec_version
+        return counts
 
     def _verdicts(self, view: View) -> Iterator[tuple[str, Verdict]]:
         lookup, now_ms = service_lookup(view), self._ctx.now_ms
@@ -142,6 +167,13 @@ def _retention_ms(view: View, service_id: str) -> int:
     routed = view.services.find(service_id) or Service()
     rows = view.services.by("stack_id", routed.stack_id) if routed.stack_id else [routed]
     return RETENTION_MS + int(1000 * max(row.spec.update.progress_deadline_s for row in rows))
+
+
+def _is_worth_storing(old: ResponseCounts, new: ResponseCounts) -> bool:
+    """The counts of a problem are not written again while the shares are similar."""
+    if bool(old.errors) != bool(new.errors) or old.spec_version != new.spec_version:
+        return True
+    return any(abs(a - b) > 0.25 for a, b in zip(_shares(old), _shares(new), strict=True))
 
 
 def _shares(counts: ResponseCounts) -> tuple[float, float]:

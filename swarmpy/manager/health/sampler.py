@@ -147,9 +147,11 @@ class MetricSampler:
                             counts[key].add_increase(previous, served)
             missing = len(response.silent_ids) + len(before.keys() ^ reports.keys())
             empty = Window(ctx.now_ms, duration_ms, missing_reports=missing)
-            await self._responses.add({key: x.window(empty) for key, x in latest.items()}, empty)
+            routed_ids = {key for keys in service_ids.values() for key in keys}
+            windows = {key: counts.window(empty) for key, counts in latest.items()}
+            await self._responses.add(windows, empty, routed_ids)
             is_covered = not before.keys().isdisjoint(reports)
-            return {key for keys in service_ids.values() for key in keys if is_covered}
+            return routed_ids if is_covered else set()
 
     async def _store_gateway_errors(self, counts: dict[str, RequestCounts]) -> None:
         view, idle = self._ctx.store.view, RequestCounts()

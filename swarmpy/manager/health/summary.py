@@ -97,12 +97,14 @@ def health_with_notes(
     the nodes that have not connected to this leader.
     """
     summary = _Summary(snapshot, rights)
-    services = service_statuses(snapshot.view, snapshot.now_ms)
-    summary.add_lasting(services)
-    summary.add_passing(services, unconfirmed)
-    health = summary.health(keeps_planned=lambda one: one.kind == "service")
+    health = summary.for_status(unconfirmed)
     health.notes.extend((*summary.reboot_notes(), *summary.notes()))
     return health
+
+
+def status_problems(snapshot: Snapshot) -> Sequence[HealthProblem]:
+    """Return the problems that `status` shows to an administrator."""
+    return _Summary(snapshot, None).for_status(unconfirmed=()).problems
 
 
 class _Summary:
@@ -131,6 +133,12 @@ class _Summary:
         totals.warnings = len(problems) - totals.critical
         severity = problems[0].severity if problems else SEVERITY_OK
         return Health(severity=severity, problems=problems, totals=totals, at_ms=now_ms)
+
+    def for_status(self, unconfirmed: Collection[str]) -> Health:
+        services = service_statuses(self._view, self._snapshot.now_ms)
+        self.add_lasting(services)
+        self.add_passing(services, unconfirmed)
+        return self.health(keeps_planned=lambda one: one.kind == "service")
 
     def add_lasting(self, services: Sequence[ServiceStatus]) -> None:
         self.add_nodes()

@@ -127,6 +127,7 @@ async def test_listings_have_only_the_objects_of_the_members_namespace(swarm):
         events=[
             *(Event(id=f"e-{row.spec.name}", object_id=row.id) for row in services),
             Event(id="e-deleted-task", object_id="gone", service_name="a_web"),
+            *(Event(id=f"e-of-{name}", stack_id=view.stacks.resolve(name).id) for name in "ab"),
             Event(id="e-node", object_id="m1"),
         ],
         pushed_images=[PushedImage(id=name, namespace=name, name="x:1") for name in "ab"],
@@ -135,7 +136,7 @@ async def test_listings_have_only_the_objects_of_the_members_namespace(swarm):
     assert (names(listed.services), len(listed.tallies)) == (["a_web"], 1)
     assert [row.stack.name for row in await ed.stacks()] == ["a"]
     assert [row.id for row in await ed.tasks()] == ["t-a_web"]
-    assert {row.id for row in await ed.events()} == {"e-a_web", "e-deleted-task"}
+    assert {row.id for row in await ed.events()} == {"e-a_web", "e-deleted-task", "e-of-a"}
     assert names(row.cron_job for row in await ed.cron_jobs()) == ["a_nightly"]
     assert names(row.volume for row in await ed.volumes()) == ["a_db"]
     assert [row.route.stack_id for row in await ed.routes()] == [view.stacks.resolve("a").id]

@@ -54,5 +54,9 @@ async def test_a_node_with_a_dead_engine_is_down_until_the_engine_responds(swarm
     agent.send(engine=EngineReport())
     await heartbeat_for(swarm, agent, PERIOD_S)
     assert stored_node(swarm).status.state == NODE_STATE_READY
-    reasons = [event.reason for event in swarm.ctx.store.view.events.by("object_id", "w1")]
+    reasons = [
+        event.reason
+        for event in swarm.ctx.store.view.events.by("object_id", "w1")
+        if not event.problem
+    ]
     assert reasons[-4:] == ["EngineSilent", "NodeDown", "EngineAnswers", "NodeReady"]

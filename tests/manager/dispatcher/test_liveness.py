@@ -36,7 +36,11 @@ def state_of(swarm: Swarm, node_id: str) -> NodeState.ValueType:
 
 
 def event_reasons(swarm: Swarm, node_id: str) -> list[str]:
-    return [event.reason for event in swarm.ctx.store.view.events.by("object_id", node_id)]
+    return [
+        event.reason
+        for event in swarm.ctx.store.view.events.by("object_id", node_id)
+        if not event.problem
+    ]
 
 
 async def test_a_silent_node_is_down_after_three_periods_and_not_earlier(swarm: Swarm) -> None:

@@ -75,14 +75,14 @@ async def test_the_cause_is_named_within_a_minute(site, healthy_s, outcome, caus
     assert cause in problem.cause
 
 
-@pytest.mark.parametrize("afterwards", [[OK], []])
-async def test_it_is_stored_once_and_ends_within_a_minute(site, afterwards):
+@pytest.mark.parametrize(("afterwards", "reasons"), [([OK], []), ([], ["ErrorResponses"])])
+async def test_it_is_stored_once_and_ends_within_a_minute(site, afterwards, reasons):
     await site.send(60, w1=[INVALID])
     stored = site.store.view.services.get("s1")
     assert await site.send(120, w1=[DROPPED, DROPPED]) == {"BadGateway"}
     assert site.store.view.services.get("s1") == stored
     await site.send(45, w1=afterwards)
-    assert not site.problems()
+    assert [one.reason for one in site.problems()] == reasons
 
 
 @pytest.mark.parametrize(
@@ -98,7 +98,6 @@ async def test_timeouts_and_any_response_of_a_task_are_no_bad_gateway(site, traf
     assert await site.send(120, **traffic) == {"ErrorResponses"}
 
 
-@pytest.mark.parametrize("afterwards", [[OK], []])
 @pytest.mark.parametrize(
     ("traffic", "facts"),
     [
@@ -107,14 +106,31 @@ async def test_timeouts_and_any_response_of_a_task_are_no_bad_gateway(site, traf
         ([OWN_ERROR | {"task_unavailable": 1}] * 4, ("100%", "503")),
     ],
 )
-async def test_a_lasting_share_of_errors_is_stored_once(site, traffic, facts, afterwards):
+async def test_a_lasting_share_of_errors_is_stored_once(site, traffic, facts):
     await site.send(60, w1=[OK] * 4)
     await site.send(50, w1=traffic)
     [problem], stored = site.problems(), site.store.view.services.get("s1")
     assert all(fact in problem.cause for fact in facts)
     await site.send(60, w1=traffic)
     assert site.store.view.services.get("s1") == stored
-    await site.send(30, w1=afterwards)
+    await site.send(30, w1=[OK])
+    assert not site.problems()
+
+
+@pytest.mark.parametrize("end", ["success", "version", "route"])
+async def test_silence_is_no_recovery(site, end):
+    await site.send(60, w1=[OWN_ERROR] * 4)
+    await site.send(20, w1=[{"answers": {4: 1}}])
+    await site.send(60)
+    assert [one.reason for one in site.problems()] == ["ErrorResponses"]
+    async with site.store.update() as tx:
+        if end == "version":
+            with tx.services.edit("s1") as service, tx.tasks.edit("t1") as task:
+                service.spec_version = task.spec_version = service.spec_version + 1
+        elif end == "route":
+            tx.routes.delete("r1")
+    await site.send(5, w1=[OK] if end == "success" else [])
+    await site.send(20)
     assert not site.problems()
 
 
