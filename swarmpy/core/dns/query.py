@@ -58,11 +58,6 @@ def parse_reverse_name(name: str) -> str | None:
         return None
 
 
-def reverse_name(address: str) -> str:
-    """Return the name for a reverse (PTR) lookup of an address."""
-    return ipaddress.ip_address(address).reverse_pointer
-
-
 TASKS = "tasks."
 LABEL_MAX = 63
 SVC = ".svc"

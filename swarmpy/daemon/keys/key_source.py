@@ -13,7 +13,7 @@ from __future__ import annotations
 import random
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Protocol, TypeAlias
+from typing import TypeAlias
 
 from swarmpy.errors import InvalidInput, WrongState
 from swarmpy.pb.local_pb2 import (
@@ -42,37 +42,6 @@ class NewNodeKey:
     salt: bytes = b""
     to_keep: str = field(default="", repr=False)
     """The key in text form, if the operator must save it because it is lost on reboot."""
-
-
-class KeySource(Protocol):
-    """A place where the node key is stored."""
-
-    @property
-    def name(self) -> str:
-        """The name that is stored in the key file."""
-
-    @property
-    def lock_kind(self) -> LockKind.ValueType:
-        """The kind of key to prompt for if `find` returns None."""
-
-    def create(self, rng: random.Random) -> NewNodeKey:
-        """Create and store a new key. Raises SwarmPyError or OSError."""
-
-    def find(self) -> bytes | None:
-        """Return the key, or None if the operator has to enter it.
-
-        Raises:
-            WrongState, PermissionDenied, InvalidInput: the key should exist but cannot be used.
-        """
-
-    def from_input(self, text: str) -> bytes:
-        """Return the key for text that the operator entered. Raises InvalidInput."""
-
-    def store(self, key: bytes) -> None:
-        """Store a key that the operator entered, if this source caches keys."""
-
-    def delete(self) -> None:
-        """Delete the key permanently."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -208,3 +177,8 @@ class PassphraseSource:
 
 
 AnySource: TypeAlias = FileSource | CredentialSource | KeyringSource | PassphraseSource
+"""A place where the node key is stored. The key file has its `name`.
+
+`find` returns None if the operator has to enter a key of `lock_kind`, and raises if the key should
+exist but cannot be used. `from_input` parses what was entered, and `store` may cache it.
+"""

@@ -100,11 +100,6 @@ def find_resource(api_version: str, kind: str) -> Resource | None:
     return Resource(api_version, kind, entry[1], entry[2], named_type(entry[0]))
 
 
-def builtin_resources() -> list[Resource]:
-    """Return all built-in kinds, including those in versions that Kubernetes has removed."""
-    return [one for key in _data()["kinds"] if (one := find_resource(*key.split()))]
-
-
 def custom_resources(definition: Object) -> list[Resource]:
     """Return one resource for each served version of a CustomResourceDefinition."""
     spec = definition["spec"]

@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from swarmpy.core.dns.answer import answer
-from swarmpy.core.dns.query import parse_reverse_name, reverse_name
+from swarmpy.core.dns.query import parse_reverse_name
 from swarmpy.core.dns.records import (
     NXDOMAIN,
     AddressRecord,
@@ -20,6 +20,7 @@ from swarmpy.core.dns.zone import Zone
 from swarmpy.pb.dispatcher_pb2 import ServiceEndpoints
 from swarmpy.pb.objects_pb2 import TaskStatus
 from swarmpy.pb.types_pb2 import TASK_STATE_FAILED
+from tests.core.dns.names import reverse_name
 from tests.core.dns.sample_zone import BLOG, NETS, SERVICES, SHOP, STACKLESS, ZONE, service, task
 
 BALANCER = service("shop_web", "shop", {"front": 240}, [13])

@@ -5,7 +5,6 @@ from __future__ import annotations
 import pytest
 
 from swarmpy.core.dns.answer import answer, reachable_services
-from swarmpy.core.dns.query import reverse_name
 from swarmpy.core.dns.records import AddressRecord, PointerRecord
 from swarmpy.core.dns.zone import Zone
 from swarmpy.core.network.endpoints import service_endpoints
@@ -14,6 +13,7 @@ from swarmpy.pb.dispatcher_pb2 import ServiceEndpoints
 from swarmpy.pb.objects_pb2 import Network, Node, Service, Task
 from swarmpy.pb.specs_pb2 import ServiceSpec
 from swarmpy.pb.types_pb2 import TASK_STATE_RUNNING, TASK_STATE_SHUTDOWN, TASK_STATE_STARTING
+from tests.core.dns.names import reverse_name
 
 NETWORK = Network(id="net", subnet="10.1.0.0/24")
 NODES = {key: Node(id=key, description={"hostname": f"host-{key}"}) for key in ("n1", "n2")}

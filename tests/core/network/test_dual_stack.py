@@ -8,7 +8,6 @@ from hypothesis import strategies as st
 
 from swarmpy.core.allocator.subnets import allocate_subnets, overlap_of
 from swarmpy.core.dns.answer import answer
-from swarmpy.core.dns.query import reverse_name
 from swarmpy.core.dns.records import AddressRecord, Answer, PointerRecord
 from swarmpy.core.dns.zone import Zone
 from swarmpy.core.model.actions import AllocateSubnet
@@ -16,6 +15,7 @@ from swarmpy.core.network.dual_stack import DualStack, ipv6_counterpart, ipv6_su
 from swarmpy.pb.dispatcher_pb2 import Guard, Opening
 from swarmpy.pb.objects_pb2 import Network
 from swarmpy.pb.specs_pb2 import NetworkSpec
+from tests.core.dns.names import reverse_name
 from tests.core.dns.sample_zone import SERVICES, SHOP
 
 BOTH = Network(subnet="10.1.0.0/24", ipv6_subnet="fd00:1::/64")

@@ -14,12 +14,13 @@ import pytest
 
 from swarmpy.client.cache import ObjectCache
 from swarmpy.core.dns.answer import answer
-from swarmpy.core.dns.query import dashed, reverse_name
+from swarmpy.core.dns.query import dashed
 from swarmpy.core.dns.records import ClientScope
 from swarmpy.core.dns.zone import Zone
 from swarmpy.core.network.kubernetes_service import pod_network, relay_endpoints, service_address
 from swarmpy.core.network.overlay import gateway_of
 from swarmpy.manager.dispatcher.balancers import compute_endpoints
+from tests.core.dns.names import reverse_name
 from tests.kubernetes.apiserver.simulated import (
     APPS,
     CORE,

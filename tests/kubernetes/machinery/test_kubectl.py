@@ -12,7 +12,7 @@ import pytest
 from swarmpy.kubernetes.machinery import openapi
 from swarmpy.kubernetes.machinery.patch import strategic_merge_patch, three_way_patch
 from swarmpy.kubernetes.machinery.protobuf import decode_protobuf
-from swarmpy.kubernetes.machinery.schema import builtin_resources
+from tests.kubernetes.machinery.resources import builtin_resources
 from tests.kubernetes.machinery.test_rules import WIDGET, random_pod
 
 KUBECTL = os.environ.get("SWARMPY_TEST_KUBECTL")

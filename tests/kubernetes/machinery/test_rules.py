@@ -10,8 +10,9 @@ from swarmpy.kubernetes.machinery.defaults import apply_defaults
 from swarmpy.kubernetes.machinery.patch import three_way_merge, three_way_patch
 from swarmpy.kubernetes.machinery.protobuf import decode_protobuf
 from swarmpy.kubernetes.machinery.quantity import canonical_quantity
-from swarmpy.kubernetes.machinery.schema import Resource, builtin_resources, from_openapi
+from swarmpy.kubernetes.machinery.schema import Resource, from_openapi
 from swarmpy.kubernetes.machinery.validation import find_unknown_fields, validate
+from tests.kubernetes.machinery.resources import builtin_resources
 
 FIELDS = {
     "size": {"type": "integer", "minimum": 1},
