@@ -151,9 +151,9 @@ class KubernetesCommit:
     def service_hash(self, name: str) -> bytes | None:
         for one in self.documents:
             spec = one.object.get("spec")
-            has_pods = isinstance(spec, dict) and "template" in spec
-            if has_pods and name == f"{self.stack}_{one.resource.name}":
-                return content_hash(json.dumps(spec["template"], sort_keys=True).encode())
+            template = spec.get("template") if isinstance(spec, dict) else None
+            if template and name == f"{self.stack}_{one.resource.name}":
+                return content_hash(json.dumps(template, sort_keys=True).encode())
         return None
 
     async def missing_images(self) -> dict[str, str]:
