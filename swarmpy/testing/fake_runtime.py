@@ -23,6 +23,7 @@ from functools import partial
 
 from swarmpy.core.container.messages import RESTARTED, SIGNALED
 from swarmpy.core.container.state import Container, Exit, Listeners
+from swarmpy.core.findings.causes import cause_of_old_text, coded
 from swarmpy.core.model.pod import all_containers, needs_sandbox
 from swarmpy.core.model.slots import SlotId, slot_id
 from swarmpy.core.model.volumes import GENERATED_NAME, engine_name
@@ -257,7 +258,7 @@ class FakeRuntime:
             if fake.label("image") == "missing":
                 raise ImageMissing(f"no registry has the image {fake.spec.image}")
             if fake.label("refuse"):
-                raise TaskRefused(fake.label("refuse"))
+                raise _refusal(fake.label("refuse"))
             self._mounts.check_sources(fake)
         self.volume_data.create_for(task, needs.volumes)
         self._containers.update({(task.id, fake.name): fake for fake in created})
@@ -594,10 +595,15 @@ class FakeRuntime:
             await self._clock.sleep(fake.seconds("start_s", 0.0))
         fake = self._require(task_id, name)
         if fake.label("refuse_start"):
-            raise TaskRefused(fake.label("refuse_start"))
+            raise _refusal(fake.label("refuse_start"))
         self._mounts.start(fake)
         self.starts[f"{task_id}/{name}" if name else task_id] += 1
         self.on_start(fake.task)
         if fake.runs and not name:  # a pod's ports belong to its sandbox, which keeps running
             fake.ports = self._ports.bind(fake.task)
         fake.start(self._clock.monotonic())
+
+
+def _refusal(label: str) -> TaskRefused:
+    """A label has only a text. One such as "no image" gets the cause that it has always had."""
+    return TaskRefused(coded(cause_of_old_text(label), label))

@@ -15,6 +15,7 @@ from typing import Any, NoReturn
 
 import structlog
 
+from swarmpy.core.findings import causes
 from swarmpy.errors import SwarmPyError
 
 LINES_KEPT = 400
@@ -70,17 +71,23 @@ class Story:
 
     @contextmanager
     def listening(self) -> Iterator[None]:
-        """Capture all log events and unhandled exceptions for the duration of the block."""
+        """Capture all log events, unhandled exceptions and lost causes during the block."""
         processors: list[Any] = structlog.get_config()["processors"]
         before = list(processors)
         handler = self._loop.get_exception_handler()
         processors[:] = [self._capture_log]
         self._loop.set_exception_handler(self._capture_unhandled)
+        causes.old_text_observers.append(self._capture_old_text)
         try:
             yield
         finally:
+            causes.old_text_observers.remove(self._capture_old_text)
             processors[:] = before
             self._loop.set_exception_handler(handler)
+
+    def _capture_old_text(self, text: str) -> None:
+        """Every simulated node runs this release, so each message must come with its cause."""
+        self.blame(f"a message without a cause was recognized by its text: {text}")
 
     def _capture_log(self, _logger: Any, level: str, event: MutableMapping[str, Any]) -> NoReturn:
         name = str(event.pop("event"))

@@ -10,6 +10,7 @@ import shlex
 import pytest
 import yaml
 
+from swarmpy.pb.what_if_pb2 import NodeWhatIfRequest
 from swarmpy.testing import virtual_loop
 from tests.operator_sim.observations import record_file
 from tests.operator_sim.scenario import HOST_PATHS, Scenario
@@ -484,5 +485,18 @@ def test_a_drain_warns_of_exactly_the_services_that_do_not_move(simulate, node):
         assert "no other node can run shop_pinned, shop_sharer, shop_tied [" in output
         await asyncio.sleep(30)
         assert {one.service for one in site.swarm.tasks if one.node == "w2"} == {"web", "db"}
+
+    simulate(scenario)
+
+
+def test_only_a_task_whose_volume_stays_on_the_node_waits_for_its_data(simulate):
+    async def scenario(site):
+        await site.label("w1", "w2")
+        on_w1 = {"placement": {"constraints": ["node.hostname == w1"]}}
+        await site.deploy({"db": service("db", deploy=on_w1), "web": service(deploy=on_w1)}, db={})
+        request = NodeWhatIfRequest(node="w1")
+        answer = await site.swarm.cluster.client().NodeWhatIf(request, timeout=15)
+        is_tied = {x.service: "cannot leave" in x.reason for x in answer.drain.unplaceable}
+        assert is_tied == {"shop_db": True, "shop_web": False}
 
     simulate(scenario)

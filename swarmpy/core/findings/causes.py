@@ -6,6 +6,7 @@ A producer returns `coded(cause, text)`, a writer calls `set_message`, and a rea
 from __future__ import annotations
 
 import re
+from collections.abc import Callable
 from typing import Final
 
 from google.protobuf.message import Message
@@ -42,6 +43,9 @@ _OLD_TEXTS: Final = (
 )
 """The texts of 0.4 and earlier. Do not change this when a message is reworded."""
 
+old_text_observers: list[Callable[[str], None]] = []
+"""Called with each text that matches. In a simulation, a match shows that a cause was lost."""
+
 
 class _Coded(str):
     __slots__ = ("cause",)
@@ -68,7 +72,7 @@ def set_message(row: Message, text: str) -> None:
 def cause_of(row: Message) -> Cause.ValueType:
     """Return the cause of a row's message. An empty message has none."""
     text, cause = (getattr(row, name) for name in _FIELDS[row.DESCRIPTOR.name])
-    return (cause or cause_of_old_text(text)) if text else CAUSE_UNSPECIFIED
+    return (cause or _fall_back_to(text)) if text else CAUSE_UNSPECIFIED
 
 
 def add_warnings(status: TaskStatus, *texts: str) -> None:
@@ -77,7 +81,7 @@ def add_warnings(status: TaskStatus, *texts: str) -> None:
 
 
 def warning_cause(status: TaskStatus, text: str) -> Cause.ValueType:
-    return status.warning_causes.get(text) or cause_of_old_text(text)
+    return status.warning_causes.get(text) or _fall_back_to(text)
 
 
 def warnings_of(status: TaskStatus) -> list[str]:
@@ -89,3 +93,11 @@ def cause_of_old_text(text: str) -> Cause.ValueType:
     """Return the cause of a message that an earlier release has stored or sent without one."""
     found = re.match(_OLD_TEXTS, text)
     return Cause.Value(f"CAUSE_{found.lastgroup}") if found else CAUSE_UNSPECIFIED
+
+
+def _fall_back_to(text: str) -> Cause.ValueType:
+    cause = cause_of_old_text(text)
+    if cause:
+        for observer in old_text_observers:
+            observer(text)
+    return cause

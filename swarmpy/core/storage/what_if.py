@@ -23,7 +23,13 @@ from swarmpy.core.model.node import is_down, keeps_quorum
 from swarmpy.core.model.service import is_one_off
 from swarmpy.core.model.standby import failover_after_s
 from swarmpy.core.model.task import is_live, occupies_slot
-from swarmpy.core.model.volumes import awaits_restore, follows_tasks, is_bound, is_derived
+from swarmpy.core.model.volumes import (
+    awaits_restore,
+    follows_tasks,
+    is_bound,
+    is_derived,
+    volume_uses,
+)
 from swarmpy.core.stack.forecast import ClusterSnapshot, forecast
 from swarmpy.core.storage import protection
 from swarmpy.core.storage.backups.repositories import local_path, shown_location
@@ -447,8 +453,13 @@ def _unplaceable(
     tasks = (
         task for key in node_ids for task in after.tasks_on(key) if task.slot and is_live(task)
     )
-    lost = {task.id: task.service_id for task in tasks if occupies_slot(task)}
-    counts = Counter(lost.values())
+    lost = {task.id: task for task in tasks if occupies_slot(task)}
+    counts = Counter(task.service_id for task in lost.values())
+    tied_to_node = {
+        task.service_id
+        for task in lost.values()
+        if any(use.node_id in node_ids for use in volume_uses(task, after.find_volume))
+    }
     services = [after.services[key] for key in counts if key in after.services]
     by_name = {row.spec.name: row for row in services if not is_one_off(row)}
     cluster = ClusterSnapshot(
@@ -462,7 +473,7 @@ def _unplaceable(
     for one in forecast((by_name[name] for name in sorted(by_name)), cluster):
         pending = one.started + one.replaced - sum(one.nodes.values())
         if count := min(pending, counts[by_name[one.service].id]):
-            is_tied = any(f"on node {key}, " in one.reason for key in node_ids)
+            is_tied = by_name[one.service].id in tied_to_node
             reason = "its data cannot leave that node" if is_tied else one.reason
             yield UnplaceableTasks(service=one.service, count=count, reason=reason)
 

@@ -14,6 +14,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
+from swarmpy.core.findings.causes import set_message
 from swarmpy.core.model.actions import SetPendingReason
 from swarmpy.core.model.node import as_recovered, is_down, needs_repair
 from swarmpy.core.model.service import is_job, phase, rules_of, runs_to_completion
@@ -126,7 +127,7 @@ def pending_task(service: Service, slot: Slot, find_volume: VolumeLookup) -> Tas
     task.id, task.status.state = slot.tasks[-1].id, TASK_STATE_PENDING
     affinity = volume_affinity_of(task, volume_uses(task, find_volume))
     affinity.apply_to(task)
-    task.pending_reason = affinity.conflict
+    set_message(task, affinity.conflict)
     return task
 
 

@@ -23,6 +23,7 @@ import structlog
 
 from swarmpy import __version__
 from swarmpy.core.container.state import Container, Exit, Listeners
+from swarmpy.core.findings.causes import coded
 from swarmpy.core.health.check import Health, schedule_of
 from swarmpy.core.model.pod import follows_kubernetes_rules, needs_sandbox
 from swarmpy.core.model.standby import is_subvolume
@@ -34,6 +35,7 @@ from swarmpy.errors import EngineUnavailable, TaskRefused, WrongState
 from swarmpy.interfaces import Clock, Dependencies, DiskSpace, StoredVolume, Usage
 from swarmpy.interfaces.runtime import DataBaseline
 from swarmpy.pb.binds_pb2 import Delivery, DeliveryReport, NewPath, PathState
+from swarmpy.pb.causes_pb2 import CAUSE_SUB_PATH
 from swarmpy.pb.dispatcher_pb2 import (
     AnonymousVolumeReport,
     ExecInput,
@@ -128,7 +130,8 @@ def _sub_path(volume: Path, sub_path: str) -> Path:
     try:
         os.close(open_sub_path(volume, sub_path))
     except OSError as error:
-        raise TaskRefused(f"cannot mount subPath {sub_path!r}: {error.strerror}") from error
+        message = f"cannot mount subPath {sub_path!r}: {error.strerror}"
+        raise TaskRefused(coded(CAUSE_SUB_PATH, message)) from error
     return volume / sub_path
 
 

@@ -33,7 +33,9 @@ from swarmpy.pb.objects_pb2 import (
 )
 from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_PINNED
 from swarmpy.pb.types_pb2 import TASK_STATE_FAILED, TASK_STATE_REJECTED, TASK_STATE_RUNNING
-from swarmpy.testing import builders
+from swarmpy.testing import builders, virtual_loop
+from swarmpy.testing.simulation import Swarm
+from swarmpy.testing.story import Broken
 from tests.agent.harness import agent_test, task
 from tests.agent.tasks.test_pods import begin
 from tests.simulation import test_retirement, test_verdicts
@@ -167,3 +169,14 @@ class TestRewordingChangesNoDecision:
         test_retirement.test_no_request_fails_if_the_old_service_stops_before_the_new_one_is_set_up(
             True
         )
+
+
+def test_a_lost_cause_fails_a_simulation():
+    async def main(_rng):
+        async with Swarm(1, managers=1, workers=0):
+            status = TaskStatus()
+            set_message(status, f"{coded(CAUSE_IMAGE_PULL, 'no image')} yet")
+            cause_of(status)
+
+    with pytest.raises(Broken, match="no image yet"):
+        virtual_loop.run(main, 1)
