@@ -183,3 +183,16 @@ def test_a_removed_task_is_reported_by_what_it_still_serves(response: bytes, exp
         worker.install(table())
         found = [(one.has_requests, len(one.stream_ports)) for one in draining_traffic(worker.loop)]
         assert found == {"request": [(True, 0)], "stream": [(False, 1)], None: []}[expected]
+
+
+def test_a_held_request_does_not_bypass_a_new_restriction() -> None:
+    restricted = held()
+    restricted.routes[0].filters.add().ip_allow_list.ranges.append("127.0.0.0/8")
+    with stepped(held()) as worker:
+        unchecked = worker.request()
+        worker.install(restricted)
+        assert worker.response(unchecked).startswith(b"HTTP/1.1 503")
+        checked = worker.request()
+        worker.install(held())
+        worker.step()
+        assert not peek(checked)

@@ -172,3 +172,135 @@ async def test_a_service_that_moves_to_the_hosts_network_finds_its_port_free(cli
     assert open_ports() == 0
     await swarm.run_for(20)
     assert (serving(swarm), open_ports()) == (["web:1"], 1)
+
+
+@pytest.mark.parametrize("command", ["stop", "scale", "update", "remove now"])
+@simulated
+async def test_a_rollback_does_not_undo_a_command_on_a_removed_service(client, swarm, command):
+    await release(client, shop(app(1), worker(1)))
+    if command == "stop":
+        await client.wait_done(await client.stop_services("shop_worker"))
+    elif command == "scale":
+        await client.wait_done(await client.scale("shop_worker", 0))
+    elif command == "update":
+        await client.wait_done(await client.update_service("shop_worker", worker(2)))
+    bad = shop(app(2, life_s=20))
+    await client.deploy(bad, rollback_on_failure=True, remove_now=command == "remove now")
+    await swarm.run_for(70)
+    assert versions(swarm) == ["web:1"]
+    assert "the removal of shop_worker" in await summary(client)
+
+
+async def summary(client):
+    return (await client.stack_revisions("shop"))[-1].rollback.summary
+
+
+@simulated
+async def test_a_second_failure_returns_to_what_the_first_rollback_restored(client, swarm):
+    def stack(version, **options):
+        spec = site(app(version, **options), f"v{version}.example")
+        spec.cron_jobs.extend(with_cron(app(1), job(version)).cron_jobs)
+        spec.configs.add(name="shop_settings", data=b"%d" % version)
+        spec.cron_jobs[0].job.task.containers[0].configs.add(name="shop_settings", target="/s")
+        return spec
+
+    def state():
+        view = swarm.newest_view()
+        return [row.spec for row in (*view.routes, *view.cron_jobs)]
+
+    await release(client, stack(1))
+    before = state()
+    for version in (2, 2, 3):
+        await fail(client, stack(version, life_s=0.1))
+        assert state() == before
+
+
+@simulated
+async def test_a_successor_that_becomes_healthy_gets_its_route_again(client, swarm):
+    def backends():
+        return [row.spec.backends[0].service for row in swarm.newest_view().routes]
+
+    await release(client, site(app(1, name="old"), "a.example"))
+    slow = app(2, start_s=40)
+    slow.update.progress_deadline_s = 10
+    await fail(client, site(slow, "a.example"))
+    assert backends() == ["shop_old"]
+    await swarm.run_for(50)
+    assert (backends(), serving(swarm), serving(swarm, "old")) == (["shop_web"], ["web:2"], [])
+
+
+@simulated
+async def test_a_restart_that_cannot_start_does_not_roll_back_the_release(client, swarm):
+    for version in (1, 2):
+        await release(client, shop(app(version), worker(version)))
+    script(swarm, lambda _: {"exit_after_s": "0.1", "exit_code": "1"})
+    await client.restart("shop_web")
+    await swarm.run_for(5)
+    script(swarm, lambda _: {})
+    await swarm.run_for(30)
+    assert (versions(swarm), await history(client)) == (["web:2", "worker:2"], ["succeeded"] * 2)
+
+
+def restricted(stack):
+    stack.routes[0].filters.add().ip_allow_list.ranges.append("192.0.2.0/24")
+    return stack
+
+
+def is_open(swarm):
+    [route] = swarm.newest_view().routes
+    return not (route.spec.filters or route.restricted_parts)
+
+
+@simulated
+async def test_a_restriction_follows_the_version_that_answers(client, swarm):
+    await release(client, restricted(site(app(1), "a.example")))
+    response = await begin(client, site(app(2), "a.example"))
+    assert not is_open(swarm)
+    await client.wait_done(response)
+    await swarm.run_for(0.1)
+    assert is_open(swarm)
+    response = await client.restart("shop_web")
+    await swarm.run_for(1)
+    assert is_open(swarm)
+    await client.wait_done(response)
+    await client.wait_done(await client.rollback("shop_web"))
+    assert (serving(swarm), is_open(swarm)) == (["web:1"], False)
+    await release(client, site(app(1), "a.example"))
+    assert is_open(swarm)
+
+
+@simulated
+async def test_a_restriction_of_the_failed_release_stays(client, swarm):
+    def stack(web, version=1):
+        spec = site(web, "a.example")
+        spec.services.append(worker(version))
+        return spec
+
+    await release(client, stack(app(1)))
+    await fail(client, restricted(stack(app(2, life_s=0.1))))
+    assert not is_open(swarm)
+    assert "access restrictions" in await summary(client)
+    await client.wait_done(await client.deploy(stack(app(1), 2), services=["worker"]))
+    assert not is_open(swarm)
+    await release(client, stack(app(1), 2))
+    assert is_open(swarm)
+
+
+@simulated
+async def test_a_refused_write_does_not_prevent_the_return_of_the_services(client, swarm):
+    def stack(version, **options):
+        spec = with_cron(app(version, **options), job(version))
+        if version == 1:
+            spec.cron_jobs[0].job.task.containers[0].secrets.add(name="foreign", target="/key")
+        return spec
+
+    await client.create_secret("foreign", b"key")
+    await release(client, stack(1))
+    await begin(client, stack(2, start_s=5, life_s=0.1))
+    newest = (await client.stack_revisions("shop"))[-1]
+    async with swarm.stores()["m1"].update() as tx:
+        with tx.stack_revisions.edit(newest.id) as revision:
+            revision.deployed_by = "system:serviceaccount:shop:member"
+    await swarm.run_for(20)
+    assert serving(swarm) + cron_jobs(swarm) == ["web:1", "report:2"]
+    assert "still as deployed: the cron jobs shop_report" in await summary(client)

@@ -380,3 +380,19 @@ async def test_the_name_of_a_renamed_service_leads_to_its_successor(
     assert sent[old.id].hold_s
     await swarm.run_for(10)
     assert [x.task_id for x in sent[old.id].members] == [runs(swarm, "pg:1")[0].id]
+
+
+@pytest.mark.parametrize("needs_worker", [False, True])
+@pytest.mark.parametrize("start_s", [1, 40], ids=["started", "starting"])
+@simulated
+async def test_a_server_that_may_have_migrated_stays_unless_it_needs_the_failed_service(
+    client, swarm, start_s, needs_worker
+):
+    def services(version):
+        web = needing(published(app(version, listens_after_s=start_s)), "db")
+        return needing(web, "worker") if needs_worker else web, app(1, name="db", data=True)
+
+    await release(client, *services(1), worker(1))
+    line = await fail(client, *services(2), bad_worker())
+    assert versions(swarm) == ["web:1" if needs_worker else "web:2", "worker:1"]
+    assert ("may have migrated" in line) == (not needs_worker)

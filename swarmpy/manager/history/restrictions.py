@@ -1,4 +1,4 @@
-"""Finds the earlier revisions whose versions may answer the requests of a stack's routes.
+"""Finds the revisions whose versions may answer the requests of a stack's routes.
 
 core/stack/rollback/restrictions.py turns their routes into restrictions.
 """
@@ -57,11 +57,14 @@ def restriction_changes(tx: Transaction, stack_id: str) -> list[SetRestrictedPar
             row.number: row
             for name in sorted(names & services.keys())
             for row in _answering_revisions(tx, services[name], revisions)
-            if row is not newest
+            if row is not newest or route.spec not in newest.spec.routes
         }
-        earlier = [rollback_spec(row, revisions).routes for _, row in sorted(answering.items())]
+        declared = [
+            (row.spec if row is newest else rollback_spec(row, revisions)).routes
+            for _, row in sorted(answering.items())
+        ]
         added = newest.spec.routes if names and is_rolled_back else ()
-        parts = restricted_parts(route.spec, stored, earlier, added)
+        parts = restricted_parts(route.spec, stored, declared, added)
         if parts != list(route.restricted_parts):
             changes.append(SetRestrictedParts(route.id, tuple(parts)))
     return changes

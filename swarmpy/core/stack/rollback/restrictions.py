@@ -23,32 +23,37 @@ from swarmpy.pb.objects_pb2 import Route
 def restricted_parts(
     route: RouteSpec,
     stored: Sequence[RouteSpec],
-    earlier: Sequence[Sequence[RouteSpec]],
+    answering: Sequence[Sequence[RouteSpec]],
     newest: Sequence[RouteSpec],
 ) -> list[RouteSpec]:
     """Return the parts of one of a stack's `stored` routes that need more restrictions.
 
-    `earlier` has the routes of each earlier revision whose version may answer, and `newest` those
+    `answering` has the routes of each other revision whose version may answer, and `newest` those
     of the newest revision if a rollback has replaced them.
     """
     services = {one.service for one in route.backends}
-    earlier = [
+    answering = [
         [old for old in routes if any(one.service in services for one in old.backends)]
-        for routes in earlier
+        for routes in answering
     ]
     matches = list(_single_matches(route))
-    for other in (x for routes in (*earlier, newest) for x in routes if restrictions(x.filters)):
+    for other in (x for routes in (*answering, newest) for x in routes if x.backends):
         if rest := remainder(other, match_set([RouteSpec(matches=matches)])):
             matches += (one for one in _single_matches(rest) if _serving(stored, one) == route)
-    parts: dict[bytes, RouteSpec] = {}
+    found = []
     for match in matches:
         filters = list(route.filters)
         if added := _serving(newest, match):
             filters = _combined(_with_users_of(added, filters), added)
-        for routes in earlier:
+        for routes in answering:
             if old := _serving(routes, match) or _only_restricted(routes):
                 filters = _combined(filters, old)
-        if filters != list(route.filters):
+        found.append((match, filters))
+    stricter = [match for match, filters in found if filters != list(route.filters)]
+    parts: dict[bytes, RouteSpec] = {}
+    for match, filters in found if stricter else ():
+        # An open path below a restricted one is a part too, so that it stays open.
+        if _serving([RouteSpec(matches=stricter, backends=route.backends)], match):
             part = RouteSpec(filters=filters)
             parts.setdefault(part.SerializeToString(deterministic=True), part).matches.append(match)
     return list(parts.values())
