@@ -1,6 +1,7 @@
 """What happens to the tasks of a Compose file that fail their health check."""
 
 import asyncio
+import contextlib
 import inspect
 from dataclasses import replace
 
@@ -511,3 +512,15 @@ async def test_an_unhealthy_task_of_a_failed_rollback_gets_the_traffic(scene):
         await scene.client.wait_done(await scene.client.rollback_stack("shop"))
     await scene.run_for(5)
     assert scene.served() == ["web:1"]
+
+
+@pytest.mark.parametrize("image", ["web:1", "web:2"], ids=["repeated", "changed"])
+@simulated
+async def test_a_slow_start_continues_if_no_version_has_worked(scene, image):
+    await scene.fail(web=service(behavior=SHORT_IMPORT, replicas=2))
+    runs = scene.runs()
+    with contextlib.suppress(Unhealthy):
+        await scene.deploy(web=service(image, SHORT_IMPORT, replicas=2))
+    await scene.run_for(55)
+    assert image in scene.served()
+    assert (scene.runs() == runs) == (image == "web:1")

@@ -150,6 +150,11 @@ def may_become_healthy(task: Task) -> bool:
     return is_awaited and not (is_working(task) or is_crash_loop)
 
 
+def is_still_starting(task: Task) -> bool:
+    """Return whether a task that may become healthy has not even begun to listen."""
+    return may_become_healthy(task) and not is_running(task)
+
+
 def has_check(task: Task) -> bool:
     """Return whether its node has reported a result of a health check."""
     return task.status.has_health_check or bool(task.status.failing_checks)

@@ -42,6 +42,7 @@ from swarmpy.core.model.task import (
     has_node,
     is_live,
     is_running,
+    is_still_starting,
     is_up,
     occupies_slot,
     ran_ms,
@@ -132,7 +133,7 @@ def fall_back(
         and (is_down_now or rollout.has_crash_loop or _crashed_under_traffic(service, slot))
     ]
     previous = previous_version(service, tasks) if failing else None
-    if previous is None:
+    if previous is None or _has_never_worked(previous, tasks):
         return NO_ACTION
     steps: list[tuple[Action, ...]] = []
     unserved = []
@@ -145,6 +146,12 @@ def fall_back(
     if steps:
         steps[0] = (*steps[0], _takeover_event(service))
     return batch_steps((*steps, *start_previous(service, previous, unserved, tasks, nodes, now_ms)))
+
+
+def _has_never_worked(version: Service, tasks: Sequence[Task]) -> bool:
+    """Return whether a first version is still starting, so that it is no better than a new one."""
+    own = [x for x in tasks if x.spec_version == version.spec_version and should_run(x)]
+    return not version.proven_version and bool(own) and all(map(is_still_starting, own))
 
 
 def is_being_rolled_back(

@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 
 from swarmpy.core.health.deployment import may_be_changing_data
 from swarmpy.core.model.service import dependency_wait, is_job, runs_to_completion
-from swarmpy.core.model.task import may_become_healthy, should_run
+from swarmpy.core.model.task import is_still_starting, may_become_healthy, should_run
 from swarmpy.core.orchestrator.depends_on import has_run_to_completion, run_failure
 from swarmpy.core.stack.plan import StackPlan
 from swarmpy.core.status.replicas import Replicas, ReplicaState
@@ -96,15 +96,19 @@ def _state_to_retry(service: Service, tasks: Sequence[Task], reruns: Reruns) -> 
         return _PAUSED
     verdict, slots = reruns.verdict_of(service), Replicas(service, tasks, {}).slots
     has_failed = verdict.outcome == REVISION_OUTCOME_FAILED and not dependency_wait(service)
-    if has_failed and any(
-        may_become_healthy(task) and may_be_changing_data(task) for task in tasks
-    ):
+    if has_failed and any(_must_not_restart(service, task) for task in tasks):
         return _UNHEALTHY
     if any(one.state is ReplicaState.ABANDONED for one in slots) or (
         has_failed and not (verdict.is_unplaceable or service.paused)
     ):
         return "failed"
     return _UNPLACED if has_failed else ""
+
+
+def _must_not_restart(service: Service, task: Task) -> bool:
+    if not service.proven_version and is_still_starting(task):
+        return True  # a first version may be creating its schema in another service
+    return may_become_healthy(task) and may_be_changing_data(task)
 
 
 def _run_to_repeat(service: Service, tasks: Sequence[Task], reruns: Reruns) -> str:
