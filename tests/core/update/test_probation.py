@@ -46,12 +46,18 @@ class Version:
 
     def has_failed(self):
         replicas = Replicas(self.service, self.tasks, self.nodes)
-        return bool(Probation(replicas, self.verdict, DEPLOYED_MS, NOW_MS, list).failure)
+        return bool(
+            Probation(
+                replicas, self.verdict, DEPLOYED_MS, NOW_MS, list, is_successor=lambda: False
+            ).failure
+        )
 
     def actions(self):
         revision = o.Revision(created_at_ms=DEPLOYED_MS, verdict=self.verdict)
         replicas = Replicas(self.service, self.tasks, self.nodes)
-        decision = judge(revision, replicas, NOW_MS, find={}.get, neighbors=list)
+        decision = judge(
+            revision, replicas, NOW_MS, find={}.get, neighbors=list, is_successor=lambda: False
+        )
         return {type(one) for one in decision.actions} & {SetVerdict, SetRollout}
 
 

@@ -40,6 +40,7 @@ services:
     entrypoint: ["sh", "-c"]
     command: ["touch $$HOSTNAME; exec {python} -m http.server -b $$SWARMPY_ADDRESS $$PORT"]
     ports: ["{port}:80"]
+    x-swarmpy: {{replace_unhealthy: immediately}}  # although it is not restarted
     healthcheck:
       {{test: "test -f {go}-$$HOSTNAME", interval: 200ms, retries: 1, start_period: 5m}}
     deploy:
