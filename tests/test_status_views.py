@@ -24,7 +24,7 @@ from swarmpy.manager.api.stack.stacks import Stacks
 from swarmpy.manager.api.workloads.services import Services
 from swarmpy.manager.health.metrics import RestartCounter, cluster_metrics
 from swarmpy.manager.health.summary import health_of
-from swarmpy.manager.queries.stack_revisions import state_of
+from swarmpy.manager.history.stack_revisions import state_of
 from swarmpy.pb import objects_pb2 as o
 from swarmpy.pb import types_pb2 as t
 from swarmpy.pb.control_pb2 import ListServicesRequest, ListStacksRequest

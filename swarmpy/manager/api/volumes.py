@@ -42,7 +42,7 @@ from swarmpy.manager.api.lookup import assign_namespace, find_node
 from swarmpy.manager.brokers.storage import StorageBroker
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.apply_actions import apply_actions
-from swarmpy.manager.queries.stack_revisions import revisions_of
+from swarmpy.manager.history.stack_revisions import revisions_of
 from swarmpy.manager.queries.volumes import volume_finder
 from swarmpy.manager.storage.choices import choose_copy, return_to_anonymous
 from swarmpy.manager.storage.quorum_warnings import warn_of_new_source

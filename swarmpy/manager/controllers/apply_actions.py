@@ -83,8 +83,8 @@ from swarmpy.manager.controllers.task_preparation import (
     set_service_variables,
 )
 from swarmpy.manager.history.restarts import prove_restarted
+from swarmpy.manager.history.service_revisions import revert_to_revision, store_verdict
 from swarmpy.manager.queries.deleted_files import deleted_file_reason
-from swarmpy.manager.queries.service_revisions import revert_to_revision, store_verdict
 from swarmpy.manager.queries.volumes import volume_finder
 from swarmpy.manager.storage.data_watch import end_watch, keep_changes
 from swarmpy.manager.storage.users import redirect_mounts

@@ -33,7 +33,7 @@ from swarmpy.ids import IdSource
 from swarmpy.interfaces import Clock
 from swarmpy.manager.controllers.base import Controller
 from swarmpy.manager.controllers.service_base import nodes_of, tasks_of
-from swarmpy.manager.queries.service_revisions import current_revision
+from swarmpy.manager.history.service_revisions import current_revision
 from swarmpy.manager.queries.service_status import service_lookup
 from swarmpy.pb.health_pb2 import ReplicaHealth
 from swarmpy.pb.objects_pb2 import Service, Task

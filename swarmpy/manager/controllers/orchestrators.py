@@ -61,8 +61,8 @@ from swarmpy.manager.controllers.service_base import (
     tasks_of,
 )
 from swarmpy.manager.history.restarts import restarted_revision
+from swarmpy.manager.history.service_revisions import verdict_of
 from swarmpy.manager.queries.selectors import scheduling_context
-from swarmpy.manager.queries.service_revisions import verdict_of
 from swarmpy.manager.queries.service_status import service_lookup
 from swarmpy.manager.queries.volumes import volume_finder
 from swarmpy.manager.storage.users import volumes_of

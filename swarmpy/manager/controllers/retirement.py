@@ -28,10 +28,10 @@ from swarmpy.core.stack.retirement import Handover, handover_steps, takes_reques
 from swarmpy.core.stack.route_succession import after_success
 from swarmpy.core.storage.writers import takes_over_data
 from swarmpy.manager.controllers.base import Controller
+from swarmpy.manager.history.service_revisions import verdict_of
+from swarmpy.manager.history.stack_revisions import revisions_of, verdicts_of
 from swarmpy.manager.queries.selectors import scheduling_context
-from swarmpy.manager.queries.service_revisions import verdict_of
 from swarmpy.manager.queries.service_status import service_lookup
-from swarmpy.manager.queries.stack_revisions import revisions_of, verdicts_of
 from swarmpy.manager.queries.volumes import volume_finder
 from swarmpy.pb.objects_pb2 import (
     REVISION_OUTCOME_FAILED,

@@ -22,7 +22,7 @@ from swarmpy.ids import IdSource
 from swarmpy.interfaces import Clock
 from swarmpy.manager.controllers.verdicts import OpenKeyController
 from swarmpy.manager.history.restoration import Attempt, Part, Restoration, Restorer
-from swarmpy.manager.queries.stack_revisions import revisions_of, state_of, verdicts_of
+from swarmpy.manager.history.stack_revisions import revisions_of, state_of, verdicts_of
 from swarmpy.manager.queries.volumes import volume_finder
 from swarmpy.pb.objects_pb2 import (
     REVISION_OUTCOME_FAILED,

@@ -19,7 +19,7 @@ from swarmpy.ids import IdSource
 from swarmpy.interfaces import Clock
 from swarmpy.manager.controllers.base import Controller
 from swarmpy.manager.history.removed_services import is_successor
-from swarmpy.manager.queries.service_revisions import current_revision
+from swarmpy.manager.history.service_revisions import current_revision
 from swarmpy.manager.queries.service_status import service_lookup
 from swarmpy.pb.objects_pb2 import (
     REVISION_OUTCOME_IN_PROGRESS,

@@ -13,7 +13,7 @@ from swarmpy.core.container.images import digests_for, images_of
 from swarmpy.core.findings.causes import cause_of
 from swarmpy.core.stack.history import has_same_manifest
 from swarmpy.manager.git.interface import LoadedCommit
-from swarmpy.manager.queries.stack_revisions import revisions_of
+from swarmpy.manager.history.stack_revisions import revisions_of
 from swarmpy.pb.causes_pb2 import CAUSE_MANUAL_ROLLBACK
 from swarmpy.pb.git_pb2 import COMMIT_STATE_FAILED, GitCommit, GitSource
 from swarmpy.pb.objects_pb2 import Service, StackRevision

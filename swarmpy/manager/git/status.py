@@ -21,7 +21,7 @@ from swarmpy.core.stack.history import describe_outcome
 from swarmpy.core.stack.manual_changes import undone_scales
 from swarmpy.core.stack.outcome import evaluate_outcome
 from swarmpy.core.status.problem import Problem
-from swarmpy.manager.queries.stack_revisions import revisions_of, state_of
+from swarmpy.manager.history.stack_revisions import revisions_of, state_of
 from swarmpy.pb.git_pb2 import (
     COMMIT_STATE_FAILED,
     COMMIT_STATE_HELD,

@@ -37,7 +37,7 @@ from swarmpy.errors import SwarmPyError
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.verdicts import neighbors_of
 from swarmpy.manager.health.gateway import is_version_at_fault
-from swarmpy.manager.queries.service_revisions import current_revision, store_verdict
+from swarmpy.manager.history.service_revisions import current_revision, store_verdict
 from swarmpy.manager.queries.service_status import service_lookup
 from swarmpy.pb.objects_pb2 import (
     REVISION_OUTCOME_FAILED,

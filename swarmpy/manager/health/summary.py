@@ -46,9 +46,9 @@ from swarmpy.manager.health.certificates import certificate_states, dns_problems
 from swarmpy.manager.health.gateway import gateway_problems, own_proxy_problems
 from swarmpy.manager.health.offline import unstored_secrets_note
 from swarmpy.manager.health.snapshot import Snapshot
+from swarmpy.manager.history.service_revisions import verdict_of
 from swarmpy.manager.queries.route_status import certificate_problems, problems_of_route
 from swarmpy.manager.queries.selectors import cluster_settings
-from swarmpy.manager.queries.service_revisions import verdict_of
 from swarmpy.manager.queries.service_status import service_statuses
 from swarmpy.manager.queries.volumes import volume_finder
 from swarmpy.manager.storage.recovery.migrations import undone_migration

@@ -16,7 +16,7 @@ from swarmpy.core.storage.model import written_keys
 from swarmpy.core.storage.writers import shared_source
 from swarmpy.core.update.verdict import start_of
 from swarmpy.errors import InUse, NotFound
-from swarmpy.manager.queries.service_revisions import current_revision
+from swarmpy.manager.history.service_revisions import current_revision
 from swarmpy.manager.queries.volumes import volume_finder
 from swarmpy.pb.objects_pb2 import Retirement, Service, StackRevision
 from swarmpy.pb.specs_pb2 import ServiceSpec, StackSpec, TaskSpec

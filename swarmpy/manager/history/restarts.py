@@ -6,7 +6,7 @@ from swarmpy.core.container.images import digests_for
 from swarmpy.core.model.service import is_job, is_restored, rules_of, runs_to_completion
 from swarmpy.core.stack.history import has_changed
 from swarmpy.core.update.verdict import is_open, is_same_version
-from swarmpy.manager.queries.service_revisions import current_revision
+from swarmpy.manager.history.service_revisions import current_revision
 from swarmpy.pb.objects_pb2 import REVISION_OUTCOME_SUCCEEDED, Revision, Service
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View

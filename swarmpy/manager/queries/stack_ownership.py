@@ -14,7 +14,7 @@ from swarmpy.core.container.template import STACK_LABEL
 from swarmpy.core.model.service import is_one_off
 from swarmpy.core.stack.objects import NOUNS
 from swarmpy.manager.auth.namespaces import name_of
-from swarmpy.manager.queries.stack_revisions import revisions_of
+from swarmpy.manager.history.stack_revisions import revisions_of
 from swarmpy.manager.queries.stack_state import STANDALONE_TABLES
 from swarmpy.pb.objects_pb2 import Stack, StackRevision
 from swarmpy.pb.specs_pb2 import StackSpec

@@ -37,8 +37,8 @@ from swarmpy.manager.api.lookup import caller_may
 from swarmpy.manager.auth.pod_security import enforced_level
 from swarmpy.manager.brokers.storage import StorageBroker
 from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.history.stack_revisions import history
 from swarmpy.manager.queries.selectors import planned_colocation, scheduling_context
-from swarmpy.manager.queries.stack_revisions import history
 from swarmpy.manager.queries.volumes import volume_finder
 from swarmpy.manager.version_gate import managers_lacking
 from swarmpy.pb.binds_pb2 import BindSource, PathState

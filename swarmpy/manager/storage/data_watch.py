@@ -9,7 +9,7 @@ from swarmpy.core.status.fallback import final_changes
 from swarmpy.core.storage.model import written_keys
 from swarmpy.core.update.verdict import is_open, start_of
 from swarmpy.manager.history.removed_services import writes_removed_data
-from swarmpy.manager.queries.service_revisions import current_revision
+from swarmpy.manager.history.service_revisions import current_revision
 from swarmpy.manager.version_gate import may_use
 from swarmpy.pb.objects_pb2 import REVISION_OUTCOME_SUCCEEDED, Service, Task
 from swarmpy.pb.types_pb2 import FAILURE_ACTION_ROLLBACK

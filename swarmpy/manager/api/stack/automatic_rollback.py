@@ -21,8 +21,8 @@ from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.apply_actions import apply_actions
 from swarmpy.manager.history.restoration import Attempt, Restoration
 from swarmpy.manager.history.restrictions import restriction_changes
+from swarmpy.manager.history.stack_revisions import revisions_of
 from swarmpy.manager.kubernetes.permissions import acting_as
-from swarmpy.manager.queries.stack_revisions import revisions_of
 from swarmpy.manager.queries.volumes import volume_finder
 from swarmpy.manager.storage.binds import inspect_and_plan, needs_plan
 from swarmpy.pb.objects_pb2 import KubernetesAuthor

@@ -49,10 +49,10 @@ from swarmpy.manager.api.workloads.stop import keep_stopped, start_deployed
 from swarmpy.manager.brokers.storage import StorageBroker
 from swarmpy.manager.context import ManagerContext, WriteGuard
 from swarmpy.manager.controllers.apply_actions import apply_actions
+from swarmpy.manager.history import stack_revisions
 from swarmpy.manager.history.restrictions import restriction_changes
-from swarmpy.manager.queries import stack_revisions
+from swarmpy.manager.history.service_revisions import verdict_of
 from swarmpy.manager.queries.git_sources import warn_of_stored_values
-from swarmpy.manager.queries.service_revisions import verdict_of
 from swarmpy.manager.queries.stack_ownership import (
     declared_objects,
     from_kubernetes,

@@ -29,8 +29,8 @@ from swarmpy.core.storage.model import written_keys
 from swarmpy.core.storage.writers import shared_source
 from swarmpy.errors import StateConflict
 from swarmpy.manager.api.workloads.stop import targets, workloads_in
-from swarmpy.manager.queries.service_revisions import verdict_of
-from swarmpy.manager.queries.stack_revisions import revisions_of
+from swarmpy.manager.history.service_revisions import verdict_of
+from swarmpy.manager.history.stack_revisions import revisions_of
 from swarmpy.manager.queries.volumes import volume_finder
 from swarmpy.manager.storage.preview import Preview
 from swarmpy.pb.control_pb2 import DeployStackRequest, SetStoppedRequest, StackChange

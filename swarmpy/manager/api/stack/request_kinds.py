@@ -8,7 +8,7 @@ from swarmpy.core.stack.history import is_good
 from swarmpy.core.stack.plan import StackPlan
 from swarmpy.core.stack.selection import selected
 from swarmpy.manager.api.stack import partial_deployment
-from swarmpy.manager.queries import stack_revisions
+from swarmpy.manager.history import stack_revisions
 from swarmpy.manager.queries.stack_state import Pruning
 from swarmpy.manager.storage.preview import Preview
 from swarmpy.pb.control_pb2 import DeployStackRequest

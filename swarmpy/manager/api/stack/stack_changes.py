@@ -41,11 +41,11 @@ from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.apply_actions import apply_actions
 from swarmpy.manager.history.restarts import continue_probation
 from swarmpy.manager.history.restoration import Restoration
+from swarmpy.manager.history.service_revisions import record_revision, reopen_verdict
 from swarmpy.manager.queries.git_sources import stop_following
 from swarmpy.manager.queries.image_pins import record_platforms
 from swarmpy.manager.queries.route_policies import policy_warnings
 from swarmpy.manager.queries.route_status import rivals_of, validate_route_certificates
-from swarmpy.manager.queries.service_revisions import record_revision, reopen_verdict
 from swarmpy.manager.queries.stack_state import (
     PRUNE_ALL,
     Pruning,

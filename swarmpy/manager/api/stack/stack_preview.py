@@ -23,7 +23,7 @@ from swarmpy.core.validation.stack import validate_stack
 from swarmpy.manager.api.stack.partial_deployment import whole_stack
 from swarmpy.manager.brokers.storage import StorageBroker
 from swarmpy.manager.context import ManagerContext
-from swarmpy.manager.queries import stack_revisions
+from swarmpy.manager.history import stack_revisions
 from swarmpy.manager.queries.selectors import (
     planned_colocation,
     reserved_ports,

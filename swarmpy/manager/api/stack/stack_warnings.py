@@ -19,9 +19,9 @@ from swarmpy.core.stack.reruns import is_running_migration
 from swarmpy.errors import InUse, StateConflict
 from swarmpy.manager.api.lookup import caller_may
 from swarmpy.manager.auth.namespaces import Namespaces, name_of
+from swarmpy.manager.history.stack_revisions import revisions_of
 from swarmpy.manager.queries.route_status import rivals_of
 from swarmpy.manager.queries.stack_ownership import removed_undeclared
-from swarmpy.manager.queries.stack_revisions import revisions_of
 from swarmpy.pb.access_pb2 import AccessQuestion
 from swarmpy.pb.control_pb2 import DeployStackRequest
 from swarmpy.pb.findings_pb2 import Finding

@@ -17,8 +17,8 @@ from swarmpy.manager.api.stack.stack_warnings import (
 )
 from swarmpy.manager.brokers.storage import StorageBroker
 from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.history import stack_revisions
 from swarmpy.manager.kubernetes.orphans import retain_claims
-from swarmpy.manager.queries import stack_revisions
 from swarmpy.manager.queries.git_sources import git_state
 from swarmpy.manager.queries.service_status import service_lookup
 from swarmpy.manager.queries.stack_ownership import (

@@ -19,8 +19,8 @@ from swarmpy.manager.api.workloads.stop import reject_if_stopped
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.apply_actions import apply_actions
 from swarmpy.manager.history.restarts import continue_probation
+from swarmpy.manager.history.service_revisions import record_revision, reopen_verdict
 from swarmpy.manager.queries.image_pins import digests_of_revision
-from swarmpy.manager.queries.service_revisions import record_revision, reopen_verdict
 from swarmpy.manager.storage.preview import check_update
 from swarmpy.pb.control_pb2 import (
     ListRevisionsRequest,

@@ -36,8 +36,8 @@ from swarmpy.core.orchestrator.task_factory import changes_tasks
 from swarmpy.core.routes.takeover import taken_ports
 from swarmpy.core.update.status import has_working_task, is_known_bad, is_known_good
 from swarmpy.errors import InUse
+from swarmpy.manager.history.service_revisions import verdict_of
 from swarmpy.manager.queries.selectors import served_routes
-from swarmpy.manager.queries.service_revisions import verdict_of
 from swarmpy.pb.objects_pb2 import (
     CANARY_STATE_BLOCKED,
     CANARY_STATE_FAILED,

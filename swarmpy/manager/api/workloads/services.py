@@ -37,9 +37,9 @@ from swarmpy.manager.api.workloads.service_changes import (
 from swarmpy.manager.api.workloads.stop import reject_if_stopped
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.history.restarts import continue_probation
+from swarmpy.manager.history.service_revisions import record_revision
 from swarmpy.manager.kubernetes.derived import Part, owners_of
 from swarmpy.manager.queries.image_pins import record_platforms
-from swarmpy.manager.queries.service_revisions import record_revision
 from swarmpy.manager.queries.service_status import service_lookup
 from swarmpy.manager.queries.stack_state import dependencies_of, relevant_files
 from swarmpy.manager.queries.volumes import volume_finder

@@ -34,7 +34,7 @@ from swarmpy.errors import NotFound
 from swarmpy.manager.auth.admission import ACTOR
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.history.exclusions import exclusions
-from swarmpy.manager.queries.service_revisions import verdict_of
+from swarmpy.manager.history.service_revisions import verdict_of
 from swarmpy.pb.control_pb2 import DeployStackRequest
 from swarmpy.pb.objects_pb2 import (
     REVISION_OUTCOME_FAILED,
