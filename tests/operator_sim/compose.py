@@ -89,6 +89,7 @@ def _service(service: Service, migrations: list[str]) -> dict:
     if service.awaits:
         awaited[service.awaits] = {"condition": "service_healthy"}
     return {
+        "image": f"busybox:{service.image_tag}" if service.image_tag else None,
         "restart": "always" if is_server else None,
         "environment": _environment(service),
         "volumes": mounts,

@@ -7,9 +7,11 @@ repeats and combines a few of them. Nothing here looks at what the swarm can han
 from __future__ import annotations
 
 import random
+from collections.abc import Callable
 from dataclasses import replace
 
 from tests.operator_sim.health_incidents import HealthIncident
+from tests.operator_sim.probation import edits, with_next_commands
 from tests.operator_sim.scenario import (
     CODE_PATH,
     OTHER_STACK,
@@ -60,12 +62,15 @@ OUTAGES = {
     "flush": 2,
 }
 NAMES = ("web", "db", "worker", "api", "proxy")
-ERRORS_SHARE = 0.1
-"""Of all seeds, those that end with a release that answers with 500."""
+ROUTED_FAILURE_SHARE = 0.2
+"""Of all seeds, those that end with a bad release of a server that has a route."""
+ROUTED_FLAWS = {"errors": 5, "late-crash": 3, "crash": 2}
 DIRECTORIES_SHARE = 0.12
 """Of all seeds, those that end with edits to a project directory and a backup of the stack."""
 HEALTH_SHARE = 0.2
 """Of all seeds, those that end with a slow start, a failing check or a server that hangs."""
+IMAGES_SHARE = 0.4
+"""Of all seeds, those in which each release has a new image."""
 FOLLOWING_SHARE = 0.25
 """Of all seeds, those in which the main stack follows a repository."""
 
@@ -107,37 +112,53 @@ def without_commits(seed: int) -> Scenario:
     managers, workers = _draw(rng, SIZES)
     scenario = Scenario((), managers, workers, seed, is_spread=seed % 4 >= 2)
     history = list(_Operator(rng, scenario).history())
-    history += _release_with_errors(random.Random(f"errors {seed}"), history)
+    history = [_with_filters(seed, step) for step in history]
+    if random.Random(f"images {seed}").random() < IMAGES_SHARE:
+        history = [_in_services(step, _with_image) for step in history]
+    history += _routed_failure(random.Random(f"errors {seed}"), history)
     history += _use_directories(random.Random(f"directories {seed}"), history[:])
     steps = [_with_variants(seed, step) for step in history]
+    steps = list(with_next_commands(random.Random(f"probation {seed}"), steps))
     if (health_rng := random.Random(f"health {seed}")).random() < HEALTH_SHARE:
         last = [step for step in steps if (step.action, step.stack) == ("deploy", STACK)][-1]
         steps += HealthIncident(health_rng, last).steps()
     return with_versions(replace(scenario, steps=tuple(steps)))
 
 
-def _release_with_errors(rng: random.Random, steps: list[Step]) -> list[Step]:
-    """Return a good release in which a server has a route, and then one that answers with 500."""
+def _routed_failure(rng: random.Random, steps: list[Step]) -> list[Step]:
+    """Return a good release in which a server has a route, and then a bad one with an edit."""
     last = [step for step in steps if (step.action, step.stack) == ("deploy", STACK)][-1]
     servers = [one for one in last.file.active if one.role == "server" and not one.is_host_port]
-    if rng.random() >= ERRORS_SHARE or not servers:
+    if rng.random() >= ROUTED_FAILURE_SHARE or not servers:
         return []
     chosen = rng.choice(servers)
+    good = _some_filters(rng, replace(chosen, flaw="", host="pages.example"))
+    bad = replace(rng.choice([*edits(good).values()]), flaw=_draw(rng, ROUTED_FLAWS))
 
-    def deploy(flaw: str, wait_s: int) -> Step:
-        services = tuple(
-            replace(one, flaw=flaw, host="pages.example")
-            if one is chosen
-            else replace(one, flaw="")
-            for one in last.file.services
-        )
-        file = replace(last.file, services=services)
+    def deploy(server: Service, wait_s: int) -> Step:
+        services = (server if x is chosen else replace(x, flaw="") for x in last.file.services)
+        file = replace(last.file, services=tuple(services))
         return Step("deploy", file=file, client=last.client, wait_s=wait_s)
 
-    return [
-        deploy("", rng.choice((20, 45))),
-        deploy("errors", 130 + chosen.replicas * chosen.start_s),
-    ]
+    return [deploy(good, rng.choice((20, 45))), deploy(bad, 130 + bad.replicas * bad.start_s)]
+
+
+def _with_filters(seed: int, step: Step) -> Step:
+    """Draw the filters of each route anew with each release and name of its service."""
+
+    def varied(service: Service) -> Service:
+        rng = random.Random(f"filters {seed} {service.name} {service.release}")
+        return _some_filters(rng, service) if service.host else service
+
+    return _in_services(step, varied)
+
+
+def _with_image(service: Service) -> Service:
+    return replace(service, image_tag=service.release)
+
+
+def _some_filters(rng: random.Random, service: Service) -> Service:
+    return replace(service, strips_prefix=rng.random() < 0.3, is_restricted=rng.random() < 0.5)
 
 
 def _use_directories(rng: random.Random, steps: list[Step]):
@@ -181,9 +202,13 @@ def _with_variants(seed: int, step: Step) -> Step:
         path = random.Random(f"path {seed} {step.stack} {service.name}").choice(("", "/"))
         return replace(service, path=path) if service.host else service
 
+    return _in_services(step, varied)
+
+
+def _in_services(step: Step, edit: Callable[[Service], Service]) -> Step:
     if step.file is None:
         return step
-    services = tuple(map(varied, step.file.services))
+    services = tuple(map(edit, step.file.services))
     return replace(step, file=replace(step.file, services=services))
 
 

@@ -78,6 +78,8 @@ def _start_cluster(scenario: Scenario) -> Cluster:
     for host in cluster.hosts:
         host.docker("load", "-q", "-i", str(hosts.IMAGES))
         host.docker("tag", "swarmpy/hello:1", "busybox")
+        for tag in scenario.image_tags:
+            host.docker("tag", "busybox", f"busybox:{tag}")
         for path in ("/srv", PROJECTS_DIRECTORY, str(CLIENT)):
             host.mount_own_directory(path)
         host.exec("mkdir", *HOST_PATHS, READY_PATH)

@@ -67,6 +67,8 @@ class Service:
     """"server", "migration" or "cron". Every server waits for the migration."""
     release: int = 1
     """The revision of its code."""
+    image_tag: int = 0
+    """All tags of the image have the same content. 0 for none."""
     version: int = 0
     """Identifies everything that its tasks run with. `with_versions` assigns it."""
     flaw: str = ""
@@ -199,6 +201,10 @@ class Scenario:
     @property
     def files(self) -> list[tuple[str, File]]:
         return [(step.stack, step.file) for step in self.steps if step.file]
+
+    @property
+    def image_tags(self) -> list[int]:
+        return sorted({one.image_tag for _, file in self.files for one in file.services} - {0})
 
 
 def is_volume(source: str) -> bool:

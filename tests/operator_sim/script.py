@@ -43,6 +43,8 @@ def _preamble(run: Run) -> Iterator[str]:
     yield "# Run it on another machine, whose context is that swarm."
     if paths := [path for path in (*HOST_PATHS, READY_PATH) if path in texts]:
         yield f"# On every node: mkdir -p {' '.join(paths)}"
+    for tag in scenario.image_tags:
+        yield f"# On every node: docker tag busybox busybox:{tag}"
     yield 'cd "$(mktemp -d)" || exit'
     if any(one.entries for one in services):
         yield ': "${NODE:?set it to the address of a node}"'

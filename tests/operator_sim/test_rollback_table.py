@@ -4,7 +4,6 @@ A failing row prints its timeline.
 """
 
 from dataclasses import replace
-from itertools import product
 
 import pytest
 
@@ -12,6 +11,7 @@ from tests.operator_sim.oracle import access
 from tests.operator_sim.oracle.deployments import is_serving
 from tests.operator_sim.oracle.history import History
 from tests.operator_sim.oracle.rollbacks import unexplained_changes
+from tests.operator_sim.probation import edits, next_commands
 from tests.operator_sim.scenario import File, Scenario, Service, Step, with_versions
 from tests.operator_sim.simulated import simulate
 from tests.operator_sim.trace import timeline
@@ -27,56 +27,40 @@ GOOD = File((WEB, WORKER, OTHER))
 
 FLAWS = {"crash": 30, "late-crash": 120, "errors": 120}
 """Flaw -> the seconds after the last command at which the result must be final."""
-EDITS = {
-    "code": {},
-    "rename": {"name": "site", "renamed_from": "web"},
-    "port": {"port": 81},
-    "filters": {"strips_prefix": False, "is_restricted": False},
+IN_CI = {
+    "crash.rename.nothing",
+    "crash.filters.same-file",
+    "late-crash.port.update-config",
+    "late-crash.filters.stop-start",
+    "errors.code.restart",
+    "errors.code.other-service",
 }
 
 
-def release(web: Service, other: Service = OTHER) -> Step:
-    return Step("deploy", file=File((web, replace(WORKER, release=2), other)), wait_s=2)
-
-
-def next_commands(web: Service) -> dict[str, list[Step]]:
-    return {
-        "nothing": [],
-        "same-file": [release(web)],
-        "other-service": [release(web, replace(OTHER, release=2))],
-        "same-flaw": [release(replace(web, release=3))],
-        "update-config": [release(replace(web, order="start-first"))],
-        "scale": [Step("scale", name=web.name, number=2, wait_s=2)],
-        "restart": [Step("stack-restart", wait_s=2)],
-        "stop-start": [Step("stack-stop", wait_s=2), Step("stack-start", wait_s=2)],
-    }
-
-
 def rows():
-    for row in product(FLAWS, EDITS, next_commands(WEB)):
-        yield pytest.param(*row, id=".".join(row), marks=pytest.mark.long)
+    for flaw, wait_s in FLAWS.items():
+        for edit, web in edits(replace(WEB, release=2, flaw=flaw)).items():
+            release = Step("deploy", file=File((web, replace(WORKER, release=2), OTHER)), wait_s=2)
+            commands = {"nothing": []} | next_commands(release, web, OTHER)
+            for command, following in commands.items():
+                name = f"{flaw}.{edit}.{command}"
+                steps = (release, *following, Step("wait", wait_s=wait_s))
+                yield pytest.param(steps, id=name, marks=() if name in IN_CI else pytest.mark.long)
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("flaw", "edit", "command"), list(rows()))
-def test_a_failed_release_ends_with_the_last_good_file(flaw, edit, command):
-    web = replace(WEB, release=2, flaw=flaw, **EDITS[edit])
-    steps = (
-        Step("deploy", file=GOOD, wait_s=45),  # the verdict on errors needs earlier traffic
-        release(web),
-        *next_commands(web)[command],
-        Step("wait", wait_s=FLAWS[flaw]),
-        Step("plan", file=GOOD, wait_s=0),
-    )
-    run = simulate(with_versions(Scenario(steps, is_spread=False)))
+@pytest.mark.parametrize("steps", list(rows()))
+def test_a_failed_release_ends_with_the_last_good_file(steps):
+    first = Step("deploy", file=GOOD, wait_s=45)  # the verdict on errors needs earlier traffic
+    plan = Step("plan", file=GOOD, wait_s=0)
+    run = simulate(with_versions(Scenario((first, *steps, plan), is_spread=False)))
     print(*timeline(run), sep="\n")
     assert not run.crash
-    requested = {"other-service": {OTHER.name}, "scale": {web.name}}
-    found = list(problems(History(run), requested.get(command, set())))
+    found = list(problems(History(run)))
     assert not found, "; ".join(found)
 
 
-def problems(history: History, requested: set[str]):
+def problems(history: History):
     plan = history.run.results[-1]
     assert plan.command.exit_code in {0, 2}, plan.command.stderr
     if not is_serving(history, WEB.host, plan.started_s):
@@ -89,6 +73,6 @@ def problems(history: History, requested: set[str]):
         yield f"the history calls the good revision {good['outcome']}"
     if bad[-1]["outcome"] != "failed":
         yield f"the history calls the bad revision {bad[-1]['outcome']}"
-    for change in unexplained_changes(plan, history.periods[-1].before.file, requested):
+    for change in unexplained_changes(plan, history.periods[1:]):
         yield f"the plan has {change}"
     yield from map(str, access.violations(history))

@@ -10,6 +10,7 @@ from collections import Counter
 
 from tests.operator_sim.observations import Run
 from tests.operator_sim.oracle import (
+    access,
     commits,
     data,
     deployments,
@@ -18,6 +19,7 @@ from tests.operator_sim.oracle import (
     migrations,
     plans,
     protection,
+    rollbacks,
     serving,
     status,
     stops,
@@ -39,7 +41,7 @@ def check(run: Run, cases: Counter[str] | None = None) -> list[Violation]:
     history = History(run)
     promises = (
         data, deployments, protection, migrations, what_if, status, plans, stops, commits, serving,
-        fallback, health,
+        fallback, health, access, rollbacks,
     )  # fmt: skip
     found = (violation for promise in promises for violation in promise.violations(history))
     judged = [(one, history.excusing_code(one.excuse, one.at_s)) for one in found]

@@ -6,13 +6,16 @@ A deployment is judged only if no fault affects it, except that no fault may und
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+import math
+from collections.abc import Iterable, Iterator
 from dataclasses import replace
 
+from tests.operator_sim.observations import Task
 from tests.operator_sim.oracle.health import may_return
 from tests.operator_sim.oracle.history import (
     History,
     Period,
+    State,
     adds_writer,
     last_result,
     volume_row,
@@ -26,9 +29,12 @@ from tests.operator_sim.scenario import (
     STACK,
     File,
     Service,
+    is_volume,
 )
 
 NOT_HELD = "DirectClientsNotHeld PortsNotHeld TargetPortChanged StartExceedsHold StopsFirst"
+KEEPING_FLAWS = {"deploy", "scale", "stack-restart", "service-restart", "stack-stop", "stack-start"}
+"""After these commands, a bad release must still be rolled back."""
 STEADY_S = 3
 """A version is serving if every request of this long succeeded."""
 RETURN_S, LATE_RETURN_S = 40, 120
@@ -159,29 +165,64 @@ def _bad(history: History, period: Period, flawed: Service) -> Iterator[Violatio
     if period.step.action == "rollback" and not period.step.number:
         message = "the rollback chose a revision that had failed"
         yield Violation(2, "rollback-to-bad-version", period.started_s, message, facts, excuse)
-    return_s = LATE_RETURN_S if is_late and not command.exit_code else RETURN_S
-    if flaw == "rare-crash" or period.ended_s < command.ended_s + return_s:
+    if flaw == "rare-crash":
         return
     if flaw == "errors" and not is_serving(history, flawed.host, period.started_s):
         return  # there were no successful responses to replace
-    if (outcome := _outcome(period.last.history)) != "failed":
-        message = f"the history calls a deployment with the flaw {flaw} {outcome}"
-        yield Violation(2, "false-history", period.ended_s, message, facts | {outcome}, excuse)
-    yield from _mixed_release(history, period, flawed)
+    return_s = LATE_RETURN_S if is_late and not command.exit_code else RETURN_S
+    for last in _until_corrected(history, period, flawed):
+        if last.after.stopped or last.ended_s < last.command.ended_s + return_s:
+            continue
+        history.cases["judged: rollbacks after a further command"] += last is not period
+        if (outcome := _outcome(last.last.history)) != "failed":
+            message = f"the history calls a deployment with the flaw {flaw} {outcome}"
+            facts |= {outcome, last.step.action}
+            yield Violation(2, "false-history", last.ended_s, message, facts, excuse)
+        yield from _mixed_release(history, period, last, flawed)
+        yield from _old_code_on_new_schema(history, period, last)
+        yield from _previous_version_down(history, period, last, flawed)
+
+
+def _until_corrected(history: History, period: Period, flawed: Service) -> Iterator[Period]:
+    """Yield a bad deployment and the following commands, as long as they leave its flaw."""
+    yield period
+    for later in history.between(period.ended_s, math.inf):
+        state = later.after
+        if later.step.action not in KEEPING_FLAWS or later.step.stack != STACK:
+            return
+        if later.step.in_background or not history.is_undisturbed(later):
+            return
+        service = state.file.service(flawed.key)
+        if not service or state.flaw(service) != flawed.flaw:
+            return
+        if not history.can_run(state.file, state) or _served(state) != _served(period.after):
+            return
+        yield later
+
+
+def _served(state: State) -> set[tuple[str, tuple[str, ...]]]:
+    return {(one.name, one.entries) for one in state.file.active if state.replicas(one)}
+
+
+def _previous_version_down(
+    history: History, period: Period, last: Period, flawed: Service
+) -> Iterator[Violation]:
     removed = dict(_working_entries(history, period, period.before.file))
     for entry, service in (removed | dict(_working_entries(history, period, period.file))).items():
         successor = period.file.serving(entry)
         if (not successor or successor.replicas) and not is_serving(
-            history, entry, period.ended_s - 1
+            history, entry, last.ended_s - 1
         ):
-            requests = history.requests(entry, period.started_s, period.ended_s)
+            requests = history.requests(entry, last.started_s, last.ended_s)
             yield Violation(
                 2,
                 "previous-version-down",
-                min((one.sent_s for one in requests if one.error), default=period.ended_s),
+                min((one.sent_s for one in requests if one.error), default=last.ended_s),
                 f"after a bad deployment, no working version serves {entry}",
                 _circumstances(history, period, service)
-                | circumstances(flaw, flawed.role, entry_removed=successor is None),
+                | circumstances(
+                    flawed.flaw, flawed.role, last.step.action, entry_removed=successor is None
+                ),
                 Excuse(
                     tuple(f"{STACK}_{x.name}" for x in (service, removed.get(entry, service))),
                     "StaysDown HandoverWithoutFallback",
@@ -190,7 +231,9 @@ def _bad(history: History, period: Period, flawed: Service) -> Iterator[Violatio
             )
 
 
-def _mixed_release(history: History, period: Period, flawed: Service) -> Iterator[Violation]:
+def _mixed_release(
+    history: History, period: Period, last: Period, flawed: Service
+) -> Iterator[Violation]:
     """A server without data returns with the failed service, unless something was handed over."""
     before = [task for task in history.running(period.started_s) if task.stack == STACK]
     earlier = {one.name: one for one in map(history.service_of, before) if one}
@@ -204,15 +247,59 @@ def _mixed_release(history: History, period: Period, flawed: Service) -> Iterato
         or any(one.flaw for one in (*earlier.values(), *period.before.file.active))
     ):
         return
-    for task in history.running(period.ended_s - 1):
+    for task in history.running(last.ended_s - 1):
         new, old = history.service_of(task), earlier.get(task.service)
         if task.stack != STACK or not (new and old) or new.role != "server":
             continue
         has_data = any(not mount.read_only for mount in (*new.mounts, *old.mounts))
         is_needed = any(one.needs == new.name for one in period.file.active)
+        may_migrate = new.image_tag != old.image_tag and _data_of_others(period.file, new)
+        if may_migrate and not new.flaw:
+            continue
         if new.version != old.version and not (has_data or is_needed):
             message = f"{new.name} keeps its new version after the failure of {flawed.name}"
-            yield Violation(2, "mixed-release", period.ended_s, message)
+            yield Violation(2, "mixed-release", last.ended_s, message)
+
+
+def _data_of_others(file: File, service: Service) -> list[str]:
+    """Return the sources to which other servers write. Each of those may be a database."""
+    others = (one for one in file.active if one.role == "server" and one.key != service.key)
+    return [mount.source for one in others for mount in one.mounts if not mount.read_only]
+
+
+def _old_code_on_new_schema(history: History, period: Period, last: Period) -> Iterator[Violation]:
+    """A working server with a new image may have migrated a database, so it keeps that image."""
+    flawed = {one.name for one in last.after.file.active if one.flaw}
+    if any(one.role == "migration" and one.flaw for one in last.after.file.active):
+        return  # every server depends on it
+    for service in period.file.active:
+        if not flawed.isdisjoint((service.name, service.awaits)):
+            continue
+        if not any(map(is_volume, _data_of_others(period.file, service))):
+            continue
+        before, after = (
+            _image_tags(history, service, history.running(at_s))
+            for at_s in (period.started_s, last.ended_s - 1)
+        )
+        if not before or service.image_tag in before:
+            continue
+        answering = (
+            history.tasks[request.task_id]
+            for entry in service.entries
+            for request in history.requests(entry, period.started_s, period.ended_s)
+            if request.task_id
+        )
+        if service.image_tag not in _image_tags(history, service, answering):
+            continue
+        history.cases["judged: versions that may have migrated a database"] += 1
+        if after and after <= before:
+            message = f"{service.name} worked and may have migrated a database, but was rolled back"
+            yield Violation(2, "old-code-on-new-schema", last.ended_s, message)
+
+
+def _image_tags(history: History, service: Service, tasks: Iterable[Task]) -> set[int]:
+    own = (task for task in tasks if (task.stack, task.service) == (STACK, service.name))
+    return {history.service_of(task).image_tag for task in own}
 
 
 def _not_listening(service: Service) -> Excuse | None:
@@ -326,6 +413,8 @@ def _circumstances(history: History, period: Period, *services: Service) -> froz
         automatic_rollback=any(one.failure_action for one in services),
         renamed=any(old.name != new.name for old, new in pairs),
         port_changed=any(old.port != new.port for old, new in pairs),
+        opened_with_new_backend=any(_opens_new_backend(period, one) for one in services),
+        strip_prefix_dropped=any(old.strips_prefix and not new.strips_prefix for old, new in pairs),
         repeated=period.file == period.before.file,
         was_flawed=any(old.flaw for old, _ in pairs),
         was_paused=any(
@@ -336,6 +425,14 @@ def _circumstances(history: History, period: Period, *services: Service) -> froz
         rollback=period.step.action == "rollback",
         concurrent=history.overlaps_another(period),
     )
+
+
+def _opens_new_backend(period: Period, service: Service) -> bool:
+    """Return whether its route loses a restriction, and led to another service or port before."""
+    old = period.before.file and period.before.file.serving(service.host)
+    if not old or not old.is_restricted or service.is_restricted:
+        return False
+    return (old.name, old.port) != (service.name, service.port)
 
 
 def _has_moved(history: History, period: Period, service: Service) -> bool:

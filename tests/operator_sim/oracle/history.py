@@ -19,6 +19,8 @@ RECOVERY_S = 20
 """How long a swarm may take to recover from a fault."""
 PRINT_S = 0.1
 """How long a command takes to print its own findings."""
+PASSIVE = {"wait", "plan"}
+"""Steps that change nothing."""
 CHANGE = re.compile(r"^(created|updated|removed|unchanged) +(.+)$", re.MULTILINE)
 
 
@@ -53,7 +55,7 @@ class Period:
 
     result: StepResult
     last: StepResult
-    """The last of the following steps that only wait, or the step itself."""
+    """The last of the following steps that change nothing, or the step itself."""
     before: State
     after: State
     file: File | None
@@ -183,8 +185,8 @@ class History:
 
     def _late_findings(self, period: Period) -> Iterator[Line]:
         """If no command sees a failure, as in a probation or a poll, `status` has its finding."""
-        commit, is_late = period.result.commit, period.command.exit_code == 0
-        for status in self.run.statuses if commit or is_late else ():
+        is_late = period.command.exit_code == 0 or period.file is None
+        for status in self.run.statuses if period.result.commit or is_late else ():
             if period.started_s < status.started_s < period.ended_s:
                 causes = (one["cause"] for one in problems_of(status) or ())
                 yield from (
@@ -233,9 +235,9 @@ class History:
         results, state, revisions = self.run.results, State(), {}
         for index, result in enumerate(results):
             step, last = result.step, index
-            while last + 1 < len(results) and results[last + 1].step.action == "wait":
+            while last + 1 < len(results) and results[last + 1].step.action in PASSIVE:
                 last += 1
-            if step.action == "wait":
+            if step.action in PASSIVE:
                 continue
             file = step.file if step.stack == STACK and step.action == "deploy" else None
             if file and step.name:
@@ -270,7 +272,10 @@ class History:
                 stopped = (stopped & names) | (named if stopped >= names else named & stopped)
             state = replace(state, is_certain=is_certain, scaled={}, stopped=stopped)
             return replace(state, file=file, deployed=deployed)
-        if step.action == "stack-start":  # also if it fails; dependencies start too
+        if step.action in {
+            "stack-start",
+            "stack-restart",
+        }:  # also if it fails; dependencies start too
             return replace(
                 state, stopped=frozenset(), is_certain=state.is_certain and not command.exit_code
             )
@@ -348,7 +353,7 @@ def _after_command(state: State, step: Step, node: str) -> State:
 def findings_of(result: StepResult) -> list[Line]:
     """Return what a step has told its user. A commit's risks count only with an approval."""
     commit = result.commit
-    if result.command is None or result.step.action == "plan":
+    if result.command is None:
         return []
     if commit is None:
         return result.command.lines

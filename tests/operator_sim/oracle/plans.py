@@ -171,7 +171,7 @@ def _bystanders(history: History, period: Period) -> Iterator[Violation]:
         is_kubernetes = task.version == 0
         if task.ended_s >= period.ended_s or (task.stack == step.stack and not is_kubernetes):
             continue
-        if is_kubernetes and _is_named_by_removal(period, task):
+        if is_kubernetes and _is_named_by_command(period, task):
             continue
         if _shares_volume(history, task):  # it moves with that volume
             continue
@@ -194,11 +194,11 @@ def _shared_volume_removed(history: History, period: Period) -> Iterator[Violati
         yield Violation(5, "shared-volume-removed", period.started_s, message)
 
 
-def _is_named_by_removal(period: Period, task: Task) -> bool:
-    """`stack rm` may remove its whole namespace, if it says what else that contains."""
+def _is_named_by_command(period: Period, task: Task) -> bool:
+    """`stack rm` and `stack restart` cover their whole namespace, and must say what else it has."""
     lines = (line.text for line in period.command.lines if line.at_s < task.ended_s)
-    is_removal = period.step.action in {"remove", "remove-volumes"} and task.stack == STACK
-    return is_removal and any(task.service in line for line in lines)
+    covers_namespace = period.step.action in {"remove", "remove-volumes", "stack-restart"}
+    return covers_namespace and task.stack == STACK and any(task.service in line for line in lines)
 
 
 def _shared_host(history: History) -> Iterator[Violation]:

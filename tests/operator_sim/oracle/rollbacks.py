@@ -3,29 +3,87 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Iterator
 
 from tests.operator_sim.observations import StepResult, rollback_summary
-from tests.operator_sim.oracle.plans import PLANNED
-from tests.operator_sim.oracle.violation import mentions
+from tests.operator_sim.oracle.deployments import KEEPING_FLAWS
+from tests.operator_sim.oracle.history import History, Period, was_applied
+from tests.operator_sim.oracle.violation import Violation, circumstances, mentions
 from tests.operator_sim.scenario import STACK, File
 
 RESTORED = re.compile(r"the previous version of [^;]*")
+WITH_REASON = re.compile(r"(\w+) \(")
+"""A service that keeps its new spec for a reason, although an old task may still serve."""
+PLANNED = re.compile(r"^([-+~]) (.+) (\S+)((?:\n .*)*)", re.MULTILINE)
+"""The sign, kind and name of a change, and the lines with its fields."""
 
 
-def unexplained_changes(plan: StepResult, failed: File, requested: set[str]) -> list[str]:
+def violations(history: History) -> Iterator[Violation]:
+    for plan in history.run.results:
+        if plan.step.action != "plan":
+            continue
+        if not (since := _since_last_good(history, plan)):
+            history.cases["not judged: plans after a bad release"] += 1
+            continue
+        history.cases["judged: plans after a rollback"] += 1
+        if changes := unexplained_changes(plan, since):
+            message = f"the rollback has not restored or named {', '.join(changes)}"
+            facts = circumstances(*(one.step.action for one in since))
+            yield Violation(2, "incomplete-rollback", plan.started_s, message, facts)
+
+
+def _since_last_good(history: History, plan: StepResult) -> list[Period]:
+    """Return the steps since the plan's file succeeded, if they are a failed release, or []."""
+    if not plan.history or not rollback_summary(plan.history[-1]):
+        return []
+    since: list[Period] = []
+    for period in reversed(history.between(0, plan.started_s)):
+        if period.step.stack != STACK:
+            continue
+        if period.step.action not in KEEPING_FLAWS or not history.is_undisturbed(period):
+            return []
+        if period.file and not was_applied(period.command):
+            continue
+        if period.file and _may_pass_probation(period):
+            return []
+        if period.file and not any(map(period.after.flaw, period.file.active)):
+            return since if period.file == plan.step.file and not period.command.exit_code else []
+        since.insert(0, period)
+    return []
+
+
+def _may_pass_probation(period: Period) -> bool:
+    """The guarantees list these flaws as limits. Such a release can become the last good one."""
+    flaws = {period.after.flaw(one) for one in period.file.active}
+    return period.command.exit_code == 0 and not flaws.isdisjoint(("rare-crash", "wrong-port"))
+
+
+def unexplained_changes(plan: StepResult, since: list[Period]) -> list[str]:
     """Return the changes in the plan of the last good file that the rollback has not announced.
 
-    A service that its summary calls restored explains nothing. `requested` has the names of the
-    services that later commands have changed.
+    `since` has the steps after that file's deployment. A service that the rollback's summary calls
+    restored explains nothing.
     """
-    kept = RESTORED.sub("", rollback_summary(plan.history[-1]))
-    explained = {f"service {STACK}_{name}" for name in requested}
-    for service in failed.active:
-        predecessor = plan.step.file.serving(service.host)
-        if predecessor and mentions(kept, f"{STACK}_{service.name}"):
-            explained.add(f"route {STACK}_{predecessor.name}")  # named after its backend
-    return [
-        f"{sign} {change}"
-        for sign, change in PLANNED.findall(plan.command.stdout)
-        if change not in explained and not mentions(kept, change.split()[-1])
-    ]
+    good = plan.step.file
+    failed = [period.file for period in since if period.file]
+    revisions = {period.revision for period in since} | {plan.history[-1]["number"]}
+    summaries = "; ".join(rollback_summary(x) for x in plan.history if x["number"] in revisions)
+    kept = " ".join((RESTORED.sub("", summaries), *WITH_REASON.findall(summaries)))
+    routes = set(_routes_that_stay(good, failed, kept))
+    unexplained = []
+    for sign, kind, name, fields in PLANNED.findall(plan.command.stdout):
+        if mentions(kept, name) or (kind == "route" and name in routes):
+            continue
+        if re.fullmatch(r"\s*replicated\.replicas: .*", fields):
+            continue  # replica counts stay as deployed or scaled
+        unexplained.append(f"{sign} {kind} {name}")
+    return unexplained
+
+
+def _routes_that_stay(good: File, failed: list[File], kept: str) -> Iterator[str]:
+    """A route stays with a backend that stays, and keeps a restriction that was added to it."""
+    for service in (one for file in failed for one in file.active):
+        if predecessor := good.serving(service.host):
+            adds_restriction = service.is_restricted and not predecessor.is_restricted
+            if adds_restriction or mentions(kept, f"{STACK}_{service.name}"):
+                yield f"{STACK}_{predecessor.name}"
