@@ -276,9 +276,11 @@ class _Deadline:
     def at(self) -> float:
         return self._started_at + self.timeout_s
 
-    def extend(self, tasks: Iterable[Task]) -> None:
-        for task in tasks if self._is_default else ():
-            allowed_s = task.status.check_time_s + task.migration_time_s
+    def extend(self, cache: ObjectCache) -> None:
+        for task in cache.tasks.values() if self._is_default else ():
+            allowed_s = task.status.check_time_s
+            if task.migration_time_s and (service := cache.services.get(task.service_id)):
+                allowed_s += service.spec.update.progress_deadline_s or task.migration_time_s
             is_starting = task.status.state == TASK_STATE_STARTING or task.status.may_be_migrating
             if not is_starting or not allowed_s:
                 continue
@@ -447,7 +449,7 @@ async def _watch_progress(
         cache.take(batch)
         if not target.caught_up(cache):
             continue
-        deadline.extend(cache.tasks.values())
+        deadline.extend(cache)
         target.read_outcome(cache.tables["stack_revisions"].values(), is_optional=True)
         if target.is_replaced(cache) and not target.stored.rollback.is_running:
             return

@@ -181,18 +181,18 @@ async def test_when_a_version_fails_that_never_works(scene, web, options, took_s
 
 @pytest.mark.long
 @pytest.mark.parametrize("keys", [{}, NO_CHECK])
-@pytest.mark.parametrize("after_s", [30, 70], ids=["awaited", "overdue"])
+@pytest.mark.parametrize(("after_s", "takes_s"), [(30, 800), (70, 150)], ids=["awaited", "overdue"])
 @simulated
-async def test_deploying_again_with_more_time_does_not_restart_it(scene, keys, after_s):
+async def test_deploying_again_with_more_time_does_not_restart_it(scene, keys, after_s, takes_s):
     await scene.deploy(db=DB, web=service(**keys))
     web = service(
-        "web:2", migrates(150), deploy={"update_config": {"order": "start-first"}}, **keys
+        "web:2", migrates(takes_s), deploy={"update_config": {"order": "start-first"}}, **keys
     )
     await begin(scene, with_deadline(web, "60s"), rollback_on_failure=False)
     await scene.run_for(5)
     task_id = newest_task(scene).id
     await scene.run_for(after_s)
-    await scene.client.wait_done(await begin(scene, with_deadline(web, "5m")))
+    await scene.client.wait_done(await begin(scene, with_deadline(web, "20m")))
     await scene.run_for(5)
     assert scene.runs() == {(task_id, 1)}
 
