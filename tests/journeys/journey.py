@@ -45,6 +45,8 @@ Edit = tuple[str, str, str]
 
 ROUTE: Edit = ("compose.yaml", "  nginx:\n", f"  nginx:\n    x-swarmpy: {{ingress: {SITE_NAME}}}\n")
 """With this edit, SwarmPy's client uses the ingress instead of the published port."""
+WEB_ROUTE: Edit = ("compose.yaml", "  web:\n", f"  web:\n    x-swarmpy: {{ingress: {SITE_NAME}}}\n")
+"""The same for an application without nginx."""
 
 
 class Promise(Flag):
@@ -104,7 +106,7 @@ def create_sites(journey: Journey, directory: Path) -> Iterator[dict[Site, Outco
         created = hosts.create(count + (journey.compose is not None))
         for host in created:
             stack.callback(host.power_off)  # faster than an orderly stop
-        port = INGRESS_PORT if ROUTE in journey.edits else PUBLISHED_PORT
+        port = INGRESS_PORT if {ROUTE, WEB_ROUTE}.intersection(journey.edits) else PUBLISHED_PORT
         client = _client(application, created[0], port, journey.swarmpy)
         swarm = SwarmSite(
             created[:count], directory / "swarmpy", client, journey.other_nodes, application.project

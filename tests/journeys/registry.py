@@ -49,6 +49,15 @@ class Registry:
         self._link(f"{repository}/_manifests/revisions/{digest}", digest)
         self._link(f"{repository}/_manifests/tags/{tag}/current", digest)
 
+    def add_variant(self, name: str, new_tag: str) -> None:
+        """Store an image again with another label, which gives it another digest."""
+        repository, tag = name.split(":")
+        link = self._root / "repositories" / repository / "_manifests/tags" / tag / "current/link"
+        manifest = json.loads(self._blob(link.read_text()).read_text())
+        config = json.loads(self._blob(manifest["config"]["digest"]).read_text())["config"]
+        config["Labels"] = {"version": new_tag}
+        self.add_image(f"{repository}:{new_tag}", manifest["layers"], config)
+
     def include(self, other: Registry) -> None:
         """Add another registry's images. A later push to this one does not change the other."""
 
@@ -75,7 +84,7 @@ class Registry:
     def _store_upload(self, kind: str) -> Descriptor:
         with self._upload.open("rb") as file:
             checksum = hashlib.file_digest(file, "sha256").hexdigest()
-        blob = self._root / "blobs/sha256" / checksum[:2] / checksum / "data"
+        blob = self._blob(checksum)
         blob.parent.mkdir(parents=True, exist_ok=True)
         self._upload.rename(blob)
         return {
@@ -83,6 +92,10 @@ class Registry:
             "digest": f"sha256:{checksum}",
             "size": blob.stat().st_size,
         }
+
+    def _blob(self, digest: str) -> Path:
+        checksum = digest.removeprefix("sha256:")
+        return self._root / "blobs/sha256" / checksum[:2] / checksum / "data"
 
     def _link(self, path: str, digest: str) -> None:
         directory = self._root / "repositories" / path.replace(":", "/")

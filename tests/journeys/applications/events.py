@@ -18,13 +18,15 @@ Event = Callable[[Site], None]
 TABLES = {f"imported_{number}" for number in range(1, 11)}
 REPLACE_AFTER_S = 120
 REPLACE_WITH_DATA_AFTER_S = 600
+BASELINE_S = 60
+"""Enough traffic for a verdict on the next release's responses."""
 
 
-def release(*edits: Edit) -> Event:
+def release(*edits: Edit, code: int = 0) -> Event:
     def event(site: Site) -> None:
         for edit in edits:
             site.edit(*edit)
-        site.deploy()
+        site.deploy(code=code)
 
     return event
 
@@ -57,6 +59,18 @@ def crash_with_long_recovery(script: str) -> Event:
         _wait_for_health(site, "db", "unhealthy")
         with _without_restart(site, "db"):
             _wait_for_health(site, "db", "healthy")
+
+    return event
+
+
+def release_that_migrates(duration_s: float, *edits: Edit) -> Event:
+    def event(site: Site) -> None:
+        time.sleep(BASELINE_S)
+        release(*edits)(site)
+        ends_s = time.monotonic() + duration_s
+        site.expect_status("MayBeMigrating")
+        with _without_restart(site, "web"):
+            time.sleep(max(0, ends_s - time.monotonic()))
 
     return event
 

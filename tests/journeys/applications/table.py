@@ -8,7 +8,7 @@ from tests.journeys.applications import events
 from tests.journeys.applications.clients import BUSYBOX, RABBITMQ, SYNAPSE, WORDPRESS
 from tests.journeys.applications.images import SYNAPSE_RELEASES
 from tests.journeys.events import crash
-from tests.journeys.journey import Edit, Journey, Promise
+from tests.journeys.journey import WEB_ROUTE, Edit, Journey, Promise
 from tests.journeys.judge import Availability, Outcome
 
 DOWN = Outcome(Availability.DOWN, has_worker=False)
@@ -22,6 +22,34 @@ NEXT_RELEASE: Edit = (FILE, "RELEASE: 1", "RELEASE: 2")
 MISSING_CURL: Edit = (FILE, "wget, -qO-", "curl, -fsS")
 MISSING_WGET: Edit = (FILE, "curl, -fsS", "wget, -qO-")
 
+NEXT_IMAGE: Edit = (FILE, "    ports:\n", "    image: localhost:5000/busybox:2\n    ports:\n")
+BROKEN_WORKER: Edit = (FILE, "sleep 99999", "sleep invalid")
+NO_WEB_CHECK: Edit = (FILE, '[CMD, wget, -qO-, "http://127.0.0.1/"]', "[NONE]")
+
+SCHEMA: list[Edit] = [
+    ("db.sh", "set -e\n", 'set -e\n[ -z "$PATH_INFO" ] || touch "/data$PATH_INFO"\n'),
+    ("db-start.sh", "exec httpd", "ln -sf /data /www/\nexec httpd"),
+    ("web.sh", "if orders", 'if ! wget -q --spider "http://db/data/v$((RELEASE + 1))" && orders'),
+]
+"""The database stores the versions of its schema, and the web server refuses a newer one."""
+MIGRATES_SCHEMA: Edit = (
+    FILE,
+    "httpd -f -h /www",
+    "sh -ec 'wget -qO- http://db/cgi-bin/index.cgi/v2; exec httpd -f -h /www'",
+)
+
+MIGRATION_S = 100
+OWN_PROXY: Edit = (
+    "web.sh",
+    "if orders",
+    "if [ -e /migrating ]; then\n    printf 'Status: 502 Bad Gateway\\r\\n\\r\\n'\nelif orders",
+)
+MIGRATES_SLOWLY: Edit = (
+    FILE,
+    "httpd -f -h /www",
+    f"sh -c 'touch /migrating; httpd -f -h /www & sleep {MIGRATION_S}; rm /migrating; wait'",
+)
+
 SLOW_WAL_ARCHIVE = """
 cd "$PGDATA"
 echo "restore_command = 'sleep 10; false'" >>postgresql.conf
@@ -34,6 +62,19 @@ touch recovery.signal
 def replace_unhealthy_after(seconds: int) -> Edit:
     """Only the small forms may shorten the wait."""
     return FILE, "&base\n", f"&base\n  x-swarmpy: {{replace_unhealthy: {seconds}s}}\n"
+
+
+def worker(image: str) -> Edit:
+    """Add a service that starts after the web server."""
+    service = f"""
+  worker:
+    image: localhost:5000/{image}
+    entrypoint: sleep 99999
+    init: true
+    restart: always
+    depends_on: [web]
+"""
+    return FILE, "\nvolumes:\n", f"{service}\nvolumes:\n"
 
 
 JOURNEYS = [
@@ -153,6 +194,25 @@ JOURNEYS = [
         cause="Unhealthy",
         first_deployment=events.deploy_with_wrong_check,
         edits=[MISSING_CURL],
+    ),
+    Journey(
+        "busybox-migration-beside-failing-worker",
+        events.release(NEXT_RELEASE, NEXT_IMAGE, MIGRATES_SCHEMA, BROKEN_WORKER, code=4),
+        Promise.DEPLOYMENTS | Promise.SERVING,
+        application=BUSYBOX,
+        swarmpy=replace(RECOVERS, release=2),
+        compose=replace(RECOVERS, release=2),
+        cause="shop_worker",
+        edits=[*SCHEMA, NO_WEB_CHECK, worker("busybox")],
+    ),
+    Journey(
+        "busybox-502-during-migration",
+        events.release_that_migrates(MIGRATION_S, NEXT_RELEASE, NEXT_IMAGE, MIGRATES_SLOWLY),
+        Promise.DEPLOYMENTS | Promise.STATUS,
+        application=BUSYBOX,
+        swarmpy=replace(RECOVERS, release=2),
+        compose=replace(RECOVERS, release=2),
+        edits=[WEB_ROUTE, OWN_PROXY, NO_WEB_CHECK],
     ),
     Journey(
         "busybox-full-disk",

@@ -23,6 +23,7 @@ def test_application(journey, tmp_path, monkeypatch):
     registry = Registry(tmp_path / "registry")
     if journey.application is BUSYBOX:
         images.add_busybox(registry)
+        registry.add_variant("busybox:latest", "2")
     elif images.CACHE.exists():
         registry.include(Registry(images.CACHE))
     else:
