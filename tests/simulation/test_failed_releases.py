@@ -2,6 +2,7 @@
 
 import pytest
 
+from swarmpy.core.stack.rollback.services import RECENT_MS, Rollback
 from swarmpy.errors import Unhealthy
 from swarmpy.pb.specs_pb2 import StackSpec
 from swarmpy.pb.types_pb2 import PUBLISH_MODE_ROUTED, RESTART_CONDITION_NONE
@@ -304,3 +305,22 @@ async def test_a_refused_write_does_not_prevent_the_return_of_the_services(clien
     await swarm.run_for(20)
     assert serving(swarm) + cron_jobs(swarm) == ["web:1", "report:2"]
     assert "still as deployed: the cron jobs shop_report" in await summary(client)
+
+
+@pytest.mark.long
+@simulated
+async def test_an_upgrade_does_not_resume_an_old_rollback(client, swarm):
+    await release(client, shop(app(1)))
+    await fail(client, shop(app(2), worker(1, life_s=0.1)))
+    newest = (await client.stack_revisions("shop"))[-1]
+    with pytest.MonkeyPatch.context() as old_release:
+        old_release.setattr(Rollback, "begin", lambda _: False)
+        async with swarm.stores()["m1"].update() as tx:
+            with tx.stack_revisions.edit(newest.id) as revision:
+                revision.rollback.ClearField("restored")
+        await swarm.run_for(RECENT_MS / 1000 + 1)
+    before = await client.stack_revisions("shop")
+    await swarm.stop("m1")
+    swarm.restart("m1")
+    await swarm.run_for(20)
+    assert await client.stack_revisions("shop") == before

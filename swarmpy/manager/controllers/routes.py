@@ -17,6 +17,11 @@ from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
 from swarmpy.store.watch import RowChange
 
+_RESTRICTED = (
+    "an earlier version may answer, so its access restrictions apply; "
+    "to lift them, deploy that version without them"
+)
+
 
 class RouteController(Controller):
     """One key per route."""
@@ -83,4 +88,11 @@ class RestrictionController(Controller):
             return NO_ACTION
         if has_restrictions(view.stack_revisions.by("stack_id", key)):
             self._followed.add(key)
-        return Decision(tuple(restriction_changes(Transaction(view), key)))
+        changes = restriction_changes(Transaction(view), key)
+        restricted = (view.routes.get(one.route_id) for one in changes if one.parts)
+        events = (
+            route_event(route, "RestrictionRestored", _RESTRICTED, warning=True)
+            for route in restricted
+            if not route.restricted_parts
+        )
+        return Decision((*changes, *events))

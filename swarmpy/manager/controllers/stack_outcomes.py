@@ -89,7 +89,7 @@ class StackOutcomeController(OpenKeyController):
             self._attempts.pop(key, None)
         if not stored:
             return NO_ACTION
-        revisions = list(_with_revocations(view, stored))
+        revisions = list(_with_revocations(view, stored, now_ms))
         actions: list[Action] = []
         requeue_at_ms = None
         if is_open(revisions[-1]):
@@ -97,7 +97,7 @@ class StackOutcomeController(OpenKeyController):
             self._keep_open(view, key, state.services.values(), now_ms)
             found = evaluate_outcome(revisions[-1], state, now_ms)
             requeue_at_ms = found.requeue_at_ms
-            newest = revisions[-1] = _with_outcome(revisions[-1], found)
+            newest = revisions[-1] = _with_outcome(revisions[-1], found, now_ms)
             if newest.outcome == REVISION_OUTCOME_FAILED and newest.HasField("rollback"):
                 actions = self._roll_back(view, revisions, state, now_ms)
             elif newest.outcome == REVISION_OUTCOME_SUCCEEDED and newest.rollback.restored:
@@ -143,7 +143,9 @@ class StackOutcomeController(OpenKeyController):
         return actions
 
 
-def _with_revocations(view: View, revisions: list[StackRevision]) -> Iterator[StackRevision]:
+def _with_revocations(
+    view: View, revisions: list[StackRevision], now_ms: int
+) -> Iterator[StackRevision]:
     """Yield each revision, or a copy if its outcome has changed since it was closed."""
     stack_id = revisions[-1].stack_id
     verdicts = verdicts_of(view, stack_id)
@@ -153,12 +155,14 @@ def _with_revocations(view: View, revisions: list[StackRevision]) -> Iterator[St
         if row.outcome == REVISION_OUTCOME_IN_PROGRESS and row is not revisions[-1]:
             # A leader of an older release adds revisions without closing the previous one.
             found = Assessment(REVISION_OUTCOME_SUPERSEDED)
-        yield row if found is None else _with_outcome(row, found)
+        yield row if found is None else _with_outcome(row, found, now_ms)
 
 
-def _with_outcome(revision: StackRevision, found: Assessment) -> StackRevision:
+def _with_outcome(revision: StackRevision, found: Assessment, now_ms: int) -> StackRevision:
     copy = deepcopy(revision)
     set_outcome(copy, SetRevisionOutcome(copy.id, found.outcome, found.message, found.failure))
+    if copy.outcome != revision.outcome:
+        copy.updated_at_ms = now_ms
     return copy
 
 

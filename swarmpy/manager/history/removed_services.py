@@ -84,9 +84,9 @@ def retirement_of(view: View, target: RollbackTarget, old: ServiceSpec) -> Retir
         if row is None or phase(row).is_leaving:
             raise InUse(f"{spec.name} took over from {old.name}, and has been removed")
         state.successors[row.id] = row.spec_version
-        state.stopped = True
         if row.spec.update.failure_action != FAILURE_ACTION_ROLLBACK:
             state.replaced |= bool(shared_source(state.claims, written_keys(spec.task, find)))
+    state.stopped = bool(state.successors)
     for row in view.services:
         if row.id in state.successors or row.cron_job_id or not is_user(row.spec):
             continue

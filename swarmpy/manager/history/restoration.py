@@ -16,7 +16,7 @@ from swarmpy.core.container.images import images_of
 from swarmpy.core.model.file_versions import config_references, secret_references
 from swarmpy.core.model.service import is_job, phase, runs_to_completion
 from swarmpy.core.routes.hosts.host_claims import covering_patterns, patterns_of
-from swarmpy.core.stack.rollback.target import RollbackTarget, rollback_spec
+from swarmpy.core.stack.rollback.target import NO_SERVICE, RollbackTarget, rollback_spec
 from swarmpy.core.stack.route_succession import match_set, remainder
 from swarmpy.core.storage.model import written_keys
 from swarmpy.core.storage.writers import shared_source
@@ -107,11 +107,10 @@ class Restorer:
             report.only_failed |= bool(entry and entry.was_healthy) or old.name in needed
         restoration = self._new(Part.REMOVED_SERVICES)
         obstacle = self._add_services(restoration, missing) if missing else ""
-        for source in {x.number: x for x in map(target.source_of, ("", *names))}.values():
-            for network in source.spec.networks:
-                if not self._view.networks.by("name", network.name):
-                    known = [one.name for one in restoration.spec.networks]
-                    restoration.spec.networks.extend([] if network.name in known else [network])
+        sources = map(target.source_of, (NO_SERVICE, *sorted(names)))
+        networks = {one.name: one for source in sources for one in source.spec.networks}
+        deleted = (one for one in networks.values() if not self._view.networks.by("name", one.name))
+        restoration.spec.networks.extend(deleted)
         if restoration.spec.services or restoration.spec.networks:
             if (attempt := self._attempt(restoration)) is None:
                 return restoration

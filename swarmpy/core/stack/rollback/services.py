@@ -52,7 +52,7 @@ from swarmpy.core.storage.model import writes_data, written_keys
 from swarmpy.core.storage.writers import shared_source
 from swarmpy.core.update.migrations import accepts_connections
 from swarmpy.core.update.progress import DEFAULT_MONITOR_MS
-from swarmpy.core.update.verdict import has_failed_probation, revoked
+from swarmpy.core.update.verdict import PROBATION_MS, has_failed_probation, revoked
 from swarmpy.pb.objects_pb2 import (
     FAILURE_KIND_PAUSED,
     REVISION_OUTCOME_FAILED,
@@ -72,6 +72,8 @@ from swarmpy.pb.objects_pb2 import (
 from swarmpy.pb.specs_pb2 import ServiceSpec
 from swarmpy.pb.types_pb2 import FAILURE_ACTION_ROLLBACK, TASK_STATE_SHUTDOWN
 
+RECENT_MS = 3 * PROBATION_MS
+"""For this long after a failure, a further failure can extend its rollback."""
 _FAILED_TOO = "the previous version has failed too"
 
 
@@ -103,7 +105,7 @@ class Rollback:
     def begin(self) -> bool:
         """Return whether a rollback has to start, continue or start again."""
         status = self._status
-        earlier = self._target.earlier_changes()
+        earlier = self._target.earlier_changes() if self._is_recent() else []
         has_new_failure = any(self._has_failed(*x) for x in active_services(earlier, self._state))
         if has_rolled_back(self._revision):
             is_due = any(self._has_failed_since(*one) for one in self._changed)
@@ -116,6 +118,10 @@ class Rollback:
         status.summary = ""
         self._changed = active_services(status.services, self._state)
         return True
+
+    def _is_recent(self) -> bool:
+        """A stack that failed long ago, for example before an upgrade, is left to its users."""
+        return self._now_ms < max(row.updated_at_ms for row in self._target.undone) + RECENT_MS
 
     def steps(self) -> list[Action]:
         actions: list[Action] = []
@@ -174,7 +180,7 @@ class Rollback:
     def _has_failed_since(self, entry: ChangedService, service: Service) -> bool:
         """Return whether a service has a failure that the finished rollback has not handled."""
         if self._is_failed_addition(entry, service):
-            return entry.name not in self._status.restored
+            return self._is_recent() and entry.name not in self._status.restored
         return any(self._after_failed_return(entry, service))
 
     def _unchanged(self) -> Iterator[str]:
@@ -453,7 +459,7 @@ class Rollback:
                 yield from self._restore(service, number, _FAILED_TOO)
             return
         restored = self._stored(service, service.spec_version)
-        original = self._target.version_on_probation(restored)
+        original = self._target.version_on_probation(restored) if self._is_recent() else None
         # The original got past its start, so a failure to start has another cause.
         verdict = restored.verdict
         is_late = has_failed_probation(verdict) or verdict.crashed_after_ms >= DEFAULT_MONITOR_MS

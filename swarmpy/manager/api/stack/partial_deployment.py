@@ -35,7 +35,13 @@ from swarmpy.manager.queries.volumes import volume_finder
 from swarmpy.manager.storage.preview import Preview
 from swarmpy.pb.control_pb2 import DeployStackRequest, SetStoppedRequest, StackChange
 from swarmpy.pb.findings_pb2 import Finding
-from swarmpy.pb.objects_pb2 import REVISION_OUTCOME_FAILED, Service, StackRevision, Volume
+from swarmpy.pb.objects_pb2 import (
+    REVISION_OUTCOME_FAILED,
+    REVISION_OUTCOME_IN_PROGRESS,
+    Service,
+    StackRevision,
+    Volume,
+)
 from swarmpy.pb.specs_pb2 import DEPENDENCY_CONDITION_COMPLETED, StackSpec
 from swarmpy.pb.types_pb2 import PULL_POLICY_NEVER
 from swarmpy.rpc.call_warnings import warn
@@ -67,7 +73,8 @@ def whole_stack(view: View, part: StackSpec) -> StackSpec:
     """
     last = _last_revision(view, part.name)
     base = restore_stack_spec(last, view.configs.find, view.secrets.find)
-    if last.rollback.restored:
+    is_restricted = any(row.restricted_parts for row in view.routes.by("stack_id", last.stack_id))
+    if last.rollback.restored or (is_restricted and last.outcome != REVISION_OUTCOME_IN_PROGRESS):
         _apply_rollback(view, last, base)
     existing = {x.spec.name: x for x in workloads_in(view, last.stack_id) if not x.removing}
     for table in (base.services, base.cron_jobs):
@@ -84,7 +91,7 @@ def whole_stack(view: View, part: StackSpec) -> StackSpec:
 
 
 def _apply_rollback(view: View, last: StackRevision, spec: StackSpec) -> None:
-    """Give the spec of a revision the cron jobs and the routes that its rollback has left."""
+    """Give the spec of a revision the cron jobs and the routes that a rollback has left."""
     running = rollback_spec(last, revisions_of(view, last.stack_id))
     del spec.cron_jobs[:], spec.routes[:]
     spec.cron_jobs.extend(running.cron_jobs)
