@@ -143,6 +143,16 @@ JOURNEYS = [
         compose=replace(RECOVERS, release=2),
     ),
     Journey(
+        "synapse-upgrade-beside-failing-worker",
+        events.release((FILE, *SYNAPSE_RELEASES), BROKEN_WORKER, code=4),
+        Promise.DEPLOYMENTS | Promise.SERVING,
+        application=SYNAPSE,
+        swarmpy=replace(RECOVERS, release=2),
+        compose=replace(RECOVERS, release=2),
+        cause="shop_worker",
+        edits=[worker("postgres:15")],
+    ),
+    Journey(
         "rabbitmq-crash",
         crash("broker"),
         Promise.SERVING | Promise.DATA,
