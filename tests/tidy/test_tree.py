@@ -114,6 +114,7 @@ RAW_FIELDS = {
         "dashboard/pages/editor.py",  # it shows a forecast
         "manager/api/stack/deferred_removal.py",
         "manager/api/workloads/stop.py",
+        "manager/history/removed_services.py",  # it writes a new retirement
     ),
     "rules_of": (
         r'HasField\("(pod|docker)"\)',
