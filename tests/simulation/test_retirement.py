@@ -344,3 +344,13 @@ def test_a_port_and_a_route_stay_if_the_service_that_took_them_is_rolled_back():
     assert run.results[1].command.exit_code == 4
     for entry in WEB.entries:
         assert answers(run, entry, run.results[1].started_s) == {"web v1"}
+
+
+def test_a_service_is_not_rolled_back_to_a_port_that_a_new_service_has_taken():
+    web = replace(WEB, host="")
+    release = deploy(
+        replace(web, published=0), replace(web, name="green"), Service("worker", flaw="early-crash")
+    )
+    run = operate(deploy(web, Service("worker")), release)
+    assert f"shop_web (shop_green uses port {web.published})" in run.results[1].command.stderr
+    assert [task.version for task in run.tasks if task.service == "web"] == [1, 2]
