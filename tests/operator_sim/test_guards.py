@@ -1,5 +1,7 @@
 """The operator finds faults that it was not told of: disabling a safeguard makes a seed fail."""
 
+from dataclasses import replace
+
 import pytest
 
 from swarmpy.agent.offline.files import AssignmentFiles
@@ -7,7 +9,7 @@ from swarmpy.agent.tasks import task_step
 from swarmpy.core.container import offline_start
 from swarmpy.core.health import decision as health_decision
 from swarmpy.core.orchestrator import replacement
-from swarmpy.core.stack.rollback import Rollback
+from swarmpy.core.stack.rollback.services import Rollback
 from swarmpy.core.status import service as service_status
 from swarmpy.core.storage import affinity, anonymous, host_paths, notes
 from swarmpy.core.storage.leases import decision
@@ -115,6 +117,26 @@ def test_stopping_an_unhealthy_task_at_once_is_a_violation(settings, next_step, 
     scenario = with_versions(Scenario((Step("deploy", file=File((web,))), next_step)))
     assert check(simulate(scenario)) == []
     monkeypatch.setattr(*STOP_AT_ONCE)
+    assert kind in {violation.kind for violation in check(simulate(scenario))}
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("safeguard", "kind"),
+    [
+        ("core.stack.rollback.services._is_working_server", "old-code-on-new-schema"),
+        ("manager.history.restrictions.has_restrictions", "access-widened"),
+    ],
+)
+def test_a_release_with_a_failing_worker_needs_its_safeguards(safeguard, kind, monkeypatch):
+    db = Service("db", mounts=(Mount("/mnt/data", "data"),))
+    web = Service("web", has_health_check=True, host="web.example", order="start-first")
+    good = File((db, replace(web, is_restricted=True), Service("worker")))
+    bad = File((db, replace(web, image_tag=2), Service("worker", flaw="early-crash")))
+    steps = (Step("deploy", file=good), Step("deploy", file=bad, wait_s=45))
+    scenario = with_versions(Scenario(steps))
+    assert check(simulate(scenario)) == []
+    monkeypatch.setattr(f"swarmpy.{safeguard}", lambda _: False)
     assert kind in {violation.kind for violation in check(simulate(scenario))}
 
 

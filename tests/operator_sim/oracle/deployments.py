@@ -9,9 +9,10 @@ from __future__ import annotations
 import math
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
+from itertools import pairwise
 
 from tests.operator_sim.observations import Task
-from tests.operator_sim.oracle.health import may_return
+from tests.operator_sim.oracle.health import has_data, may_return
 from tests.operator_sim.oracle.history import (
     History,
     Period,
@@ -200,6 +201,18 @@ def _until_corrected(history: History, period: Period, flawed: Service) -> Itera
         yield later
 
 
+def has_second_flaw_on_data(periods: list[Period]) -> bool:
+    """Return whether a flawed version with data was replaced by another during its probation."""
+    for first, second in pairwise(periods):
+        if first.command.exit_code or _outcome(first.last.history) != "succeeded":
+            continue
+        for old in first.after.file.active:
+            new = second.after.file.service(old.key)
+            if new and new.version != old.version and old.flaw and new.flaw and has_data(old):
+                return True
+    return False
+
+
 def _served(state: State) -> set[tuple[str, tuple[str, ...]]]:
     return {(one.name, one.entries) for one in state.file.active if state.replicas(one)}
 
@@ -221,7 +234,11 @@ def _previous_version_down(
                 f"after a bad deployment, no working version serves {entry}",
                 _circumstances(history, period, service)
                 | circumstances(
-                    flawed.flaw, flawed.role, last.step.action, entry_removed=successor is None
+                    flawed.flaw,
+                    flawed.role,
+                    last.step.action,
+                    entry_removed=successor is None,
+                    second_flaw_on_data=has_second_flaw_on_data([period, last]),
                 ),
                 Excuse(
                     tuple(f"{STACK}_{x.name}" for x in (service, removed.get(entry, service))),

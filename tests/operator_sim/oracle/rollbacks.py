@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterator
 
 from tests.operator_sim.observations import StepResult, rollback_summary
-from tests.operator_sim.oracle.deployments import KEEPING_FLAWS
+from tests.operator_sim.oracle.deployments import KEEPING_FLAWS, has_second_flaw_on_data
 from tests.operator_sim.oracle.history import History, Period, was_applied
 from tests.operator_sim.oracle.violation import Violation, circumstances, mentions
 from tests.operator_sim.scenario import STACK, File
@@ -28,7 +28,10 @@ def violations(history: History) -> Iterator[Violation]:
         history.cases["judged: plans after a rollback"] += 1
         if changes := unexplained_changes(plan, since):
             message = f"the rollback has not restored or named {', '.join(changes)}"
-            facts = circumstances(*(one.step.action for one in since))
+            facts = circumstances(
+                *(one.step.action for one in since),
+                second_flaw_on_data=has_second_flaw_on_data(since),
+            )
             yield Violation(2, "incomplete-rollback", plan.started_s, message, facts)
 
 
