@@ -28,7 +28,7 @@ from swarmpy.manager.controllers.orchestrators import (
 )
 from swarmpy.manager.controllers.reaper import StackReaper, TaskReaper, VolumeController
 from swarmpy.manager.controllers.retirement import RetirementController
-from swarmpy.manager.controllers.routes import RestrictionController, RouteController
+from swarmpy.manager.controllers.routes import RouteController
 from swarmpy.manager.controllers.scheduler import Scheduler
 from swarmpy.manager.controllers.stack_outcomes import StackOutcomeController
 from swarmpy.manager.controllers.stop import StopController
@@ -77,6 +77,5 @@ ORCHESTRATION_CONTROLLERS: tuple[type[Controller], ...] = (
     VolumeHoldController,
     VolumeMoveController,
     RouteController,
-    RestrictionController,
 )
 """core/README.md lists which controller owns which field."""

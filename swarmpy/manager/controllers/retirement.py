@@ -1,6 +1,7 @@
 """Removes retiring services, ports and routes when their stack's newest revision has succeeded.
 
-Until then, core/stack/retirement.py decides whether such a service runs.
+Until then, core/stack/retirement.py decides whether such a service runs. An access restriction
+that a deployment has dropped likewise stays for as long as an earlier version may answer.
 """
 
 from __future__ import annotations
@@ -18,6 +19,7 @@ from swarmpy.core.model.actions import (
     RemoveService,
     SetPreviousBackends,
 )
+from swarmpy.core.model.events import route_event
 from swarmpy.core.model.references import networks_of
 from swarmpy.core.model.service import is_restored, phase
 from swarmpy.core.model.task import is_serving, occupies_slot
@@ -27,7 +29,10 @@ from swarmpy.core.scheduler.place import Placement, place
 from swarmpy.core.stack.retirement import Handover, handover_steps, takes_requests
 from swarmpy.core.stack.route_succession import after_success
 from swarmpy.core.storage.writers import takes_over_data
+from swarmpy.ids import IdSource
+from swarmpy.interfaces import Clock
 from swarmpy.manager.controllers.base import Controller
+from swarmpy.manager.history.restrictions import has_restrictions, restriction_changes
 from swarmpy.manager.history.service_revisions import verdict_of
 from swarmpy.manager.history.stack_revisions import revisions_of, verdicts_of
 from swarmpy.manager.queries.selectors import scheduling_context
@@ -44,6 +49,8 @@ from swarmpy.pb.objects_pb2 import (
     Task,
 )
 from swarmpy.pb.types_pb2 import TASK_STATE_PENDING
+from swarmpy.store.store import Store
+from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
 from swarmpy.store.watch import RowChange
 
@@ -114,41 +121,75 @@ def _can_go_first(view: View, name: str, old: Service) -> bool:
 class RetirementController(Controller):
     """One key per stack."""
 
-    tables: ClassVar[tuple[str, ...]] = ("stack_revisions", "services", "routes", "tasks", "nodes")
+    tables: ClassVar[tuple[str, ...]] = (
+        "stack_revisions",
+        "revisions",
+        "services",
+        "routes",
+        "tasks",
+        "nodes",
+    )
+
+    def __init__(self, store: Store, clock: Clock, ids: IdSource) -> None:
+        super().__init__(store, clock, ids)
+        self._restricted: set[str] = set()
+        """The stacks with an access restriction in any revision."""
 
     def keys(self, view: View) -> Iterable[str]:
+        self._restricted.clear()
         return [stack.id for stack in view.stacks]
 
     def affected_keys(self, change: RowChange) -> Iterable[str]:
         if change.table == "nodes":
             return list(self.store.view.services.distinct("retiring_in"))
         row = change.new or change.old
+        if change.table == "revisions":
+            return self.affected_keys_for_tasks(row.service_id, ())
         if change.table == "services":
             is_relevant = change.new is None or self._has_retiring(row.stack_id)
         else:
             is_relevant = change.table != "routes" or row.retiring or row.previous_backends
-        return [row.stack_id] if is_relevant else []
+        return [row.stack_id] if is_relevant or row.stack_id in self._restricted else []
 
     def affected_keys_for_tasks(
         self, service_id: str, changes: Sequence[RowChange]
     ) -> Iterable[str]:
         service = self.store.view.services.find(service_id)
-        return [service.stack_id] if service and self._has_retiring(service.stack_id) else []
+        key = service.stack_id if service else ""
+        return [key] if key in self._restricted or self._has_retiring(key) else []
 
     def _has_retiring(self, stack_id: str) -> bool:
         return bool(self.store.view.services.among("retiring_in", [stack_id]))
 
     def decide(self, view: View, key: str, now_ms: int) -> Decision:
+        self._restricted.discard(key)
         if not (revisions := revisions_of(view, key)):
             return NO_ACTION
+        if has_restrictions(revisions):
+            self._restricted.add(key)
+        actions = list(_restrictions(view, key))
         if revisions[-1].outcome == REVISION_OUTCOME_SUCCEEDED:
-            return Decision(tuple(_removals(view, revisions[-1])))
+            return Decision((*actions, *_removals(view, revisions[-1])))
         routes, try_place = view.routes.by("stack_id", key), partial(_place, view, now_ms)
         unused = (row for row in routes if _is_abandoned(view, row))
-        actions: list[Action] = [DeleteRow("routes", row.id) for row in unused]
+        actions += [DeleteRow("routes", row.id) for row in unused]
         for one in handovers(view, key):
             actions += handover_steps(one, revisions[-1], try_place, routes, now_ms)
         return Decision(tuple(actions))
+
+
+def _restrictions(view: View, stack_id: str) -> Iterator[Action]:
+    if not view.routes.among("stack_id", [stack_id]):
+        return
+    for change in restriction_changes(Transaction(view), stack_id):
+        yield change
+        route = view.routes.get(change.route_id)
+        if not route.restricted_parts:
+            message = (
+                "an earlier version may answer, so its access restrictions apply; "
+                "to lift them, deploy that version without them"
+            )
+            yield route_event(route, "RestrictionRestored", message, warning=True)
 
 
 def _is_abandoned(view: View, route: Route) -> bool:

@@ -1,26 +1,16 @@
-"""The controllers of routes: for warning events, and for the restrictions of earlier versions."""
+"""Records warning events for routes that cannot serve their traffic."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from typing import ClassVar
 
 from swarmpy.core.model.actions import NO_ACTION, Decision
 from swarmpy.core.model.events import route_event
-from swarmpy.ids import IdSource
-from swarmpy.interfaces import Clock
 from swarmpy.manager.controllers.base import Controller
-from swarmpy.manager.history.restrictions import has_restrictions, restriction_changes
 from swarmpy.manager.queries.route_status import configuration_problems
-from swarmpy.store.store import Store
-from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
 from swarmpy.store.watch import RowChange
-
-_RESTRICTED = (
-    "an earlier version may answer, so its access restrictions apply; "
-    "to lift them, deploy that version without them"
-)
 
 
 class RouteController(Controller):
@@ -55,44 +45,3 @@ class RouteController(Controller):
                 if problem not in recorded
             )
         )
-
-
-class RestrictionController(Controller):
-    """One key per stack. It follows only those that have had a route with an access restriction."""
-
-    tables: ClassVar[tuple[str, ...]] = ("stack_revisions", "routes", "revisions", "tasks")
-
-    def __init__(self, store: Store, clock: Clock, ids: IdSource) -> None:
-        super().__init__(store, clock, ids)
-        self._followed: set[str] = set()
-
-    def keys(self, view: View) -> Iterable[str]:
-        self._followed.clear()
-        return list(view.routes.distinct("stack_id"))
-
-    def affected_keys(self, change: RowChange) -> Iterable[str]:
-        row = change.new or change.old
-        if change.table == "revisions":
-            return self.affected_keys_for_tasks(row.service_id, ())
-        return [row.stack_id]
-
-    def affected_keys_for_tasks(
-        self, service_id: str, changes: Sequence[RowChange]
-    ) -> Iterable[str]:
-        service = self.store.view.services.find(service_id) if self._followed else None
-        return [service.stack_id] if service and service.stack_id in self._followed else []
-
-    def decide(self, view: View, key: str, now_ms: int) -> Decision:
-        self._followed.discard(key)
-        if not view.routes.among("stack_id", [key]):
-            return NO_ACTION
-        if has_restrictions(view.stack_revisions.by("stack_id", key)):
-            self._followed.add(key)
-        changes = restriction_changes(Transaction(view), key)
-        restricted = (view.routes.get(one.route_id) for one in changes if one.parts)
-        events = (
-            route_event(route, "RestrictionRestored", _RESTRICTED, warning=True)
-            for route in restricted
-            if not route.restricted_parts
-        )
-        return Decision((*changes, *events))
