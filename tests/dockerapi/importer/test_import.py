@@ -114,6 +114,7 @@ def test_a_service_keeps_its_settings(load):
     result = rendered(row, networks=[network("shop_default", "shop")])
     expected = to_native(decode_service_spec(row["Spec"]), {"id-shop_default": "shop_default"}).spec
     expected.labels.clear()
+    expected.replace_unhealthy.immediately = True
     expected.task.containers[0].name = "web"
     assert list(load(result)["shop"].services) == [expected]
     assert result.warnings == compose_problems(result) == []

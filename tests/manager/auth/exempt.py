@@ -367,7 +367,7 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
             "endpoint job revisions_kept autoscale depends_on disruption no_resolve_image "
             "replace_unhealthy"
         ),
-        "UnhealthyPolicy": "wait_s never",
+        "UnhealthyPolicy": "wait_s never immediately",
         "StackSpec": (
             "services configs secrets cron_jobs volumes load_balancers routes network_policies "
             "accounts networks"
