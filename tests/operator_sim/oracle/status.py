@@ -77,8 +77,8 @@ def _failing_requests(history: History, status: Command) -> Iterator[Violation]:
             ]
             causes += [(x, FAILING) for x, _ in causes if _has_failing_tasks(history, x, at_s)]
             causes += [(name, WAITING) for name, _ in causes]  # a task may not get to its flaw
-            if entry.isdigit() and (before := _before_failure(history, states[-1], from_s)):
-                # The rollback has closed a new port, or returned it to its earlier service.
+            if before := _before_failure(history, states[-1], from_s):
+                # The rollback has removed a new port or host, or returned it to its service.
                 if (owner := before.serving(entry)) is None:
                     flawed = filter(states[-1].flaw, states[-1].file.active)
                     causes += [
@@ -133,8 +133,9 @@ def _causes_after_rollback(
     if own and own[-1].before.file and all(one.command.exit_code in {3, 4} for one in own):
         if owner := own[-1].before.file.serving(entry):
             yield f"{STACK}_{owner.name}", WAITING
-        elif not entry.isdigit():  # a new route stays, but the restored version has no port for it
-            yield f"{STACK}_{service.name}", {"RouteProblem"}
+        elif not entry.isdigit():  # the rollback has removed the new route
+            flawed = (one for period in own for one in period.file.active if one.flaw)
+            yield from ((f"{STACK}_{one.name}", FLAWS.get(one.flaw, FAILING)) for one in flawed)
 
 
 def _has_failure(history: History, entry: str, from_s: float, until_s: float) -> bool:
