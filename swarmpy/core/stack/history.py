@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from copy import deepcopy
 from typing import Any
 
 from swarmpy.core.model.service import phase
@@ -120,7 +121,18 @@ def describe_outcome(revision: StackRevision) -> str:
 
 
 def _is_same(a: StackRevision, b: StackRevision) -> bool:
-    return has_same_manifest(a, b) and a.image_digests == b.image_digests
+    is_same_file = has_same_manifest(_as_before_0_6(a), _as_before_0_6(b))
+    return is_same_file and a.image_digests == b.image_digests
+
+
+def _as_before_0_6(revision: StackRevision) -> StackRevision:
+    """Return a copy without what the loader has added to every file since release 0.6."""
+    copy = deepcopy(revision)
+    copy.spec.ClearField("built_images")
+    for spec in (*copy.spec.services, *(one.job for one in copy.spec.cron_jobs)):
+        if not spec.replace_unhealthy.ByteSize():
+            spec.ClearField("replace_unhealthy")
+    return copy
 
 
 def expired(revisions: Sequence[StackRevision]) -> list[StackRevision]:
