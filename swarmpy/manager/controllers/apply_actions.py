@@ -11,7 +11,7 @@ from typing import TypeVar, assert_never
 
 from swarmpy.core.allocator.ports import set_ports
 from swarmpy.core.container.images import digests_for
-from swarmpy.core.findings.causes import coded, set_message
+from swarmpy.core.findings.causes import set_message
 from swarmpy.core.model.actions import (
     Action,
     AdoptTask,
@@ -89,7 +89,7 @@ from swarmpy.manager.queries.volumes import volume_finder
 from swarmpy.manager.storage.data_watch import end_watch, keep_changes
 from swarmpy.manager.storage.users import redirect_mounts
 from swarmpy.manager.storage.volumes.binding import claim_volumes, must_wait
-from swarmpy.pb.causes_pb2 import CAUSE_CONFIG, CAUSE_UNSPECIFIED
+from swarmpy.pb.causes_pb2 import CAUSE_UNSPECIFIED
 from swarmpy.pb.objects_pb2 import Event, Eviction, Service, Task, Volume
 from swarmpy.pb.types_pb2 import (
     TASK_STATE_ASSIGNED,
@@ -507,7 +507,7 @@ def _assign(tx: Transaction, task_id: str, node_id: str, ids: IdSource, now_ms: 
         set_service_variables(tx, task)
         set_file_versions(tx, task)
         if reason := deleted_file_reason(tx.view, task):  # deleted while it waited for a node
-            set_message(task.status, coded(CAUSE_CONFIG, reason))
+            set_message(task.status, reason)
             _set_state(task, TASK_STATE_REJECTED, now_ms)
         if task.loopback_ports:
             stamp_claims(task, tx.view.tasks.by("service_id", task.service_id), now_ms)

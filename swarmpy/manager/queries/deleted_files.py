@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from swarmpy.core.findings.causes import coded
 from swarmpy.core.model.pod import follows_kubernetes_rules
 from swarmpy.core.model.references import required_files
+from swarmpy.pb.causes_pb2 import CAUSE_CONFIG
 from swarmpy.pb.objects_pb2 import KubernetesObject, Task
 from swarmpy.store.view import View
 from swarmpy.store.watch import RowChange
@@ -19,7 +21,8 @@ def deleted_file_reason(view: View, task: Task) -> str:
     """Name the deleted objects without which a pod cannot start. Return "" if there are none."""
     files = required_files(task.spec) if follows_kubernetes_rules(task.spec) else ()
     rows = filter(None, (deleted_file(view, kind, one.name) for kind, one in files))
-    return "; ".join(sorted({f'{row.kind.lower()} "{row.name}" not found' for row in rows}))
+    reason = "; ".join(sorted({f'{row.kind.lower()} "{row.name}" not found' for row in rows}))
+    return reason and coded(CAUSE_CONFIG, reason)
 
 
 def deletes_or_restores_file(change: RowChange) -> bool:

@@ -12,6 +12,7 @@ from swarmpy.client.cache import ObjectCache
 from swarmpy.client.streams import Changes
 from swarmpy.interfaces import Usage
 from swarmpy.pb.access_pb2 import AccountSpec, RoleBindingSpec, RoleSpec
+from swarmpy.pb.causes_pb2 import CAUSE_IMAGE_PULL
 from swarmpy.pb.http_pb2 import HttpMatch, RouteSpec
 from swarmpy.pb.objects_pb2 import (
     EVENT_LEVEL_NORMAL,
@@ -248,7 +249,9 @@ def _others(sample: Sample) -> None:
     sample.task(database, "hhhhh", TASK_STATE_RUNNING, 60 * 30, name="db-0")
     bare = sample.service(ServiceSpec(name="shell", bare=BareMode(), task=builders.task_spec()), 1)
     error = "no image nowhere/x:1 here, and it cannot be pulled: not found"
-    sample.task(bare, "iiiii", TASK_STATE_REJECTED, 1, name="shell", error=error)
+    sample.task(
+        bare, "iiiii", TASK_STATE_REJECTED, 1, name="shell", error=error, cause=CAUSE_IMAGE_PULL
+    )
     cache = builders.service_spec("cache", replicas=1)
     cache.kind = "ReplicaSet"
     sample.task(sample.service(cache, 10), "jjjjj", TASK_STATE_RUNNING, 10)
