@@ -19,6 +19,7 @@ from typer.testing import CliRunner
 from swarmpy.cli.main import app
 from swarmpy.cli.output import time
 from swarmpy.manager.controllers import base
+from swarmpy.manager.health import problem_recorder
 from tests.cli.kubectl.sample import NOON_MS, sample_swarm
 
 pytestmark = pytest.mark.slow
@@ -33,6 +34,7 @@ def replay(text: str, directory: Path, patch: pytest.MonkeyPatch) -> str:
     """Run a transcript's commands in order against one swarm, and return the new transcript."""
     patch.setattr(time, "now_ms", lambda: NOON_MS)
     patch.setattr(base, "CLOCK_STEP_S", math.inf)  # the sample sets the clocks to age its rows
+    patch.setattr(problem_recorder, "EVENTS_PER_CHECK", 0)  # the sample has fixed events
     with sample_swarm() as swarm, swarm.listening(directory / "s.sock") as endpoint:
         patch.setenv("SWARMPY_HOST", endpoint.address)
         patch.delenv("SWARMPY_DEBUG", raising=False)
