@@ -144,7 +144,7 @@ def _routed_failure(rng: random.Random, steps: list[Step]) -> list[Step]:
 
 
 def _with_filters(seed: int, step: Step) -> Step:
-    """Draw the filters of each route anew with each release and name of its service."""
+    """Draw new filters for a route with each release and name of its service."""
 
     def varied(service: Service) -> Service:
         rng = random.Random(f"filters {seed} {service.name} {service.release}")
