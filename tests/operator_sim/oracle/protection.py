@@ -7,11 +7,13 @@ from __future__ import annotations
 
 import itertools
 from collections.abc import Iterator
+from dataclasses import replace
 
 from tests.operator_sim.oracle.data import uses_by_data
 from tests.operator_sim.oracle.history import (
     History,
     Period,
+    State,
     last_result,
     volume_row,
 )
@@ -43,6 +45,13 @@ def _requested(period: Period) -> tuple[Volume, ...]:
     """Only a deployment is a request to change the protection."""
     state = period.after
     return state.deployed.declared if state.deployed and period.step.stack == STACK else ()
+
+
+def _with_kept_protection(state: State) -> File:
+    """Return the applied file. A rollback leaves the backup and standby settings as deployed."""
+    file = state.file or File(())
+    deployed = {one.name: one for one in (state.deployed or file).declared}
+    return replace(file, volumes=tuple(deployed.get(one.name, one) for one in file.declared))
 
 
 def _has_rolled_back(period: Period) -> frozenset[str]:
@@ -139,14 +148,15 @@ def _automatic_failover(history: History, period: Period) -> Iterator[Violation]
         return
     if min(faults[0].ended_s, period.ended_s) < due_s:
         return
-    for volume in state.file.declared:
+    file = _with_kept_protection(state)
+    for volume in file.declared:
         name, users = f"{STACK}_{volume.name}", _users_on_node(history, period, volume)
         if volume.standby != "auto" or not users:
             continue
         elsewhere = (one for one in history.running(due_s) if one.node != period.result.node)
         if all((task.stack, task.service) != (STACK, users[0].name) for task in elsewhere):
             message = f"{name} did not fail over when {period.result.node} failed"
-            facts = _obstacles(history, state.file, volume)
+            facts = _obstacles(history, file, volume)
             excuse = Excuse((name,), NO_FAILOVER)
             yield Violation(3, "standby-unusable", period.started_s, message, facts, excuse)
 
@@ -160,11 +170,12 @@ def _manual_failover(history: History, period: Period) -> Iterator[Violation]:
     outages = (one for one in faults if one.kind in {"power-cut", "unplug"})
     if any(one.ended_s > period.started_s for one in outages):
         return  # a second node has failed, which no standby is promised to survive
-    volume = state.file.volume(period.step.name)
+    file = _with_kept_protection(state)
+    volume = file.volume(period.step.name)
     row = volume_row(last_result(history.run, lost[0].started_s), name)
     if volume.standby and not state.drained and row and row["node_ids"]:
         has_lost_quorum = history.run.scenario.managers < 3 and lost[0].node.startswith("m")
-        facts = _obstacles(history, state.file, volume) | circumstances(no_quorum=has_lost_quorum)
+        facts = _obstacles(history, file, volume) | circumstances(no_quorum=has_lost_quorum)
         message = f"the failover of {name} failed: {period.command.stderr.splitlines()[0]}"
         excuse = Excuse((name,), NO_FAILOVER)
         yield Violation(3, "standby-unusable", lost[0].started_s, message, facts, excuse)
@@ -172,7 +183,7 @@ def _manual_failover(history: History, period: Period) -> Iterator[Violation]:
 
 def _unannounced_loss(history: History, period: Period) -> Iterator[Violation]:
     """A note is enough here, because most data has no copy."""
-    file = period.before.file or File(())
+    file = _with_kept_protection(period.before)
     for data, uses in uses_by_data(history).items():
         writers = [
             one
