@@ -242,6 +242,15 @@ async def test_a_restart_that_cannot_start_does_not_roll_back_the_release(client
     assert (versions(swarm), await history(client)) == (["web:2", "worker:2"], ["succeeded"] * 2)
 
 
+@simulated
+async def test_a_version_that_was_stopped_before_it_ran_is_no_rollback_target(client, swarm):
+    await release(client, shop(app(1)))
+    await begin(client, shop(app(2, start_s=60, life_s=0.1)))
+    await client.wait_done(await client.stop_services(stack="shop"))
+    await fail(client, shop(app(3, life_s=0.1)))
+    assert serving(swarm) == ["web:1"]
+
+
 def restricted(stack):
     stack.routes[0].filters.add().ip_allow_list.ranges.append("192.0.2.0/24")
     return stack

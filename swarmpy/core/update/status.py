@@ -36,6 +36,7 @@ from swarmpy.pb.causes_pb2 import CAUSE_UNHEALTHY
 from swarmpy.pb.objects_pb2 import (
     JOB_STATE_FAILED,
     REVISION_OUTCOME_FAILED,
+    REVISION_OUTCOME_IN_PROGRESS,
     REVISION_OUTCOME_SUCCEEDED,
     ROLLOUT_STATE_COMPLETED,
     ROLLOUT_STATE_NONE,
@@ -58,15 +59,18 @@ def is_known_good(service: Service, tasks: Iterable[Task], verdict: Verdict) -> 
     """Return whether the current revision is known to be good. `tasks` are all the service's.
 
     Without a final verdict, the rollout state decides. Without a rollout, as for the first version,
-    one working task is enough. A service without tasks counts as good, unless it is still waiting
-    for a dependency.
+    one working task is enough. A service without tasks counts as good, unless it is stopped or
+    still waiting for a dependency.
     """
     if verdict.outcome == REVISION_OUTCOME_SUCCEEDED or service.proven_revision == service.revision:
         return True
     if service.rollout.state != ROLLOUT_STATE_NONE:
         return service.rollout.state in SETTLED_ROLLOUT_STATES
     holders = [task for task in tasks if occupies_slot(task)]
-    return has_working_task(service, holders) if holders else dependency_wait(service) is None
+    if holders:
+        return has_working_task(service, holders)
+    is_untried = service.stopped and verdict.outcome == REVISION_OUTCOME_IN_PROGRESS
+    return not is_untried and dependency_wait(service) is None
 
 
 def has_working_task(service: Service, tasks: Iterable[Task]) -> bool:

@@ -18,6 +18,7 @@ from copy import deepcopy
 from dataclasses import dataclass, replace
 from math import inf
 
+from swarmpy.core.findings.causes import coded
 from swarmpy.core.health.deployment import DEADLINE_REMEDY, check_deadline_ms, failure_due_ms
 from swarmpy.core.model import events
 from swarmpy.core.model.actions import NO_ACTION, Action, Decision, SetRollout, SetVerdict
@@ -48,6 +49,7 @@ from swarmpy.core.update.probation import CONFIRM_MS, Probation, recovery_ms
 from swarmpy.core.update.progress import DEFAULT_MONITOR_MS, MAX_RECOVERY_MS, has_health_check
 from swarmpy.core.update.status import fail_update
 from swarmpy.core.update.update import current_update, deadline_ms
+from swarmpy.pb.causes_pb2 import CAUSE_UNHEALTHY
 from swarmpy.pb.objects_pb2 import (
     JOB_STATE_COMPLETE,
     JOB_STATE_FAILED,
@@ -201,7 +203,8 @@ def _rollout_steps(
     service = replicas.service
     if found == SUCCEEDED and service.rollout.state == ROLLOUT_STATE_PAUSED:
         return (SetRollout(service.id, _completed(service, now_ms)),)
-    is_new = stored.since_ms and stored.outcome == REVISION_OUTCOME_IN_PROGRESS
+    lacks_update = stored.since_ms or service.rollout.state == ROLLOUT_STATE_NONE
+    is_new = lacks_update and stored.outcome == REVISION_OUTCOME_IN_PROGRESS
     fails = is_new and found.outcome == REVISION_OUTCOME_FAILED and not found.is_unplaceable
     if not fails or is_job(service) or runs_to_completion(service) or dependency_wait(service):
         return ()
@@ -344,7 +347,7 @@ class Convergence:
         message = f"{task_name(task)}: {events.describe_failing_check(task.status)}"
         if self.now_ms < due_ms:
             return Assessment(REVISION_OUTCOME_IN_PROGRESS, message, int(due_ms))
-        return Assessment(REVISION_OUTCOME_FAILED, message)
+        return Assessment(REVISION_OUTCOME_FAILED, coded(CAUSE_UNHEALTHY, message))
 
     def _steady_ms(self, crashes: Sequence[Task]) -> int:
         """A task must clearly outlive those that have crashed during the deployment."""
