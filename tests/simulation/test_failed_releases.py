@@ -280,6 +280,19 @@ async def test_a_restriction_follows_the_version_that_answers(client, swarm):
 
 
 @simulated
+async def test_a_renamed_service_keeps_its_restriction_while_it_serves(client, swarm):
+    await release(client, restricted(site(app(1), "a.example")))
+    for name in ("site", "front"):
+        response = await begin(client, site(app(2, name=name, start_s=5), "a.example"))
+        [route] = swarm.newest_view().routes
+        assert route.previous_backends[-1].service == "shop_web"
+        assert not is_open(swarm)
+    await client.wait_done(response)
+    await swarm.run_for(0.1)
+    assert is_open(swarm)
+
+
+@simulated
 async def test_a_restriction_of_the_failed_release_stays(client, swarm):
     def stack(web, version=1):
         spec = site(web, "a.example")

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Sequence
 
-from swarmpy.core.routes.entry import weighted_backends
+from swarmpy.core.routes.entry import served_specs, weighted_backends
 from swarmpy.core.routes.filter import restrictions
 from swarmpy.core.routes.hosts.host_claims import (
     ANY_HOST,
@@ -61,22 +61,38 @@ def remainder(old: RouteSpec, taken: set[bytes]) -> RouteSpec | None:
     return rest if rest.matches else None
 
 
-def previous_backends(new: RouteSpec, old_routes: Iterable[Route]) -> list[RouteBackend]:
+def previous_backends(
+    new: RouteSpec, old_routes: Iterable[Route], recorded: Collection[RouteSpec] = ()
+) -> list[RouteBackend]:
     """Return the backends that served a route's requests before, newest first.
 
-    A backend is omitted if the new route admits clients that the old one refused.
+    A backend is omitted if the new route admits clients that the old one refused. That is not
+    necessary for a `recorded` route, whose restrictions stay as `Route.restricted_parts`.
     """
     found: list[RouteBackend] = []
     kept = restrictions(new.filters)
     current = {(one.service, one.port, one.port_name) for one in new.backends}
     for old in _serving_routes(new, list(old_routes)):
-        if all(one in kept for one in restrictions(old.spec.filters)):
+        required = (one for spec in served_specs(old) for one in restrictions(spec.filters))
+        if old.spec in recorded or all(one in kept for one in required):
             served = (backend for backend, _ in weighted_backends(old.spec.backends))
             for one in (*served, *old.previous_backends):
                 if (key := (one.service, one.port, one.port_name)) not in current:
                     current.add(key)
                     found.append(one)
     return found[:MAX_PREVIOUS_BACKENDS] if new.backends else []
+
+
+def predecessors_of(
+    new: RouteSpec, old_routes: Iterable[RouteSpec], service: str
+) -> list[RouteSpec]:
+    """Return the routes of a revision that led requests of `new` to a service."""
+    serving = _serving_routes(new, [Route(spec=spec) for spec in old_routes])
+    return routes_to({service}, (old.spec for old in serving))
+
+
+def routes_to(services: Collection[str], routes: Iterable[RouteSpec]) -> list[RouteSpec]:
+    return [route for route in routes if any(one.service in services for one in route.backends)]
 
 
 def _serving_routes(new: RouteSpec, old_routes: Sequence[Route]) -> Iterator[Route]:

@@ -18,6 +18,7 @@ from swarmpy.core.model.actions import (
     DeleteRow,
     RemoveService,
     SetPreviousBackends,
+    SetRestrictedParts,
 )
 from swarmpy.core.model.events import route_event
 from swarmpy.core.model.references import networks_of
@@ -183,6 +184,8 @@ def _restrictions(view: View, stack_id: str) -> Iterator[Action]:
         return
     for change in restriction_changes(Transaction(view), stack_id):
         yield change
+        if not isinstance(change, SetRestrictedParts):
+            continue
         route = view.routes.get(change.route_id)
         if not route.restricted_parts:
             message = (

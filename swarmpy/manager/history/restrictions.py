@@ -5,11 +5,11 @@ core/stack/rollback/restrictions.py turns their routes into restrictions.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
 from swarmpy.core.cluster.capabilities import RESTRICTED_PARTS
-from swarmpy.core.model.actions import SetRestrictedParts
+from swarmpy.core.model.actions import Action, SetPreviousBackends, SetRestrictedParts
 from swarmpy.core.model.service import is_job, runs_to_completion
 from swarmpy.core.model.task import is_live, should_run
 from swarmpy.core.orchestrator.depends_on import dependencies_of
@@ -17,36 +17,48 @@ from swarmpy.core.routes.filter import restrictions
 from swarmpy.core.stack.outcome import is_open
 from swarmpy.core.stack.rollback.restrictions import restricted_parts
 from swarmpy.core.stack.rollback.target import rollback_spec
+from swarmpy.core.stack.route_succession import predecessors_of, routes_to
 from swarmpy.core.status.fallback import assess
 from swarmpy.core.update.verdict import is_same_version
 from swarmpy.manager.version_gate import may_use
+from swarmpy.pb.http_pb2 import RouteSpec
 from swarmpy.pb.objects_pb2 import (
     REVISION_OUTCOME_FAILED,
     REVISION_OUTCOME_IN_PROGRESS,
     REVISION_OUTCOME_SUCCEEDED,
     Revision,
+    Route,
     Service,
     StackRevision,
 )
 from swarmpy.store.transaction import Transaction
+from swarmpy.store.view import View
 
 
 def has_restrictions(revisions: Iterable[StackRevision]) -> bool:
     return any(restrictions(route.filters) for row in revisions for route in row.spec.routes)
 
 
-def restriction_changes(tx: Transaction, stack_id: str) -> list[SetRestrictedParts]:
+def recorded_routes(view: View, stack_id: str) -> list[RouteSpec]:
+    """Return the routes whose restrictions `restriction_changes` can keep."""
+    if not may_use(view, RESTRICTED_PARTS):
+        return []
+    return [one for row in view.stack_revisions.by("stack_id", stack_id) for one in row.spec.routes]
+
+
+def restriction_changes(tx: Transaction, stack_id: str) -> list[Action]:
     """Return the changes that a stack's routes need after what `tx` has written."""
     routes = _rows(tx, "routes", "stack_id", stack_id)
     revisions = _rows(tx, "stack_revisions", "stack_id", stack_id) if routes else []
-    if not (has_restrictions(revisions) and may_use(tx.view, RESTRICTED_PARTS)):
+    is_restricted = has_restrictions(revisions) or any(row.restricted_parts for row in routes)
+    if not (revisions and is_restricted and may_use(tx.view, RESTRICTED_PARTS)):
         return [SetRestrictedParts(row.id, ()) for row in routes if row.restricted_parts]
     revisions.sort(key=lambda row: row.number)
     newest = revisions[-1]
     services = {row.spec.name: row for row in _rows(tx, "services", "stack_id", stack_id)}
     stored = [row.spec for row in routes if not row.retiring]
     is_rolled_back = any(one not in stored for one in newest.spec.routes)
-    changes = []
+    changes: list[Action] = []
     for route in routes:
         names = {one.service for one in route.spec.backends} & services.keys()
         if is_open(newest):  # the backend may be a proxy for the service that changes
@@ -59,15 +71,56 @@ def restriction_changes(tx: Transaction, stack_id: str) -> list[SetRestrictedPar
             for row in _answering_revisions(tx, services[name], revisions)
             if row is not newest or route.spec not in newest.spec.routes
         }
-        declared = [
-            (row.spec if row is newest else rollback_spec(row, revisions)).routes
-            for _, row in sorted(answering.items())
-        ]
+        declared = [_routes_of(row, revisions) for _, row in sorted(answering.items())]
         added = newest.spec.routes if names and is_rolled_back else ()
-        parts = restricted_parts(route.spec, stored, declared, added)
+        inherited = list(_inherited_routes(tx, route, services, revisions))
+        parts = restricted_parts(route.spec, stored, declared, added, inherited)
+        changes += _drop_unrecorded_backends(route, revisions)
         if parts != list(route.restricted_parts):
             changes.append(SetRestrictedParts(route.id, tuple(parts)))
     return changes
+
+
+def _routes_of(row: StackRevision, revisions: Sequence[StackRevision]) -> Sequence[RouteSpec]:
+    return (row.spec if row is revisions[-1] else rollback_spec(row, revisions)).routes
+
+
+def _inherited_routes(
+    tx: Transaction,
+    route: Route,
+    services: Mapping[str, Service],
+    revisions: Sequence[StackRevision],
+) -> Iterator[list[RouteSpec]]:
+    """Yield the routes of each version that may answer as a previous backend."""
+    current = {one.service for one in route.spec.backends}
+    for name in dict.fromkeys(one.service for one in route.previous_backends):
+        if name not in current:
+            yield _last_predecessors(route, name, revisions)
+        for row in _answering_revisions(tx, services[name], revisions) if name in services else ():
+            if row is not revisions[-1]:
+                declared = _routes_of(row, revisions)
+                yield predecessors_of(route.spec, declared, name)
+                yield routes_to({name}, declared)
+
+
+def _last_predecessors(
+    route: Route, service: str, revisions: Sequence[StackRevision]
+) -> list[RouteSpec]:
+    """Return the newest recorded routes that led a route's requests to a service."""
+    found = (predecessors_of(route.spec, row.spec.routes, service) for row in reversed(revisions))
+    return next(filter(None, found), [])
+
+
+def _drop_unrecorded_backends(route: Route, revisions: Sequence[StackRevision]) -> Iterator[Action]:
+    """The restrictions of a previous service are unknown once its revision has been deleted."""
+    current = {one.service for one in route.spec.backends}
+    kept = tuple(
+        one
+        for one in route.previous_backends
+        if one.service in current or _last_predecessors(route, one.service, revisions)
+    )
+    if len(kept) < len(route.previous_backends):
+        yield SetPreviousBackends(route.id, kept)
 
 
 def _rows(tx: Transaction, table: str, field: str, value: str) -> list[Any]:

@@ -430,7 +430,6 @@ def _circumstances(history: History, period: Period, *services: Service) -> froz
         automatic_rollback=any(one.failure_action for one in services),
         renamed=any(old.name != new.name for old, new in pairs),
         port_changed=any(old.port != new.port for old, new in pairs),
-        opened_with_new_backend=any(_opens_new_backend(period, one) for one in services),
         strip_prefix_dropped=any(old.strips_prefix and not new.strips_prefix for old, new in pairs),
         repeated=period.file == period.before.file,
         was_flawed=any(old.flaw for old, _ in pairs),
@@ -442,14 +441,6 @@ def _circumstances(history: History, period: Period, *services: Service) -> froz
         rollback=period.step.action == "rollback",
         concurrent=history.overlaps_another(period),
     )
-
-
-def _opens_new_backend(period: Period, service: Service) -> bool:
-    """Return whether its route loses a restriction, and led to another service or port before."""
-    old = period.before.file and period.before.file.serving(service.host)
-    if not old or not old.is_restricted or service.is_restricted:
-        return False
-    return (old.name, old.port) != (service.name, service.port)
 
 
 def _has_moved(history: History, period: Period, service: Service) -> bool:

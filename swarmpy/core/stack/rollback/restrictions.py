@@ -15,7 +15,7 @@ from swarmpy.core.routes.filter import restrictions
 from swarmpy.core.routes.hosts.host_claims import ANY_HOST, covering_patterns, patterns_of
 from swarmpy.core.routes.match_sets import covers
 from swarmpy.core.routes.matcher import rank_of
-from swarmpy.core.stack.route_succession import match_set, remainder
+from swarmpy.core.stack.route_succession import match_set, remainder, routes_to
 from swarmpy.pb.http_pb2 import HttpFilter, HttpMatch, RouteSpec
 from swarmpy.pb.objects_pb2 import Route
 
@@ -25,17 +25,16 @@ def restricted_parts(
     stored: Sequence[RouteSpec],
     answering: Sequence[Sequence[RouteSpec]],
     newest: Sequence[RouteSpec],
+    inherited: Sequence[Sequence[RouteSpec]] = (),
 ) -> list[RouteSpec]:
     """Return the parts of one of a stack's `stored` routes that need more restrictions.
 
     `answering` has the routes of each other revision whose version may answer, and `newest` those
-    of the newest revision if a rollback has replaced them.
+    of the newest revision if a rollback has replaced them. `inherited` has the routes through which
+    each previous backend was reached.
     """
     services = {one.service for one in route.backends}
-    answering = [
-        [old for old in routes if any(one.service in services for one in old.backends)]
-        for routes in answering
-    ]
+    answering = [*(routes_to(services, routes) for routes in answering), *inherited]
     matches = list(_single_matches(route))
     for other in (x for routes in (*answering, newest) for x in routes if x.backends):
         if rest := remainder(other, match_set([RouteSpec(matches=matches)])):

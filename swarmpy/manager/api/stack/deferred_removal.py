@@ -26,6 +26,7 @@ from swarmpy.core.storage.model import written_keys
 from swarmpy.core.storage.writers import shared_source, written_by
 from swarmpy.ids import IdSource
 from swarmpy.manager.controllers.retirement import handovers
+from swarmpy.manager.history.restrictions import recorded_routes
 from swarmpy.manager.queries.volumes import volume_finder
 from swarmpy.manager.version_gate import may_use
 from swarmpy.pb.findings_pb2 import Finding
@@ -252,6 +253,7 @@ class Deferral:
         deleted = {one.row_id for one in self._planned.delete if one.table == "routes"}
         rows = view.routes.by("stack_id", self._stack_id) if named or deleted else []
         old_routes = [row for row in rows if row.spec.name in named or row.id in deleted]
+        recorded = recorded_routes(view, self._stack_id) if old_routes else []
         created = (row.id for table, row in self._planned.objects.create if table == "routes")
         for key in (*created, *(row.id for row in old_routes if row.spec.name in named)):
             new = tx.routes.find(key)
@@ -259,7 +261,7 @@ class Deferral:
             is_same = new == view.routes.find(key) and not (new.retiring or deleted)
             if is_same and self._is_active:
                 continue
-            previous = previous_backends(new.spec, old_routes) if self._is_active else []
+            previous = previous_backends(new.spec, old_routes, recorded) if self._is_active else []
             if new.retiring or previous != list(new.previous_backends):
                 with tx.routes.edit(key) as route:
                     route.retiring = False
