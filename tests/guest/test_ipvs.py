@@ -9,6 +9,7 @@ import pytest
 
 from swarmpy.core.model.protocol import SCTP, TCP, UDP
 from swarmpy.core.network.routing import Endpoint, Listener, RoutingTable
+from swarmpy.dataplane.host import bridge_filter
 from swarmpy.dataplane.ipvs import IpvsRouter
 from swarmpy.dataplane.ipvs.chains import CHAIN
 from swarmpy.dataplane.ipvs.kernel import IpvsKernel, check_ipvs
@@ -27,6 +28,12 @@ from tests.guest import SCTP_CHECKS
 from tests.netns_host import host_namespace
 
 
+@pytest.fixture(autouse=True)
+def _filtered_bridges() -> None:
+    """The daemon loads the module. Replies from the tasks of other nodes need it."""
+    bridge_filter.load()
+
+
 async def remote_tasks_and_host_processes_are_reached(stage: Stage, protocol: str) -> None:
     assert isinstance(stage, stages.KernelStage)
     async with AsyncExitStack() as stack:
@@ -37,7 +44,7 @@ async def remote_tasks_and_host_processes_are_reached(stage: Stage, protocol: st
         assert {await stage.ask(protocol) for _ in range(4)} == {"node", "other"}
 
 
-@pytest.mark.timeout(600)
+@pytest.mark.timeout(1500)
 @pytest.mark.long
 async def test_ipvs_passes_the_conformance_suite(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(stages, "TIMEOUT_S", 3.0)

@@ -36,7 +36,12 @@ class OneNode(LoopbackSwarm):
         return NODE
 
     def until_responsive(self, number: int) -> None:
-        until(lambda: '"leading"' in self.log_tail(number), 300, "the node leads")
+        def leads() -> bool:
+            log = self.log_tail(number, lines=1000)
+            assert self._nodes[number].poll() is None, log
+            return '"leading"' in log
+
+        until(leads, 300, "the node leads")
 
 
 @contextlib.contextmanager
@@ -75,6 +80,7 @@ def test_requests_reach_all_tasks_through_ipvs(
 
                 until(both_got_requests, 60, "IPVS forwards to both tasks")
             finally:
+                print(swarm.log_tail(1, lines=60))
                 swarm.end()
     finally:
         for host in hosts.values():
