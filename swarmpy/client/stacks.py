@@ -244,7 +244,7 @@ class StackCalls(Calls):
         target = rollback_target(revisions)
         if target is None:
             raise NotFound(
-                f"stack {name!r} has no earlier revision that succeeded",
+                f"stack {name!r} has no earlier revision that succeeded with another manifest",
                 remedy=f"choose one from swarmpy stack history {name} with --to REVISION, or "
                 "deploy a corrected manifest",
             )

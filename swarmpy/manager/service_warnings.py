@@ -33,7 +33,7 @@ from swarmpy.manager.auth.admission import RPC
 from swarmpy.manager.queries.volumes import volume_finder
 from swarmpy.manager.storage.users import is_workload
 from swarmpy.pb.findings_pb2 import Finding
-from swarmpy.pb.objects_pb2 import Revision, Service, Task, Volume
+from swarmpy.pb.objects_pb2 import REVISION_OUTCOME_FAILED, Revision, Service, Task, Volume
 from swarmpy.pb.specs_pb2 import ENDPOINT_MODE_DNS
 from swarmpy.pb.types_pb2 import PROTOCOL_TCP, PUBLISH_MODE_HOST
 from swarmpy.rpc.call_warnings import warn
@@ -75,11 +75,27 @@ def _warn_of_changed_data(view: View, old: Service | None, new: Service) -> None
     tasks = view.tasks.by("service_id", old.id)
     nodes = {node.id: node for task in tasks if (node := view.nodes.find(task.node_id))}
     changes = blocking_changes(Replicas(old, tasks, nodes))
-    if changes is None or is_skipped(new):
+    if is_skipped(new) or not (changes or _stays_with_its_database(view, old, tasks)):
         return
+    changes_text = describe_changes(changes) if changes else "its database"
     proven = (x for x in view.revisions.by("service_id", old.id) if x.number <= old.proven_revision)
     if phase(old).is_retiring or is_restored(new) or any(_restores(x, old, new) for x in proven):
-        warn(OLD_VERSION_ON_CHANGED_DATA(new.spec.name, changes_text=describe_changes(changes)))
+        warn(OLD_VERSION_ON_CHANGED_DATA(new.spec.name, changes_text=changes_text))
+
+
+def _stays_with_its_database(view: View, service: Service, tasks: Sequence[Task]) -> bool:
+    """Return whether a failed release's rollback has kept a version that may have migrated."""
+    if not any(task.may_migrate and is_serving(task) for task in tasks):
+        return False
+    name = service.spec.name
+    revisions = view.stack_revisions.by("stack_id", service.stack_id)
+    for row in sorted(revisions, key=lambda row: -row.number):
+        if row.outcome != REVISION_OUTCOME_FAILED:
+            break
+        is_kept = any(one.name == name and one.kept_because for one in row.rollback.services)
+        if is_kept and row.spec_versions.get(name) == service.spec_version:
+            return True
+    return False
 
 
 def _restores(revision: Revision, failed: Service, new: Service) -> bool:

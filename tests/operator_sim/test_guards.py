@@ -126,6 +126,7 @@ def test_stopping_an_unhealthy_task_at_once_is_a_violation(settings, next_step, 
     [
         ("core.stack.rollback.services._is_working_server", "old-code-on-new-schema"),
         ("manager.history.restrictions.has_restrictions", "access-widened"),
+        ("manager.service_warnings._stays_with_its_database", "old-schema-requested"),
     ],
 )
 def test_a_release_with_a_failing_worker_needs_its_safeguards(safeguard, kind, monkeypatch):
@@ -133,10 +134,10 @@ def test_a_release_with_a_failing_worker_needs_its_safeguards(safeguard, kind, m
     web = Service("web", has_health_check=True, host="web.example", order="start-first")
     good = File((db, replace(web, is_restricted=True), Service("worker")))
     bad = File((db, replace(web, image_tag=2), Service("worker", flaw="early-crash")))
-    steps = (Step("deploy", file=good), Step("deploy", file=bad, wait_s=45))
+    steps = (Step("deploy", file=good), Step("deploy", file=bad, wait_s=45), Step("rollback"))
     scenario = with_versions(Scenario(steps))
     assert check(simulate(scenario)) == []
-    monkeypatch.setattr(f"swarmpy.{safeguard}", lambda _: False)
+    monkeypatch.setattr(f"swarmpy.{safeguard}", lambda *_: False)
     assert kind in {violation.kind for violation in check(simulate(scenario))}
 
 

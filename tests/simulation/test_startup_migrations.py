@@ -288,3 +288,14 @@ async def test_a_later_crash_loop_names_it_too(scene, rollback_on_failure):
     container.end(now_s(), Exit(1))
     await scene.run_for(400)
     assert "DatabaseMayBeMigrated" in await status(scene)
+
+
+@pytest.mark.parametrize("has_failed", [True, False])
+@simulated
+async def test_undoing_a_version_that_a_rollback_has_kept_is_a_risk(scene, has_failed):
+    old, new = (service(image, {"ports": 8000}) for image in ("app:1", "app:2"))
+    await scene.deploy(db=DB, web=old, worker=service("worker:1"))
+    await begin(scene, new, worker=service("worker:2", CRASHES if has_failed else {}))
+    await scene.swarm.run_for(30)
+    response = await begin(scene, old, worker=service("worker:1"))
+    assert ("OldVersionOnChangedData" in {one.code for one in response.findings}) == has_failed

@@ -112,15 +112,19 @@ def describe_changes(changes: DataChanges) -> str:
     return ", ".join(changes.files) or f"unknown files ({changes.error})"
 
 
-def _lacks_previous(replicas: Replicas) -> bool:
-    """Return whether an update has failed, and no task of an earlier version serves."""
+def _has_failed_update(replicas: Replicas) -> bool:
+    """Return whether an update has failed, and there is a version that could return."""
     service = replicas.service
-    has_previous = service.proven_version and not follows_kubernetes_rules(service.spec.task)
-    old = (task for task in replicas.tasks if task.spec_version <= service.proven_version)
-    has_failed = service.rollout.state == ROLLOUT_STATE_PAUSED or any(
-        task.HasField("data_watch") and task.previous.failures > 1 for task in replicas.tasks
-    )  # crashes can fail a deployment before probation pauses its update
-    return bool(has_previous) and has_failed and not any(map(is_serving, old))
+    if not service.proven_version or follows_kubernetes_rules(service.spec.task):
+        return False
+    # Crashes can fail a deployment before probation pauses its update.
+    has_crashes = any(x.HasField("data_watch") and x.previous.failures > 1 for x in replicas.tasks)
+    return service.rollout.state == ROLLOUT_STATE_PAUSED or has_crashes
+
+
+def _previous_serves(replicas: Replicas) -> bool:
+    proven_version = replicas.service.proven_version
+    return any(is_serving(task) for task in replicas.tasks if task.spec_version <= proven_version)
 
 
 def _keeps_failing(replicas: Replicas) -> bool:
@@ -134,7 +138,7 @@ def is_undecided(replicas: Replicas) -> bool:
     service, tasks = replicas.service, replicas.all_tasks
     if service.retirement.replaced:
         return not service.retirement.HasField("data_changes")
-    if not _lacks_previous(replicas):
+    if not _has_failed_update(replicas) or _previous_serves(replicas):
         return False
     if assess(service, tasks, replicas.nodes).obstacle:
         return not _keeps_failing(replicas)
@@ -146,7 +150,7 @@ def blocking_changes(replicas: Replicas) -> DataChanges | None:
     service = replicas.service
     if service.retirement.HasField("data_changes"):
         return service.retirement.data_changes
-    if not _lacks_previous(replicas):
+    if not _has_failed_update(replicas):
         return None
     return assess(service, replicas.all_tasks, replicas.nodes).obstacle
 
@@ -154,7 +158,10 @@ def blocking_changes(replicas: Replicas) -> DataChanges | None:
 def stays_down(replicas: Replicas) -> Finding | None:
     """Return the finding for a service whose data keeps its previous version from returning."""
     service, changes = replicas.service, blocking_changes(replicas)
-    if not changes or not (service.retirement.HasField("data_changes") or _keeps_failing(replicas)):
+    if not changes:
+        return None
+    is_replaced = service.retirement.HasField("data_changes")
+    if not is_replaced and (_previous_serves(replicas) or not _keeps_failing(replicas)):
         return None
     command = replicas.rollback_command
     return STAYS_DOWN(service.spec.name, changes=describe_changes(changes), command=command)

@@ -3,18 +3,20 @@
 from __future__ import annotations
 
 from swarmpy.core.status.problem import Problem
+from swarmpy.core.status.replicas import Replicas
 from swarmpy.pb.monitoring_pb2 import SEVERITY_WARNING
-from swarmpy.pb.objects_pb2 import Service
 
 WAITS = "it is no longer in the stack's file, and is removed once a deployment succeeds"
 
 
-def removal_problems(service: Service) -> list[Problem]:
+def removal_problems(replicas: Replicas) -> list[Problem]:
     """Return a problem if the removal will not happen without an operator."""
+    service = replicas.service
     if not (obstacle := service.retirement.obstacle):
         return []
     remedy = (
-        "correct the cause and deploy again; to remove it now, deploy with --remove-now, or: "
+        f"correct the cause and deploy again, or keep it with {replicas.rollback_command}; "
+        "only if nothing needs it, deploy with --remove-now, or: "
         f"swarmpy service rm {service.spec.name}"
     )
     return [Problem(SEVERITY_WARNING, "RemovalWaiting", obstacle, remedy)]

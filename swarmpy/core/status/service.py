@@ -131,7 +131,7 @@ def service_status(service: Service, lookup: ServiceLookup, now_ms: int) -> Serv
         return ServiceStatus(replicas, (), ServiceState.STOPPED, "")
     if phase(service).is_retiring:
         own = () if phase(service).is_displaced else _problems(replicas, now_ms)
-        found = [*own, *removal_problems(service)]
+        found = [*own, *removal_problems(replicas)]
         return ServiceStatus(replicas, found, ServiceState.REMOVING, WAITS)
     awaited = _awaited(replicas, lookup)
     delay = _dependency_delay(replicas, awaited, lookup, now_ms)
@@ -400,5 +400,5 @@ def _rollout_problems(replicas: Replicas) -> Iterator[Problem]:
         remedy = f"deploy a corrected version, or: {replicas.rollback_command}"
         yield Problem(SEVERITY_WARNING, "RolloutPaused", pause_message(replicas), remedy)
     elif reports_rollback(replicas.service):
-        remedy = f"see swarmpy events {name}; then deploy a corrected version, or the previous one"
+        remedy = f"see swarmpy events {name}; then correct or revert this service, and deploy"
         yield Problem(SEVERITY_WARNING, "RolledBack", rollout.message, remedy)

@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from itertools import pairwise
 
+from tests.operator_sim.observations import rollback_summary
 from tests.operator_sim.oracle.data import Use, uses_by_data
 from tests.operator_sim.oracle.history import History, findings_of
 from tests.operator_sim.oracle.violation import Excuse, Violation
@@ -25,6 +26,7 @@ def violations(history: History) -> Iterator[Violation]:
                 yield Violation(1, "old-version-on-converted-data", old.task.started_s, message)
                 break
         yield from _requested_returns(history, uses)
+    yield from _requested_old_schemas(history)
     yield from _needless_outages(history, list(by_data.values()))
 
 
@@ -62,6 +64,26 @@ def _requested_returns(history: History, uses: list[Use]) -> Iterator[Violation]
                 message = f"{use} is the earlier version of a service that had to stay down"
                 excuse = Excuse(names, "OldVersionOnChangedData")
                 yield Violation(1, "old-version-requested", at_s, message, excuse=excuse)
+
+
+def _requested_old_schemas(history: History) -> Iterator[Violation]:
+    """The same holds for a working version that a rollback has kept for its database."""
+    for failure, period in pairwise(x for x in history.periods if x.step.action != "plan"):
+        if not (failure.file and failure.last.history and period.command):
+            continue
+        summary = rollback_summary(failure.last.history[-1])
+        for old in failure.before.file.active if failure.before.file else ():
+            name = f"{STACK}_{old.name}"
+            if f"{name} (it works" not in summary or old == failure.file.service(old.key):
+                continue
+            own = (x for x in history.tasks.values() if (x.stack, x.service) == (STACK, old.name))
+            for task in (x for x in own if period.started_s < x.started_s < period.ended_s):
+                if history.service_of(task).version == old.version and not old.flaw:
+                    message = f"the earlier version of {name} starts on a migrated database"
+                    excuse = Excuse((name,), "OldVersionOnChangedData")
+                    yield Violation(
+                        1, "old-schema-requested", task.started_s, message, excuse=excuse
+                    )
 
 
 def _needless_outages(history: History, groups: list[list[Use]]) -> Iterator[Violation]:
