@@ -13,8 +13,8 @@ allocator asks `wait_reason` before it lets any task of either side go to the sc
 
 from __future__ import annotations
 
-from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
 from functools import cached_property
 from typing import TypeAlias
 
@@ -42,6 +42,7 @@ from swarmpy.core.model.task import (
 )
 from swarmpy.core.model.volumes import VolumeLookup, mount_sources
 from swarmpy.core.scheduler.place import Placement
+from swarmpy.core.stack.outcome import Verdicts
 from swarmpy.core.status.fallback import Fallback, assess_tasks, describe_changes
 from swarmpy.core.storage.model import data_keys, written_keys
 from swarmpy.core.storage.writers import shared_source
@@ -52,10 +53,12 @@ from swarmpy.pb.objects_pb2 import (
     DataChanges,
     Node,
     Retirement,
+    Revision,
     Route,
     Service,
     StackRevision,
     Task,
+    Verdict,
 )
 from swarmpy.pb.specs_pb2 import ServiceSpec, TaskSpec
 from swarmpy.pb.types_pb2 import (
@@ -143,8 +146,7 @@ class Handover:
     tasks_of: Callable[[str], Iterable[Task]]
     find: VolumeLookup
     find_node: Callable[[str], Node | None]
-    answering_with_errors: Container[str] = ()
-    """The ids of the services whose version 5xx responses have failed."""
+    verdicts: Verdicts = field(default_factory=dict)
 
     @cached_property
     def tasks(self) -> Sequence[Task]:
@@ -221,11 +223,22 @@ class Handover:
             return self._written_by(task)
         if claim := needed_claim(retirement, task.spec, task.ports, self.find):
             return claim
-        is_successor = retirement.successors.get(task.service_id) == task.spec_version
-        return "the same port, route or node resources" if is_successor else ""
+        return "the same port, route or node resources" if self._is_recorded(task) else ""
+
+    def _is_recorded(self, task: Task) -> bool:
+        """A paused successor fills its slots with its previous version, which may have failed."""
+        version = self.service.retirement.successors.get(task.service_id)
+        if version is not None and task.spec_version < version:
+            return self._verdict(task, task.spec_version).outcome == REVISION_OUTCOME_FAILED
+        return task.spec_version == version
 
     def gives_errors(self, task: Task) -> bool:
-        return task.service_id in self.answering_with_errors
+        """Return whether 5xx responses have failed the current version of a task's service."""
+        return bool(self._verdict(task, self.stack[task.service_id].spec_version).response_failure)
+
+    def _verdict(self, task: Task, version: int) -> Verdict:
+        name = self.stack[task.service_id].spec.name
+        return self.verdicts.get((name, version), Revision()).verdict
 
     def _written_by(self, task: Task) -> str:
         return shared_source(self.service.retirement.claims, written_keys(task.spec, self.find))

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from math import inf
 from typing import Final
 
@@ -29,6 +29,7 @@ from swarmpy.pb.objects_pb2 import (
     Node,
     Revision,
     Service,
+    Task,
 )
 
 SAMPLE_DELAY_MS: Final = 300
@@ -121,12 +122,19 @@ def _replacement(
     between = (one for one in windows if replaced_ms <= one.start_ms < settled_ms)
     if sum(one.successes for one in between) >= FEW_RESPONSES:
         return None
-    # A task outlasts an outage of its node, which must not count as a pause in the traffic.
-    statuses = ((x.status, replicas.nodes.get(x.node_id, Node()).status) for x in old)
     return Replacement(
-        previous_ms=min((max(x.started_at_ms, node.since_ms) for x, node in statuses), default=0),
+        previous_ms=running_since_ms(old, replicas.nodes),
         began_ms=min(min(task.created_at_ms for task in new) + SAMPLE_DELAY_MS, first_ms),
         exposed_ms=max(first_ms, min(ended_ms)),
         settled_ms=settled_ms,
         replicas=len(ready_ms),
     )
+
+
+def running_since_ms(tasks: Iterable[Task], nodes: Mapping[str, Node]) -> int:
+    """Return when the baseline of these tasks begins, or 0 if there are none.
+
+    A task outlasts an outage of its node, which must not count as a pause in the traffic.
+    """
+    statuses = ((task.status, nodes.get(task.node_id, Node()).status) for task in tasks)
+    return min((max(own.started_at_ms, node.since_ms) for own, node in statuses), default=0)

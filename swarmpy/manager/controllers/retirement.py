@@ -34,7 +34,6 @@ from swarmpy.ids import IdSource
 from swarmpy.interfaces import Clock
 from swarmpy.manager.controllers.base import Controller
 from swarmpy.manager.history.restrictions import has_restrictions, restriction_changes
-from swarmpy.manager.history.service_revisions import verdict_of
 from swarmpy.manager.history.stack_revisions import revisions_of, verdicts_of
 from swarmpy.manager.queries.selectors import scheduling_context
 from swarmpy.manager.queries.service_status import service_lookup
@@ -61,17 +60,10 @@ def handovers(view: View, stack_id: str = "") -> Iterator[Handover]:
     for key in [stack_id] if stack_id else view.services.distinct("retiring_in"):
         rows = [row for row in view.services.by("retiring_in", key) if phase(row).is_retiring]
         stack = {row.id: row for row in view.services.by("stack_id", key)} if rows else {}
-        failed = {row.id for row in stack.values() if verdict_of(view, row).response_failure}
+        verdicts = verdicts_of(view, key) if rows else {}
         for row in rows:
             tasks_of = partial(view.tasks.by, "service_id")
-            yield Handover(
-                row,
-                stack,
-                tasks_of,
-                volume_finder(view),
-                view.nodes.find,
-                failed,
-            )
+            yield Handover(row, stack, tasks_of, volume_finder(view), view.nodes.find, verdicts)
 
 
 def awaits_successor(view: View, service: Service) -> bool:

@@ -37,7 +37,9 @@ def gateway_problems(status: ServiceStatus, now_ms: int) -> list[Problem]:
         return []
     # A slow update explains a few 502s, but not lasting error responses.
     is_slow_update = not cause and status.state == ServiceState.UPDATING
-    if _is_unsettled(status, now_ms) and not is_slow_update:
+    is_attributed = not cause and counts.spec_version == status.service.spec_version
+    since_ms = now_ms if is_attributed else now_ms - SETTLE_MS
+    if _is_unsettled(status, since_ms, now_ms) and not is_slow_update:
         return []
     if not cause:
         kind = "503 from its tasks" if counts.unavailable >= counts.errors else "a 5xx response"
@@ -49,17 +51,17 @@ def gateway_problems(status: ServiceStatus, now_ms: int) -> list[Problem]:
     return [Problem(SEVERITY_WARNING, "BadGateway", f"every request gets 502: {cause}", remedy)]
 
 
-def is_version_at_fault(status: ServiceStatus, now_ms: int) -> bool:
-    """Return whether recent errors come from the current version, and have no other known cause."""
+def is_version_at_fault(status: ServiceStatus, since_ms: int, now_ms: int) -> bool:
+    """Return whether the errors since a time come from the current version, and nothing else."""
     if status.replicas.has_outdated:
         return False
-    return not (_is_unreachable(status) or _is_unsettled(status, now_ms))
+    return not (_is_unreachable(status) or _is_unsettled(status, since_ms, now_ms))
 
 
-def _is_unsettled(status: ServiceStatus, now_ms: int) -> bool:
-    """Return whether tasks are failing or being replaced, or were a moment ago."""
-    ages_ms = (now_ms - readiness_since_ms(task) for task in status.replicas.tasks)
-    return status.state in _EXPLAINING or any(0 <= age_ms < SETTLE_MS for age_ms in ages_ms)
+def _is_unsettled(status: ServiceStatus, since_ms: int, now_ms: int) -> bool:
+    """Return whether tasks are failing or being replaced, or have been since a time."""
+    changes_ms = map(readiness_since_ms, status.replicas.tasks)
+    return status.state in _EXPLAINING or any(since_ms < at_ms <= now_ms for at_ms in changes_ms)
 
 
 def _is_unreachable(status: ServiceStatus) -> bool:

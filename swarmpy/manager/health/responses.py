@@ -15,6 +15,7 @@ from typing import Final
 
 from swarmpy.core.model.references import networks_of
 from swarmpy.core.model.service import phase
+from swarmpy.core.model.task import is_live, since_ms
 from swarmpy.core.orchestrator.depends_on import dependencies_of
 from swarmpy.core.status.crashes import Neighbor
 from swarmpy.core.status.service import service_status
@@ -22,6 +23,7 @@ from swarmpy.core.update.migrations import postpone_for_migration
 from swarmpy.core.update.response_verdict import (
     failing_responses,
     is_judged_by_responses,
+    running_since_ms,
     unfinished_probations,
 )
 from swarmpy.core.update.responses import (
@@ -68,12 +70,7 @@ class ResponseMonitor:
         self, latest: Mapping[str, Window], empty: Window, routed_ids: Collection[str]
     ) -> None:
         """Add a window to each service; `empty` is for those that had no requests."""
-        latest = dict(latest)
-        for new, old in _renamed(self._ctx.store.view):  # the old name's responses are the baseline
-            self._windows.setdefault(new, self._windows.get(old, []))
-            if old in latest:
-                both = total(latest.get(new, empty), latest[old])
-                latest[new] = both._replace(duration_ms=empty.duration_ms)
+        latest = self._with_renamed(latest, empty)
         for key in {*self._windows, *latest}:
             known = self._windows.pop(key, [])
             retention_ms = _retention_ms(self._ctx.store.view, key)
@@ -95,6 +92,27 @@ class ResponseMonitor:
         if any(self._problems(view, routed_ids)) or any(self._verdicts(view)):
             with suppress(SwarmPyError):  # the next round tries again
                 await self._ctx.write(decide)
+
+    def _with_renamed(self, latest: Mapping[str, Window], empty: Window) -> dict[str, Window]:
+        """Count the responses of a service's old name for its new name too."""
+        result = dict(latest)
+        for new, old in _renamed(self._ctx.store.view):
+            if new not in self._windows:
+                self._windows[new] = self._inherited_baseline(new, old)
+            if old in result:
+                both = total(result.get(new, empty), result[old])
+                result[new] = both._replace(duration_ms=empty.duration_ms)
+        return result
+
+    def _inherited_baseline(self, new_id: str, old_id: str) -> list[Window]:
+        """Return the responses of the tasks that a renamed service replaces."""
+        view = self._ctx.store.view
+        renamed_ms = view.services.get(new_id).created_at_ms
+        old = service_lookup(view).replicas_of(view.services.get(old_id))
+        started = (task for task in old.all_tasks if task.status.started_at_ms)
+        replaced = [task for task in started if is_live(task) or since_ms(task) >= renamed_ms]
+        from_ms = running_since_ms(replaced, old.nodes)
+        return [one for one in self._windows.get(old_id, ()) if one.end_ms > from_ms]
 
     def _problems(
         self, view: View, routed_ids: Collection[str]
@@ -120,7 +138,7 @@ class ResponseMonitor:
             requests=found.requests, errors=found.all_5xx, unavailable=found.unavailable
         )
         status = service_status(service, service_lookup(view), now_ms)
-        if is_attributed or is_version_at_fault(status, now_ms):
+        if is_attributed or is_version_at_fault(status, now_ms - found.duration_ms, now_ms):
             counts.spec_version = service.spec_version
         return counts
 
