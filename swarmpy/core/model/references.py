@@ -9,7 +9,9 @@ from swarmpy.core.model.file_versions import (
     File,
     config_references,
     family_of,
+    following_references,
     is_live,
+    same_content,
     secret_references,
     version_number,
 )
@@ -121,6 +123,21 @@ def resolve_references(
             "\n".join(lines), remedy="correct the key, or add it to the config or secret"
         )
     return resolved
+
+
+def keep_equal_versions(resolved: TaskSpec, stored: TaskSpec, names: NameIndex) -> None:
+    """Let references keep the version that `stored` has, if the resolved one has the same content.
+
+    A rollback returns to an old version, and a newer copy of it is no reason to replace tasks.
+    """
+    if follows_kubernetes_rules(resolved):
+        return
+    in_use = {(table, one.name): one.id for table, one in following_references(stored)}
+    for table, reference in following_references(resolved):
+        old = names.files_by_id.get(in_use.get((table, reference.name), ""))
+        new = names.files_by_id.get(reference.id)
+        if old and new and old.id != new.id and same_content(old.spec, new.spec):
+            reference.id = old.id
 
 
 def _known_template(task: TaskSpec, names: NameIndex, stored: Service | None) -> TaskSpec | None:

@@ -12,7 +12,12 @@ from dataclasses import dataclass
 from typing import Literal, TypeAlias
 
 from swarmpy.core.model.labels import selects
-from swarmpy.core.model.references import NameIndex, file_references, resolve_references
+from swarmpy.core.model.references import (
+    NameIndex,
+    file_references,
+    keep_equal_versions,
+    resolve_references,
+)
 from swarmpy.core.model.service import (
     desired_replicas,
     has_unfinished_update,
@@ -74,6 +79,7 @@ def plan_cron_jobs(
             actions[spec.name] = "created"
             continue
         _reject_cron_job_conflict(stored, stack_id)
+        keep_equal_versions(resolved.job.task, stored.spec.job.task, names)
         actions[spec.name] = "unchanged" if stored.spec == resolved else "updated"
         if stored.spec != resolved:
             update.append((stored.id, resolved))
@@ -267,6 +273,7 @@ def plan_services(
         _keep_size(resolved, stored)
         _keep_restart_count(resolved, stored)
         keep_unhealthy_policy(resolved, stored)
+        keep_equal_versions(resolved.task, stored.spec.task, names)
         if stored.spec == resolved:
             kept.append(stored.previous_spec)
             actions[spec.name] = "unchanged"

@@ -100,13 +100,9 @@ class StackOutcomeController(OpenKeyController):
             newest = revisions[-1] = _with_outcome(revisions[-1], found, now_ms)
             if newest.outcome == REVISION_OUTCOME_FAILED and newest.HasField("rollback"):
                 actions = self._roll_back(view, revisions, state, now_ms)
-            elif newest.outcome == REVISION_OUTCOME_SUCCEEDED and newest.rollback.restored:
-                # It has recovered, so it needs its routes before the old services are removed.
-                newest.rollback.ClearField("restored")
-                restorer = self._restorer(view, RollbackTarget(revisions, state.verdicts))
-                if restoration := restorer.routes():
-                    self._wanted[key] = restoration
-                    return NO_ACTION
+            elif restoration := self._recover(view, revisions, state):
+                self._wanted[key] = restoration
+                return NO_ACTION
         actions += (
             _store(new)
             for old, new in zip(stored, revisions, strict=True)
@@ -116,6 +112,18 @@ class StackOutcomeController(OpenKeyController):
 
     def _restorer(self, view: View, target: RollbackTarget) -> Restorer:
         return Restorer(view, target, self._attempts.get(target.newest.stack_id, {}))
+
+    def _recover(
+        self, view: View, revisions: list[StackRevision], state: StackState
+    ) -> Restoration | None:
+        """A revision that succeeds after all gets its objects back before old services go."""
+        newest = revisions[-1]
+        restored = set(newest.rollback.restored)
+        if newest.outcome != REVISION_OUTCOME_SUCCEEDED or not restored:
+            return None
+        newest.rollback.ClearField("restored")
+        restorer = self._restorer(view, RollbackTarget(revisions, state.verdicts))
+        return restorer.routes() or restorer.files() or restorer.deployed_cron_jobs(restored)
 
     def _roll_back(
         self, view: View, revisions: list[StackRevision], state: StackState, now_ms: int
@@ -135,6 +143,7 @@ class StackOutcomeController(OpenKeyController):
         restoration = restorer.routes()
         if is_done and restoration is None:
             restoration = restorer.cron_jobs(must_match_services=not rollback.is_whole())
+        restoration = restoration or restorer.files()
         if restoration is not None:
             self._wanted[key] = restoration
         elif is_done:

@@ -6,17 +6,17 @@ Both commits are loaded with the current settings, so a new variable is no diffe
 from __future__ import annotations
 
 from collections.abc import Collection
-from copy import deepcopy
 from typing import NamedTuple
 
 from swarmpy.core.container.images import digests_for, images_of
 from swarmpy.core.findings.causes import cause_of
 from swarmpy.core.stack.history import has_same_manifest
+from swarmpy.core.update.verdict import is_same_version
 from swarmpy.manager.git.interface import LoadedCommit
 from swarmpy.manager.history.stack_revisions import revisions_of
 from swarmpy.pb.causes_pb2 import CAUSE_MANUAL_ROLLBACK
 from swarmpy.pb.git_pb2 import COMMIT_STATE_FAILED, GitCommit, GitSource
-from swarmpy.pb.objects_pb2 import Service, StackRevision
+from swarmpy.pb.objects_pb2 import Revision, Service, StackRevision
 from swarmpy.store.view import View
 
 
@@ -68,9 +68,6 @@ def _runs_version(view: View, service: Service, version: int) -> bool:
     """A version has a new number after a restart, and after a user has undone a rollback."""
     for row in view.revisions.by("service_id", service.id):
         if row.verdict.spec_version == version:
-            task = deepcopy(row.spec.task)
-            task.force_update = service.spec.task.force_update
-            running = digests_for(service)
-            has_same_images = all(running.get(key) == one for key, one in row.image_digests.items())
-            return task == service.spec.task and has_same_images
+            running = Revision(spec=service.spec, image_digests=digests_for(service))
+            return is_same_version(row, running)
     return service.spec_version == version

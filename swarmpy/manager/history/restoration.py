@@ -6,14 +6,17 @@ changes nothing, so only the leader's memory records what has been tried.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from copy import deepcopy
 from dataclasses import dataclass, field
 from enum import Enum, auto
 from typing import NamedTuple
 
 from swarmpy.core.container.images import images_of
-from swarmpy.core.model.file_versions import config_references, secret_references
+from swarmpy.core.model.file_versions import (
+    REFERENCES,
+    family_of,
+)
 from swarmpy.core.model.service import is_job, phase, runs_to_completion
 from swarmpy.core.routes.hosts.host_claims import covering_patterns, patterns_of
 from swarmpy.core.stack.rollback.target import NO_SERVICE, RollbackTarget, rollback_spec
@@ -23,9 +26,10 @@ from swarmpy.core.storage.writers import shared_source
 from swarmpy.errors import InUse, NotFound
 from swarmpy.manager.history.exclusions import is_cron_job_of, is_idle
 from swarmpy.manager.history.removed_services import retirement_of
+from swarmpy.manager.history.restored_files import changed_files, file_ids
 from swarmpy.manager.queries.volumes import volume_finder
 from swarmpy.pb.http_pb2 import RouteSpec
-from swarmpy.pb.objects_pb2 import ChangedService, Retirement, Service, StackRevision
+from swarmpy.pb.objects_pb2 import ChangedService, Config, Retirement, Service, StackRevision
 from swarmpy.pb.specs_pb2 import CronJobSpec, ServiceSpec, StackSpec
 from swarmpy.store.view import View
 
@@ -33,6 +37,7 @@ from swarmpy.store.view import View
 class Part(Enum):
     REMOVED_SERVICES = auto()
     ROUTES = auto()
+    FILES = auto()
     CRON_JOBS = auto()
 
 
@@ -198,6 +203,27 @@ class Restorer:
             if rest := (remainder(route, match_set([lost])) if lost.matches else route):
                 yield rest
 
+    # --- configs and secrets
+
+    def files(self) -> Restoration | None:
+        """Make the content that the restored workloads have the newest version again."""
+        restoration = self._new(Part.FILES)
+        for change in changed_files(self._view, self._target):
+            if change.stays:
+                self.kept[change.title] = ""
+            if isinstance(row := change.to_write, Config):
+                restoration.spec.configs.append(row.spec)
+                restoration.spec.configs[-1].name = family_of(row)
+            elif row is not None:
+                restoration.spec.secrets.append(row.spec)
+                restoration.spec.secrets[-1].name = family_of(row)
+        if not (restoration.spec.configs or restoration.spec.secrets):
+            return None
+        if (attempt := self._attempt(restoration)) is None:
+            return restoration
+        self.kept["the configs and secrets"] = attempt.refusal
+        return None
+
     # --- cron jobs
 
     def cron_jobs(self, *, must_match_services: bool) -> Restoration | None:
@@ -212,10 +238,7 @@ class Restorer:
             if name in self._excluded or self._is_overridden(old, after.get(name)):
                 self.kept[f"cron job {name}"] = "a command has changed it"
                 continue
-            restoration.spec.cron_jobs.append(old.spec)
-            stored = self._view.cron_jobs.by("name", name)
-            restoration.spec.cron_jobs[-1].suspend = any(row.spec.suspend for row in stored)
-            restoration.digests.update(old.digests)
+            self._add_cron_job(restoration, old)
         names = [one.name for one in restoration.spec.cron_jobs]
         if not names:
             return None
@@ -234,6 +257,22 @@ class Restorer:
             restored = {name: target.source_of(name).number for name in (*names, *added)}
             self._newest.rollback.restored.update(restored)
         return None
+
+    def deployed_cron_jobs(self, restored: Collection[str]) -> Restoration | None:
+        """Undo `cron_jobs` for the `restored` workloads, because the deployment has recovered."""
+        restoration = self._new(Part.CRON_JOBS)
+        for job in (one for one in self._newest.spec.cron_jobs if one.name in restored):
+            self._add_cron_job(restoration, _version(job, self._newest))
+        earlier = (one.name for one in self._target.previous.cron_jobs if one.name in restored)
+        restoration.removed.update(("cron job", name) for name in earlier)
+        is_needed = restoration.spec.cron_jobs or restoration.removed
+        return restoration if is_needed and self._attempt(restoration) is None else None
+
+    def _add_cron_job(self, restoration: Restoration, version: _CronVersion) -> None:
+        stored = self._view.cron_jobs.by("name", version.spec.name)
+        restoration.spec.cron_jobs.append(version.spec)
+        restoration.spec.cron_jobs[-1].suspend = any(row.spec.suspend for row in stored)
+        restoration.digests.update(version.digests)
 
     def _is_overridden(self, old: _CronVersion, new: _CronVersion | None) -> bool:
         """Return whether a cron job has become a service, or was changed after its deployment."""
@@ -279,16 +318,10 @@ def _version(job: CronJobSpec, revision: StackRevision) -> _CronVersion:
 
 
 def _pin(spec: ServiceSpec, revision: StackRevision) -> dict[str, str]:
-    """Let a workload refer to the files of its revision, and return the digests of its images.
-
-    Writing their content again would also update the services that keep their new version.
-    """
-    for references, files, ids in (
-        (config_references(spec.task), revision.spec.configs, revision.config_ids),
-        (secret_references(spec.task), revision.spec.secrets, revision.secret_ids),
-    ):
-        by_name = dict(zip([one.name for one in files], ids, strict=True))
-        for reference in references:
-            reference.id = by_name.get(reference.name, reference.id)
+    """Let a workload refer to the files of its revision, and return its images' digests."""
+    for kind, references in REFERENCES.items():
+        ids = file_ids(revision, kind)
+        for reference in references(spec.task):
+            reference.id = ids.get(reference.name, reference.id)
     digests = revision.image_digests
     return {image: digests[image] for image in images_of(spec.task) if image in digests}

@@ -152,11 +152,20 @@ class Rollback:
         return any(self._is_busy(*one) for one in self._changed)
 
     def is_whole(self) -> bool:
-        """Return whether the stack returns, and not only what has failed.
+        """Return whether the stack returns, and not only what has failed."""
+        if self._status.only_failed:
+            return False
+        if any(self._has_returned(*one) for one in self._changed):
+            return True
+        has_failed_addition = any(self._is_failed_addition(*one) for one in self._changed)
+        return has_failed_addition and any(self._serving_predecessors())
 
-        Until a service has returned, the deployment can still succeed.
-        """
-        return not self._status.only_failed and any(self._has_returned(*x) for x in self._changed)
+    def _serving_predecessors(self) -> Iterator[str]:
+        """Yield the removed services that are still there or back, and that their data allows."""
+        for name in self._target.removed_services():
+            old = self._state.services.get(name)
+            if old and phase(old).is_retiring and not old.retirement.HasField("data_changes"):
+                yield name
 
     def _restored(self) -> Iterator[tuple[str, int]]:
         """Yield the services whose routes return, each with the revision that has those."""
@@ -166,10 +175,7 @@ class Rollback:
                 yield entry.name, target.source_of(entry.name).number
             elif self._has_returned(entry, row):
                 yield entry.name, target.revision_with(self._stored(row, row.spec_version)).number
-        for name in target.removed_services():
-            old = self._state.services.get(name)
-            if old and phase(old).is_retiring and not old.retirement.HasField("data_changes"):
-                yield name, target.source_of(name).number
+        yield from ((name, target.source_of(name).number) for name in self._serving_predecessors())
         if self.is_whole():
             yield from ((name, target.source_of(name).number) for name in self._unchanged())
 
