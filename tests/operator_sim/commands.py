@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from tests.operator_sim.scenario import OTHER_STACK, STACK, Step, data_name
+from tests.operator_sim.scenario import OTHER_STACK, SECRET, STACK, Step, data_name
 
 MEMBER = "alice"
 TIMEOUT = ("--timeout", "4m")
@@ -17,6 +17,8 @@ SECOND_REPOSITORY = (
     "new",
     f"{LOCATION}2",
 )
+SECRET_ACTIONS = ("create-secret", "rotate")
+"""They read the file `SECRET`, which has the number of their step."""
 GIT_URL = "https://git.example/shop.git"
 POLL_INTERVAL_S = 5
 SOURCE_LINE = ["stack", "follow", STACK, "--format", "json"]
@@ -38,6 +40,8 @@ def command_line(step: Step, index: int, node: str, directory: str) -> list[str]
         "stack-stop": ("stack", "stop", *TIMEOUT, stack, *step.name.split()),
         "stack-start": ("stack", "start", *TIMEOUT, stack, *step.name.split()),
         "stack-restart": ("stack", "restart", *TIMEOUT, stack),
+        "create-secret": ("secret", "create", SECRET, f"{directory}/{SECRET}"),
+        "rotate": ("secret", "update", SECRET, f"{directory}/{SECRET}"),
         "suspend": ("cronjob", "suspend", name),
         "remove": ("stack", "rm", *TIMEOUT, stack),
         "remove-volumes": ("stack", "rm", "--volumes", *TIMEOUT, stack),

@@ -12,6 +12,7 @@ from tests.operator_sim.scenario import (
     PREFIX,
     PRIVATE_RANGES,
     READY_PATH,
+    SECRET,
     SEEDED_PATH,
     SHARED_VOLUME,
     STACK,
@@ -67,6 +68,8 @@ def compose_text(file: File, *, is_spread: bool = False) -> str:
         text += f"  {service.name}:\n    <<: *app\n"
         for key, value in _service(service, migrations).items():
             text += f"    {key}: {_inline(value)}\n" if value else ""
+    if any(one.has_secret for one in file.services):
+        text += f"secrets: {{{SECRET}: {{external: true}}}}\n"
     if file.declared:
         text += "volumes:\n"
         text += "".join(f"  {one.name}: {_inline(_volume(one))}\n" for one in file.declared)
@@ -93,6 +96,7 @@ def _service(service: Service, migrations: list[str]) -> dict:
         "restart": "always" if is_server else None,
         "environment": _environment(service),
         "volumes": mounts,
+        "secrets": [SECRET] if service.has_secret else None,
         "ports": [_port(service)] if service.published else None,
         "healthcheck": _health_check(service) if service.has_health_check else None,
         "depends_on": awaited if is_server else None,

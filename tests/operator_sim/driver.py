@@ -170,6 +170,8 @@ class Driver:
                 (Path(path).parent / name).write_text(text)
             self._entries |= {entry: None for one in step.file.active for entry in one.entries}
             self._has_outsider |= any(one.is_restricted for one in step.file.active)
+        if step.action in commands.SECRET_ACTIONS:
+            (self._directory / commands.SECRET).write_text(f"{index}\n")
         if step.has_plan:
             result.plan = await swarm.swarmpy(commands.plan_line(step, directory), user)
         if step.commit:

@@ -11,7 +11,7 @@ from collections.abc import Callable
 from dataclasses import replace
 
 from tests.operator_sim.health_incidents import HealthIncident
-from tests.operator_sim.probation import edits, with_next_commands
+from tests.operator_sim.probation import edits, with_next_commands, with_secret
 from tests.operator_sim.scenario import (
     CODE_PATH,
     OTHER_STACK,
@@ -88,6 +88,8 @@ def _with_commits(rng: random.Random, steps: tuple[Step, ...]):
     """Turn most deployments of the main stack's whole file into commits."""
     invitation = Step("invite", name="edit", wait_s=0)
     owner = "member" if invitation not in steps and rng.random() < 0.2 else ""
+    if any(step.action == "rotate" for step in steps):
+        owner = ""  # a member cannot use the external secret
     if owner:
         yield invitation
     is_overtaken = False
@@ -122,7 +124,7 @@ def without_commits(seed: int) -> Scenario:
     if (health_rng := random.Random(f"health {seed}")).random() < HEALTH_SHARE:
         last = [step for step in steps if (step.action, step.stack) == ("deploy", STACK)][-1]
         steps += HealthIncident(health_rng, last).steps()
-    return with_versions(replace(scenario, steps=tuple(steps)))
+    return with_versions(replace(scenario, steps=tuple(with_secret(steps))))
 
 
 def _routed_failure(rng: random.Random, steps: list[Step]) -> list[Step]:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import random
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 from tests.operator_sim.scenario import STACK, Service, Step
@@ -47,6 +47,7 @@ def next_commands(release: Step, flawed: Service, other: Service) -> dict[str, l
         "update-config": [deploy(flawed, order="" if flawed.order else "start-first")],
         "scale": [command("scale", name=flawed.name, number=flawed.replicas + 1)],
         "restart": [command("stack-restart")],
+        "rotate": [command("rotate", name=flawed.key)],
         "stop-start": [Step("stack-stop", wait_s=2), command("stack-start")],
     }
 
@@ -75,3 +76,23 @@ def _after_bad_release(rng: random.Random, release: Step) -> list[Step]:
     others = [one for one in release.file.active if one != flawed]
     commands = next_commands(release, flawed, rng.choice(others or [flawed]))
     return [replace(release, wait_s=rng.choice((2, 2, 10, 25))), *rng.choice([*commands.values()])]
+
+
+def with_secret(steps: Sequence[Step]) -> list[Step]:
+    """Give the services that a rotation names the secret, in every file.
+
+    A member cannot use a secret outside the stack, so such a scenario gets a restart instead.
+    """
+    keys = {step.name for step in steps if step.action == "rotate"}
+    if not keys or any(step.client == "member" for step in steps):
+        return [
+            Step("stack-restart", wait_s=x.wait_s) if x.action == "rotate" else x for x in steps
+        ]
+
+    def mounting(step: Step) -> Step:
+        if step.file is None or step.stack != STACK:
+            return step
+        services = (replace(one, has_secret=one.key in keys) for one in step.file.services)
+        return replace(step, file=replace(step.file, services=tuple(services)))
+
+    return [Step("create-secret", wait_s=0), *map(mounting, steps)]

@@ -21,6 +21,7 @@ SEEDED_PATH = "./conf"
 """A directory of the project that has a file. Other relative paths do not exist in it."""
 CODE_PATH = "./code"
 """A service that mounts it reads its version from a file there, so a release is only an edit."""
+SECRET = "token"
 PREFIX = "/api"
 """Requests to a route have this prefix. The outsider's do not, so they get no 404."""
 PRIVATE_RANGES = ("10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16")
@@ -98,6 +99,8 @@ class Service:
     """Its route removes `PREFIX`, and its tasks answer with 404 if a path still has that."""
     is_restricted: bool = False
     """Its route allows only `PRIVATE_RANGES`."""
+    has_secret: bool = False
+    """It mounts the external secret `SECRET`."""
     order: str = ""
     failure_action: str = ""
     node: str = ""

@@ -10,7 +10,7 @@ from tests.operator_sim import commands, sdk_deploy
 from tests.operator_sim.compose import PROJECT_FILES, WORKLOAD, compose_text, edited_files
 from tests.operator_sim.driver import FAULTS
 from tests.operator_sim.observations import LEFTOVER, Run, StepResult
-from tests.operator_sim.scenario import HOST_PATHS, PREFIX, READY_PATH
+from tests.operator_sim.scenario import HOST_PATHS, PREFIX, READY_PATH, Step
 
 REQUESTS = """\
 requests() { # ENTRY CURL-ARG...: print each change in the answers
@@ -61,15 +61,21 @@ def _preamble(run: Run) -> Iterator[str]:
         yield f"echo example | swarmpy {add} {location} --password-file -"
 
 
-def _step(index: int, result: StepResult, *, is_spread: bool) -> Iterator[str]:
-    step, user = result.step, commands.user_of(result.step)
-    swarmpy = f"swarmpy --context {user}" if user else "swarmpy"
+def _files(index: int, step: Step, *, is_spread: bool) -> Iterator[str]:
     if step.file:
         yield _write(commands.file_path(step, "."), compose_text(step.file, is_spread=is_spread))
         edits = edited_files(step.file).items()
         yield from (_write(Path(step.stack, name), text) for name, text in edits)
     if step.action == "apply":
         yield _write("workload.yaml", WORKLOAD)
+    if step.action in commands.SECRET_ACTIONS:
+        yield f"echo {index} >{commands.SECRET}"
+
+
+def _step(index: int, result: StepResult, *, is_spread: bool) -> Iterator[str]:
+    step, user = result.step, commands.user_of(result.step)
+    swarmpy = f"swarmpy --context {user}" if user else "swarmpy"
+    yield from _files(index, step, is_spread=is_spread)
     if step.has_plan:
         yield f"{swarmpy} {shlex.join(commands.plan_line(step, '.'))}"
     if step.commit:

@@ -11,13 +11,18 @@ from tests.operator_sim.oracle import access
 from tests.operator_sim.oracle.deployments import is_serving
 from tests.operator_sim.oracle.history import History
 from tests.operator_sim.oracle.rollbacks import unexplained_changes
-from tests.operator_sim.probation import edits, next_commands
+from tests.operator_sim.probation import edits, next_commands, with_secret
 from tests.operator_sim.scenario import File, Scenario, Service, Step, with_versions
 from tests.operator_sim.simulated import simulate
 from tests.operator_sim.trace import timeline
 
 WEB = Service(
-    "web", has_health_check=True, host="shop.example", strips_prefix=True, is_restricted=True
+    "web",
+    has_health_check=True,
+    published=8080,
+    host="shop.example",
+    strips_prefix=True,
+    is_restricted=True,
 )
 WORKER = Service("worker", has_health_check=True)
 """The bad release has a good new version of it."""
@@ -53,7 +58,8 @@ def rows():
 def test_a_failed_release_ends_with_the_last_good_file(steps):
     first = Step("deploy", file=GOOD, wait_s=45)  # the verdict on errors needs earlier traffic
     plan = Step("plan", file=GOOD, wait_s=0)
-    run = simulate(with_versions(Scenario((first, *steps, plan), is_spread=False)))
+    scenario = Scenario(tuple(with_secret((first, *steps, plan))), is_spread=False)
+    run = simulate(with_versions(scenario))
     print(*timeline(run), sep="\n")
     assert not run.crash
     found = list(problems(History(run)))
@@ -63,8 +69,9 @@ def test_a_failed_release_ends_with_the_last_good_file(steps):
 def problems(history: History):
     plan = history.run.results[-1]
     assert plan.command.exit_code in {0, 2}, plan.command.stderr
-    if not is_serving(history, WEB.host, plan.started_s):
-        yield "no version without a flaw serves"
+    for entry in WEB.entries:
+        if not is_serving(history, entry, plan.started_s):
+            yield f"no version without a flaw serves {entry}"
     workers = [task for task in history.running(plan.started_s) if task.service == WORKER.name]
     if [history.service_of(task).release for task in workers] != [WORKER.release]:
         yield "the worker has not returned to its good release"
@@ -73,6 +80,7 @@ def problems(history: History):
         yield f"the history calls the good revision {good['outcome']}"
     if bad[-1]["outcome"] != "failed":
         yield f"the history calls the bad revision {bad[-1]['outcome']}"
-    for change in unexplained_changes(plan, history.periods[1:]):
+    periods = [one for one in history.periods if one.step.action != "create-secret"]
+    for change in unexplained_changes(plan, periods[1:]):
         yield f"the plan has {change}"
     yield from map(str, access.violations(history))

@@ -2,10 +2,12 @@
 
 import pytest
 
+from swarmpy.core.model.file_versions import newest_of
+from swarmpy.core.model.task import is_serving
 from swarmpy.core.stack.rollback.services import RECENT_MS, Rollback
 from swarmpy.errors import Unhealthy
 from swarmpy.pb.specs_pb2 import StackSpec
-from swarmpy.pb.types_pb2 import PUBLISH_MODE_ROUTED, RESTART_CONDITION_NONE
+from swarmpy.pb.types_pb2 import FILE_CHANGE_LIVE, PUBLISH_MODE_ROUTED, RESTART_CONDITION_NONE
 from tests.client.test_wait import simulated
 from tests.simulation.test_releases import bad_worker, published, runs, versions, worker
 from tests.simulation.test_verdicts import app, history, on, problems, script, serving, shop
@@ -59,6 +61,18 @@ async def test_cron_jobs_return_with_the_services(client, swarm, names, life_s):
     assert cron_jobs(swarm) == [f"{name}:2" for name in names]
 
 
+@pytest.mark.parametrize("name", ["report", "renamed"])
+@simulated
+async def test_cron_jobs_return_after_a_failed_rename_until_it_recovers(client, swarm, name):
+    await release(client, with_cron(app(1, name="old"), job(1)))
+    slow = app(2, start_s=40)
+    slow.update.progress_deadline_s = 10
+    await fail(client, with_cron(slow, job(2, name)))
+    assert cron_jobs(swarm) == ["report:1"]
+    await swarm.run_for(50)
+    assert serving(swarm) + cron_jobs(swarm) == ["web:2", f"{name}:2"]
+
+
 @simulated
 async def test_cron_jobs_skip_a_superseded_deployment(client, swarm):
     await release(client, with_cron(app(1), job(1)))
@@ -81,6 +95,49 @@ async def test_a_removed_job_does_not_prevent_the_rollback(client, swarm):
     await release(client, shop(app(1), worker(1), job(1)))
     await fail(client, shop(app(2), bad_worker()))
     assert versions(swarm) == ["web:1", "worker:1"]
+
+
+def with_config(content, *services, is_live=False):
+    for service in services:
+        file = service.task.containers[0].configs.add(name="shop_app", target="/etc/app/app.conf")
+        if is_live:
+            file.on_change = FILE_CHANGE_LIVE
+    stack = shop(*services)
+    stack.configs.add(name="shop_app", data=content)
+    return stack
+
+
+def config(swarm):
+    return newest_of(swarm.newest_view().configs.by("family", "shop_app")).spec.data
+
+
+@pytest.mark.parametrize("is_live", [False, True])
+@simulated
+async def test_a_config_returns_with_its_service(client, swarm, is_live):
+    good = with_config(b"good", app(1), is_live=is_live)
+    await release(client, good)
+    await fail(client, with_config(b"bad", app(2, life_s=0.1), is_live=is_live))
+    assert config(swarm) == b"good"
+    again = await begin(client, good)
+    assert {change.action for change in again.changes} == {"unchanged"}
+
+
+@pytest.mark.parametrize("is_live", [False, True])
+@simulated
+async def test_a_service_that_stays_keeps_its_config(client, swarm, is_live):
+    def added_tasks():
+        return [task.id for task in swarm.newest_view().tasks if task.service_name == "shop_added"]
+
+    await release(client, with_config(b"old", app(1), is_live=is_live))
+    await fail(
+        client, with_config(b"new", app(2, life_s=0.1), app(1, name="added"), is_live=is_live)
+    )
+    summary = (await client.stack_revisions("shop"))[-1].rollback.summary
+    assert config(swarm) == (b"new" if is_live else b"old")
+    assert ("config shop_app" in summary) == is_live
+    [task_id] = added_tasks()
+    await release(client, with_config(b"new", app(3), app(1, name="added"), is_live=is_live))
+    assert (config(swarm), added_tasks()) == (b"new", [task_id])
 
 
 def site(service, host="", network="shop_default"):
@@ -240,6 +297,44 @@ async def test_a_restart_that_cannot_start_does_not_roll_back_the_release(client
     script(swarm, lambda _: {})
     await swarm.run_for(30)
     assert (versions(swarm), await history(client)) == (["web:2", "worker:2"], ["succeeded"] * 2)
+
+
+def with_token(service):
+    service.task.containers[0].secrets.add(name="token", target="/run/secrets/token")
+    return service
+
+
+def tokens(swarm):
+    view = swarm.newest_view()
+    files = (x for task in view.tasks if is_serving(task) for x in task.spec.containers[0].secrets)
+    return [view.secrets.get(file.id).spec.data for file in files]
+
+
+@simulated
+async def test_a_release_is_rolled_back_after_a_rotation_and_keeps_the_new_secret(client, swarm):
+    await client.create_secret("token", b"old")
+    await release(client, shop(with_token(app(1))))
+    await release(client, shop(with_token(app(2, life_s=20))))
+    await client.update_secret("token", b"new")
+    await swarm.run_for(90)
+    assert (serving(swarm), tokens(swarm)) == (["web:1"], [b"new"])
+    assert await history(client) == ["succeeded", "failed"]
+
+
+@pytest.mark.parametrize(("life_s", "verdict_s"), [("0.1", 5), ("8", 50)])
+@simulated
+async def test_a_bad_rotation_does_not_roll_back_the_release(client, swarm, life_s, verdict_s):
+    await client.create_secret("token", b"old")
+    for version in (1, 2):
+        await release(client, shop(with_token(app(version))))
+    await swarm.run_for(30)
+    script(swarm, lambda _: {"exit_after_s": life_s, "exit_code": "1"})
+    await client.update_secret("token", b"wrong")
+    await swarm.run_for(verdict_s)
+    script(swarm, lambda _: {})
+    await swarm.run_for(40)
+    assert (serving(swarm), tokens(swarm)) == (["web:2"], [b"old"])
+    assert await history(client) == ["succeeded"] * 2
 
 
 @simulated

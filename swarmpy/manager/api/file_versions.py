@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from functools import partial
 from typing import TypeVar
 
@@ -26,6 +26,7 @@ from swarmpy.core.model.service import is_job, is_one_off, rules_of
 from swarmpy.errors import AlreadyExists, InUse, NotFound
 from swarmpy.manager.api.workloads.service_changes import set_spec
 from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.history.restarts import continue_probation
 from swarmpy.manager.history.service_revisions import record_revision
 from swarmpy.manager.queries.stack_state import relevant_files
 from swarmpy.pb.objects_pb2 import Config, Secret
@@ -105,7 +106,8 @@ def update_followers(
             continue
         kind = "config" if isinstance(row, Config) else "secret"
         table: Table[Config] | Table[Secret] = getattr(tx.view, f"{kind}s")
-        before = {version.id for version in table.by("family", family_of(row))}
+        versions: Sequence[Config | Secret] = table.by("family", family_of(row))
+        before = {one.id for one in versions if not same_content(one.spec, row.spec)}
         reason = f"{kind} {family_of(row)} is at version {version_number(row)}"
         users = [
             *(user for key in sorted({*before, family_of(row)}) for user in by_file(key)),
@@ -117,9 +119,8 @@ def update_followers(
                 continue
             spec = _with_new_version(tx.view, service.spec, kind, before, row)
             if spec is not None:
-                with tx.services.edit(service.id) as edited:
-                    set_spec(edited, spec, tx.view)
-                    record_revision(tx, edited, reason, ctx.ids)
+                rotate = partial(follow_newest, kind=kind, older_ids=before, file=row)
+                _update_follower(ctx, tx, service.id, spec, rotate, reason)
         for stored_job in tx.view.cron_jobs:
             cron_job = tx.cron_jobs.find(stored_job.id)
             if cron_job is None:
@@ -128,6 +129,25 @@ def update_followers(
             if spec is not None:
                 with tx.cron_jobs.edit(cron_job.id) as changed:
                     changed.spec.job.CopyFrom(spec)
+
+
+def _update_follower(
+    ctx: ManagerContext,
+    tx: Transaction,
+    service_id: str,
+    spec: ServiceSpec,
+    rotate: Callable[[ServiceSpec], bool],
+    reason: str,
+) -> None:
+    """If the service's release is rolled back later, it keeps the new version of the file."""
+    with tx.services.edit(service_id) as service:
+        set_spec(service, spec, tx.view)
+        is_on_probation = continue_probation(tx, service, ctx.now_ms)
+        record_revision(tx, service, reason, ctx.ids)
+    for row in tx.view.revisions.by("service_id", service_id) if is_on_probation else ():
+        if row.verdict.spec_version == service.proven_version and tx.revisions.find(row.id):
+            with tx.revisions.edit(row.id) as proven:
+                rotate(proven.spec)
 
 
 def _with_new_version(

@@ -1,31 +1,54 @@
-"""Lets a version's probation continue through a restart, or a change that replaces no task."""
+"""Lets a version's probation continue through a restart, a rotation, or a change of its settings.
+
+A rotation is a new version of a config or secret that the stack's file does not define.
+"""
 
 from __future__ import annotations
 
+from copy import deepcopy
+
 from swarmpy.core.container.images import digests_for
+from swarmpy.core.model.file_versions import following_references
 from swarmpy.core.model.service import is_job, is_restored, rules_of, runs_to_completion
 from swarmpy.core.stack.history import has_changed
-from swarmpy.core.update.verdict import is_open, is_same_version
+from swarmpy.core.update.verdict import is_open, is_same_version, start_of
 from swarmpy.manager.history.service_revisions import current_revision
-from swarmpy.pb.objects_pb2 import REVISION_OUTCOME_SUCCEEDED, Revision, Service
+from swarmpy.pb.objects_pb2 import REVISION_OUTCOME_SUCCEEDED, Revision, Service, Verdict
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
 
 
-def continue_probation(tx: Transaction, service: Service, now_ms: int) -> None:
+def continue_probation(tx: Transaction, service: Service, now_ms: int) -> bool:
     """Keep the rollback target if `tx` changes a service, but not its version on probation.
 
-    `service` must be an object that this transaction writes.
+    Returns whether it does. `service` must be an object that this transaction writes.
     """
     stored = tx.view.services.get(service.id)
     revision = current_revision(tx.view, stored)
     if revision is None or not is_open(revision.verdict, now_ms):
-        return
+        return False
     changed = Revision(spec=service.spec, image_digests=digests_for(service))
-    if is_same_version(revision, changed) and _can_be_rolled_back(tx.view, stored):
-        service.proven_revision = stored.proven_revision
-        service.proven_version = stored.proven_version
-        _renumber(tx, stored, service.spec_version)
+    if not _is_same_release(tx.view, service, revision, changed):
+        return False
+    if not _can_be_rolled_back(tx.view, stored):
+        return False
+    service.proven_revision = stored.proven_revision
+    service.proven_version = stored.proven_version
+    _renumber(tx, stored, service.spec_version)
+    if stored.released_version == stored.spec_version:
+        service.released_version = service.spec_version
+    return True
+
+
+def _is_same_release(view: View, service: Service, a: Revision, b: Revision) -> bool:
+    """Return whether only restarts and rotations lie between two revisions of a service."""
+    copies = deepcopy(a), deepcopy(b)
+    for revision in copies if service.stack_id else ():
+        for table, reference in following_references(revision.spec.task):
+            versions = view.table(table).by("family", reference.name)
+            if all(row.standalone or row.stack_id != service.stack_id for row in versions):
+                reference.ClearField("id")
+    return is_same_version(*copies)
 
 
 def _can_be_rolled_back(view: View, service: Service) -> bool:
@@ -58,12 +81,26 @@ def restarted_revision(view: View, service: Service) -> Revision | None:
         return None
     for row in sorted(view.revisions.by("service_id", service.id), key=lambda row: -row.number):
         verdict = row.verdict
-        if verdict.spec_version <= service.proven_version or not is_same_version(row, current):
+        if verdict.spec_version <= service.proven_version:
+            break
+        if not _is_same_release(view, service, row, current):
             break
         is_earlier = verdict.spec_version < service.spec_version
         if is_earlier and verdict.outcome == REVISION_OUTCOME_SUCCEEDED:
             return row
     return None
+
+
+def revision_before_bad_rotation(view: View, service: Service, failed: Verdict) -> Revision | None:
+    """Return the revision before a rotation, if it did not have the flaw that has shown since.
+
+    If it gave the same 5xx responses, its own verdict has been revoked.
+    """
+    earlier, current = restarted_revision(view, service), current_revision(view, service)
+    if earlier is None or current is None or is_same_version(earlier, current):
+        return None
+    ran_ms = start_of(current) - start_of(earlier)
+    return earlier if ran_ms > 2 * failed.crashed_after_ms else None
 
 
 def prove_restarted(tx: Transaction, service_id: str, revision: Revision) -> None:
@@ -72,3 +109,4 @@ def prove_restarted(tx: Transaction, service_id: str, revision: Revision) -> Non
         service.proven_revision = revision.number
         service.proven_version = revision.verdict.spec_version
         _renumber(tx, service, service.proven_version)
+        service.released_version = min(service.released_version, service.proven_version)

@@ -34,7 +34,15 @@ from tests.operator_sim.scenario import (
 )
 
 NOT_HELD = "DirectClientsNotHeld PortsNotHeld TargetPortChanged StartExceedsHold StopsFirst"
-KEEPING_FLAWS = {"deploy", "scale", "stack-restart", "service-restart", "stack-stop", "stack-start"}
+KEEPING_FLAWS = {
+    "deploy",
+    "scale",
+    "stack-restart",
+    "service-restart",
+    "stack-stop",
+    "stack-start",
+    "rotate",
+}
 """After these commands, a bad release must still be rolled back."""
 STEADY_S = 3
 """A version is serving if every request of this long succeeded."""

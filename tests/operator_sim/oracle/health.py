@@ -183,7 +183,13 @@ def _asks_to_stop(period: Period, one: Checked) -> bool:
     if step.action == "drain":
         return period.result.node == one.task.node
     if period.file is None:
-        return step.action in {"stack-stop", "stack-restart", "service-restart", "rollback"}
+        return step.action in {
+            "stack-stop",
+            "stack-restart",
+            "service-restart",
+            "rollback",
+            "rotate",
+        }
     wanted = period.file.service(one.service.key)
     if wanted is None or wanted.version != one.service.version:
         return True
