@@ -1,5 +1,7 @@
 """Cron jobs, routes, networks and stopped services after a failed release."""
 
+from copy import deepcopy
+
 import pytest
 
 from swarmpy.core.model.file_versions import newest_of
@@ -385,6 +387,26 @@ async def test_a_renamed_service_keeps_its_restriction_while_it_serves(client, s
     await client.wait_done(response)
     await swarm.run_for(0.1)
     assert is_open(swarm)
+
+
+@pytest.mark.parametrize("updates", [1, 3])
+@simulated
+async def test_commands_do_not_open_a_version_that_was_rolled_back(client, swarm, updates):
+    old, new = with_token(app(1)), with_token(app(2))
+    old.revisions_kept = new.revisions_kept = 5
+    await client.create_secret("token", b"0")
+    await release(client, restricted(site(old, "a.example")))
+    await release(client, site(new, "a.example"))
+    await client.wait_done(await client.rollback("shop_web"))
+    for number in range(1, updates + 1):
+        await client.update_secret("token", b"%d" % number)
+        await swarm.run_for(10)
+        [row] = swarm.newest_view().services
+        spec = deepcopy(row.spec)
+        spec.task.containers[0].environment["NUMBER"] = str(number)
+        await client.update_service(row.id, spec)
+        await swarm.run_for(10)
+    assert (serving(swarm), is_open(swarm)) == (["web:1"], False)
 
 
 @simulated

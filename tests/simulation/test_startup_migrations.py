@@ -299,3 +299,4 @@ async def test_undoing_a_version_that_a_rollback_has_kept_is_a_risk(scene, has_f
     await scene.swarm.run_for(30)
     response = await begin(scene, old, worker=service("worker:1"))
     assert ("OldVersionOnChangedData" in {one.code for one in response.findings}) == has_failed
+    await scene.swarm.run_for(30)

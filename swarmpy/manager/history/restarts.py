@@ -28,7 +28,7 @@ def continue_probation(tx: Transaction, service: Service, now_ms: int) -> bool:
     if revision is None or not is_open(revision.verdict, now_ms):
         return False
     changed = Revision(spec=service.spec, image_digests=digests_for(service))
-    if not _is_same_release(tx.view, service, revision, changed):
+    if not is_same_release(tx.view, service, revision, changed):
         return False
     if not _can_be_rolled_back(tx.view, stored):
         return False
@@ -40,7 +40,7 @@ def continue_probation(tx: Transaction, service: Service, now_ms: int) -> bool:
     return True
 
 
-def _is_same_release(view: View, service: Service, a: Revision, b: Revision) -> bool:
+def is_same_release(view: View, service: Service, a: Revision, b: Revision) -> bool:
     """Return whether only restarts and rotations lie between two revisions of a service."""
     copies = deepcopy(a), deepcopy(b)
     for revision in copies if service.stack_id else ():
@@ -83,7 +83,7 @@ def restarted_revision(view: View, service: Service) -> Revision | None:
         verdict = row.verdict
         if verdict.spec_version <= service.proven_version:
             break
-        if not _is_same_release(view, service, row, current):
+        if not is_same_release(view, service, row, current):
             break
         is_earlier = verdict.spec_version < service.spec_version
         if is_earlier and verdict.outcome == REVISION_OUTCOME_SUCCEEDED:

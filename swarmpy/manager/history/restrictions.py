@@ -19,7 +19,7 @@ from swarmpy.core.stack.rollback.restrictions import restricted_parts
 from swarmpy.core.stack.rollback.target import rollback_spec
 from swarmpy.core.stack.route_succession import predecessors_of, routes_to
 from swarmpy.core.status.fallback import assess
-from swarmpy.core.update.verdict import is_same_version
+from swarmpy.manager.history.restarts import is_same_release
 from swarmpy.manager.version_gate import may_use
 from swarmpy.pb.http_pb2 import RouteSpec
 from swarmpy.pb.objects_pb2 import (
@@ -146,7 +146,7 @@ def _answering_revisions(
     if outcome == REVISION_OUTCOME_IN_PROGRESS:
         versions.update(task.spec_version for task in tasks if is_live(task))
     is_unproven = outcome in {REVISION_OUTCOME_IN_PROGRESS, REVISION_OUTCOME_FAILED}
-    is_restart = _has_succeeded_before(service, by_version)
+    is_restart = _has_succeeded_before(tx.view, service, by_version)
     if is_unproven and not is_restart and assess(service, tasks, {}).obstacle is None:
         versions.add(service.proven_version)  # a held request can still reach it
     name = service.spec.name
@@ -154,20 +154,39 @@ def _answering_revisions(
     own = [row for row in revisions[:-1] if row.created_at_ms >= service.created_at_ms > 0]
     deployed = [(row.spec_versions.get(name, 0), row) for row in (*own, revisions[-1])]
     for version in sorted(versions - {0}):
-        same = {version, *_same_versions(version, by_version)}
-        found = [row for number, row in deployed if number in same]
-        # After a separate update, the routes are those of the deployment before it.
-        found = found or [row for number, row in deployed if 0 < number <= min(same)]
-        yield from found[-1:]
+        yield from _origins(tx.view, service, version, by_version, deployed)[-1:]
 
 
-def _same_versions(version: int, by_version: dict[int, Revision]) -> list[int]:
-    own = by_version.get(version)
-    return [number for number, row in by_version.items() if own and is_same_version(own, row)]
+def _origins(
+    view: View,
+    service: Service,
+    version: int,
+    by_version: dict[int, Revision],
+    deployed: Sequence[tuple[int, StackRevision]],
+) -> list[StackRevision]:
+    """Return the revisions that deployed a version, or the one from which commands derived it."""
+    while version > 0:
+        same = {version, *_same_versions(view, service, version, by_version)}
+        if found := [row for number, row in deployed if number in same]:
+            return found
+        version = min(same)
+        if version == service.restored_version:
+            # Its original is no longer on record, but it precedes the deployment that it undid.
+            version = max((number for number, _ in deployed if number < version), default=0)
+        version -= 1
+    return []
 
 
-def _has_succeeded_before(service: Service, by_version: dict[int, Revision]) -> bool:
+def _same_versions(
+    view: View, service: Service, version: int, by_version: dict[int, Revision]
+) -> list[int]:
+    if (own := by_version.get(version)) is None:
+        return []
+    return [key for key, row in by_version.items() if is_same_release(view, service, own, row)]
+
+
+def _has_succeeded_before(view: View, service: Service, by_version: dict[int, Revision]) -> bool:
     """Return whether the current version restarts one that is on probation, and has not failed."""
-    same = _same_versions(service.spec_version, by_version)
+    same = _same_versions(view, service, service.spec_version, by_version)
     outcomes = {by_version[x].verdict.outcome for x in same if x > service.proven_version}
     return REVISION_OUTCOME_SUCCEEDED in outcomes and REVISION_OUTCOME_FAILED not in outcomes
