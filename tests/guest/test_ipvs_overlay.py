@@ -63,7 +63,6 @@ def test_a_vip_leads_across_an_overlay_after_an_upgrade():
             run("iptables", *RULE_OF_0_5.split())
             virtual = {REMOTE: (other.inner,), OWN: (one.inner,)}
             kernel.write(Rules(virtual=virtual, own=frozenset({one.inner})))
-            kernel.settle()
             assert sources_seen(one, REMOTE, other) == {one.inner}
             assert sources_seen(one, OWN, one) == {GATEWAY}
 

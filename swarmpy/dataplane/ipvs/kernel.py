@@ -82,6 +82,7 @@ class IpvsKernel:
         before, self._applied = self._applied, None
         self._verified_listing = None
         if before is None:
+            _prepare_bridges()
             _open_firewall()
         if before is not None and before.held - rules.held:
             # The waiting clients repeat their SYNs, which must not pass before the service exists.
@@ -98,8 +99,7 @@ class IpvsKernel:
             return
         if not delete_stale_flows(self._netfilter, self._applied, self._changed, ANY_MARK):
             self._changed = ChangedEntries()
-        bridge_filter.filter_bridges()
-        bridge_filter.enable_hairpin()
+        _prepare_bridges()
 
     def repair(self) -> bool:
         """Restore missing services and delete drained destinations. Raises as `write`."""
@@ -215,6 +215,11 @@ def check_ipvs() -> None:
     test_rule = ("nat", *BALANCED, "-j", "RETURN")  # RETURN at the end of a chain has no effect
     firewall.add(*test_rule)
     firewall.delete(*test_rule)
+
+
+def _prepare_bridges() -> None:
+    bridge_filter.filter_bridges()
+    bridge_filter.enable_hairpin()
 
 
 def _open_firewall() -> None:
