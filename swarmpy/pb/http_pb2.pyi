@@ -849,6 +849,7 @@ class HttpRoute(_message.Message):
     COMPRESS_FIELD_NUMBER: _builtins.int
     AUTH_POOLS_FIELD_NUMBER: _builtins.int
     CORS_FIELD_NUMBER: _builtins.int
+    TASK_PREFIXES_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     name: _builtins.str
     redirect_to_tls: _builtins.bool
@@ -876,6 +877,8 @@ class HttpRoute(_message.Message):
 
     @_builtins.property
     def cors(self) -> Global___Cors: ...
+    @_builtins.property
+    def task_prefixes(self) -> _containers.RepeatedCompositeFieldContainer[Global___TaskPrefixes]: ...
     def __init__(
         self,
         *,
@@ -892,14 +895,43 @@ class HttpRoute(_message.Message):
         compress: Global___Compression | None = ...,
         auth_pools: _abc.Mapping[_builtins.int, _builtins.str] | None = ...,
         cors: Global___Cors | None = ...,
+        task_prefixes: _abc.Iterable[Global___TaskPrefixes] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["compress", b"compress", "cors", b"cors"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["auth_pools", b"auth_pools", "compress", b"compress", "cors", b"cors", "filters", b"filters", "hsts_s", b"hsts_s", "id", b"id", "matches", b"matches", "mirrors", b"mirrors", "name", b"name", "preserve_path", b"preserve_path", "redirect_to_tls", b"redirect_to_tls", "shares", b"shares", "text", b"text"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["auth_pools", b"auth_pools", "compress", b"compress", "cors", b"cors", "filters", b"filters", "hsts_s", b"hsts_s", "id", b"id", "matches", b"matches", "mirrors", b"mirrors", "name", b"name", "preserve_path", b"preserve_path", "redirect_to_tls", b"redirect_to_tls", "shares", b"shares", "task_prefixes", b"task_prefixes", "text", b"text"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___HttpRoute: _TypeAlias = HttpRoute  # noqa: Y015
+
+@_typing.final
+class TaskPrefixes(_message.Message):
+    """The prefix filters that replace a route's own for the tasks of another version."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    TASK_IDS_FIELD_NUMBER: _builtins.int
+    FILTERS_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def task_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def filters(self) -> _containers.RepeatedCompositeFieldContainer[Global___HttpFilter]:
+        """empty: the path is not rewritten"""
+
+    def __init__(
+        self,
+        *,
+        task_ids: _abc.Iterable[_builtins.str] | None = ...,
+        filters: _abc.Iterable[Global___HttpFilter] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["filters", b"filters", "task_ids", b"task_ids"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___TaskPrefixes: _TypeAlias = TaskPrefixes  # noqa: Y015
 
 @_typing.final
 class IngressSettings(_message.Message):

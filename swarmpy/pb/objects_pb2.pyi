@@ -4514,6 +4514,7 @@ class Route(_message.Message):
     CLAIMED_AT_MS_FIELD_NUMBER: _builtins.int
     PATH_SPECIFICITY_FIELD_NUMBER: _builtins.int
     RESTRICTED_PARTS_FIELD_NUMBER: _builtins.int
+    TASK_PREFIXES_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     version: _builtins.int
     created_at_ms: _builtins.int
@@ -4549,6 +4550,8 @@ class Route(_message.Message):
         `spec` may answer them. Only `matches` and `filters` are set.
         """
 
+    @_builtins.property
+    def task_prefixes(self) -> _containers.RepeatedCompositeFieldContainer[_http_pb2.TaskPrefixes]: ...
     def __init__(
         self,
         *,
@@ -4564,10 +4567,11 @@ class Route(_message.Message):
         claimed_at_ms: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
         path_specificity: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
         restricted_parts: _abc.Iterable[_http_pb2.RouteSpec] | None = ...,
+        task_prefixes: _abc.Iterable[_http_pb2.TaskPrefixes] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["claimed_at_ms", b"claimed_at_ms", "created_at_ms", b"created_at_ms", "id", b"id", "made_from", b"made_from", "path_specificity", b"path_specificity", "previous_backends", b"previous_backends", "restricted_parts", b"restricted_parts", "retiring", b"retiring", "spec", b"spec", "stack_id", b"stack_id", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["claimed_at_ms", b"claimed_at_ms", "created_at_ms", b"created_at_ms", "id", b"id", "made_from", b"made_from", "path_specificity", b"path_specificity", "previous_backends", b"previous_backends", "restricted_parts", b"restricted_parts", "retiring", b"retiring", "spec", b"spec", "stack_id", b"stack_id", "task_prefixes", b"task_prefixes", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from swarmpy.pb.http_pb2 import BALANCING_ROUND_ROBIN
 from tests.ingress.support.backend import backend
 from tests.ingress.support.harness import get, run_worker, status_of
 from tests.ingress.support.http2 import Http2
@@ -84,3 +85,22 @@ def test_no_spelling_bypasses_a_restriction_or_a_prefix(site, path, status):
     count = len(web.requests)
     assert status_of(worker.send(get(path))) == status
     assert len(web.requests) == count
+
+
+def test_each_task_gets_the_prefix_of_its_version():
+    with backend() as new, backend() as old:
+        table = routed("{path: /api}", web=new.port)
+        [pool] = table.pools.values()
+        pool.policy.balancing = BALANCING_ROUND_ROBIN
+        pool.upstreams.add(id="old", task_id="old", host="127.0.0.1", port=old.port)
+        table.routes[0].task_prefixes.add(task_ids=["old"], filters=[{"replace_prefix": "/v1"}])
+        body = b"a\r\n\r\nb"
+        request = (
+            b"POST /api/a?b HTTP/1.1\r\nHost: a\r\nConnection: close\r\nContent-Length: 6\r\n\r\n"
+        )
+        with run_worker(table) as worker:
+            for _ in range(20):
+                assert status_of(worker.send(request + body)) == 200
+            assert status_of(worker.send(get("/api/..%2fadmin"))) == 400
+    assert {(one.target, one.body) for one in new.requests} == {("/api/a?b", body)}
+    assert {(one.target, one.body) for one in old.requests} == {("/v1/a?b", body)}

@@ -271,7 +271,7 @@ class SimulatedSwarm:
         """
         ingress, timeouts = self._hosts[node].ingress, 0
         host, path = request.headers.hop.authority, request.path
-        filtered_by, passed = "", None
+        filtered_by, passed = None, None
         while ingress.running and ingress.tables and timeouts < CONNECT_ATTEMPTS:
             rule = ingress._matcher.find(host, path, b"GET", b"", request.forwarded.client)
             if rule is None:
@@ -282,9 +282,9 @@ class SimulatedSwarm:
             if passed is not None and not restrictions <= passed:
                 return None, "503"
             passed = restrictions
-            if route.id != filtered_by:
-                filtered_by = route.id
-                for one in ingress.config.routes[rule.route].filters:
+            if filtered_by is None or route.id != filtered_by.id:
+                filtered_by = ingress.config.routes[rule.route]
+                for one in filtered_by.filters:
                     if reply := one.apply(request, self.now()):
                         return None, str(reply.status)
             pools = [table.pools[share.pool_id] for share in route.shares]
@@ -292,6 +292,8 @@ class SimulatedSwarm:
             if upstream is None and not any(pool.hold for pool in pools):
                 return None, "503"
             if upstream is not None and self._reaches(node, upstream.host):
+                if filtered_by.task_prefixes:
+                    filtered_by.rewrite_for(upstream.task_id, request, path)
                 return upstream, "502"
             timeouts += upstream is not None
             await asyncio.sleep(POLL_S if upstream is None else CONNECT_S)

@@ -377,6 +377,9 @@ RESTRICTED_PARTS: Final = _register(
     "keep the access restrictions of an earlier version",
     fields=("Route.restricted_parts",),
 )
+TASK_PREFIXES: Final = _register(
+    "task-prefixes", "keep the path prefixes of an earlier version", fields=("Route.task_prefixes",)
+)
 UNDECLARED_PORTS: Final = _register("undeclared-ports", "forward a port that is not declared")
 UNHEALTHY_POLICIES: Final = _register(
     "unhealthy-policies",

@@ -9,7 +9,7 @@ from typing import TypeAlias
 from swarmpy.core.model.events import RecordEvent
 from swarmpy.core.model.volumes import NO_AFFINITY, VolumeAffinity
 from swarmpy.pb.health_pb2 import HealthRule
-from swarmpy.pb.http_pb2 import RouteBackend, RouteSpec
+from swarmpy.pb.http_pb2 import RouteBackend, RouteSpec, TaskPrefixes
 from swarmpy.pb.objects_pb2 import (
     DependencyStatus,
     DeploymentFailure,
@@ -266,6 +266,14 @@ class SetRestrictedParts:
 
 
 @dataclass(frozen=True, slots=True)
+class SetTaskPrefixes:
+    """Replace the prefix filters that a route has for the tasks of other versions."""
+
+    route_id: str
+    prefixes: tuple[TaskPrefixes, ...]
+
+
+@dataclass(frozen=True, slots=True)
 class ProveRevision:
     """End the probation of a revision that has been restarted, and make it the rollback target."""
 
@@ -481,6 +489,7 @@ Action: TypeAlias = (
     | CloseRetiringPorts
     | SetPreviousBackends
     | SetRestrictedParts
+    | SetTaskPrefixes
     | ProveRevision
     | CreateRun
     | RecordSchedule

@@ -93,6 +93,7 @@ def _entries(
             name=stored.spec.name,
             matches=matches,
             filters=stored.spec.filters,
+            task_prefixes=stored.task_prefixes,
             shares=shares,
             mirrors=[PoolShare(pool_id=pool.id, weight=percent) for pool, percent in mirrors],
             redirect_to_tls=stored.spec.tls.redirect,

@@ -9,6 +9,7 @@ keeps the precedence over other routes.
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Sequence
+from itertools import dropwhile
 
 from swarmpy.core.routes.entry import served_specs, weighted_backends
 from swarmpy.core.routes.filter import restrictions
@@ -21,7 +22,7 @@ from swarmpy.core.routes.hosts.host_claims import (
 )
 from swarmpy.core.routes.match_sets import canonical_path, covers
 from swarmpy.core.routes.matcher import rank_of, specificity
-from swarmpy.pb.http_pb2 import HttpMatch, RouteBackend, RouteSpec
+from swarmpy.pb.http_pb2 import HttpFilter, HttpMatch, RouteBackend, RouteSpec
 from swarmpy.pb.objects_pb2 import Route
 
 MAX_PREVIOUS_BACKENDS = 16
@@ -119,11 +120,33 @@ def _serving_routes(new: RouteSpec, old_routes: Sequence[Route]) -> Iterator[Rou
 
 def _rewrite_alike(wide: RouteSpec, narrow: RouteSpec) -> bool:
     """The result of `replace_prefix` depends on the matched path, so it counts as different."""
-    first, second = (
-        [one for one in spec.filters if one.WhichOneof("filter") in _REWRITING]
-        for spec in (wide, narrow)
-    )
+    first, second = rewrites(wide), rewrites(narrow)
     return first == second and not any(one.HasField("replace_prefix") for one in first)
+
+
+def rewrites(route: RouteSpec) -> list[HttpFilter]:
+    return [one for one in route.filters if one.WhichOneof("filter") in _REWRITING]
+
+
+def previous_prefixes(new: RouteSpec, predecessors: Sequence[RouteSpec]) -> list[HttpFilter] | None:
+    """Return the prefix filters for the version behind `predecessors`, or None for those of `new`.
+
+    They apply only if that version had them for each match. On another match, they could produce a
+    path that none of its routes exposed.
+    """
+    if not match_set([new]) <= match_set(predecessors):
+        return None
+    filters = rewrites(predecessors[0])
+    if filters == rewrites(new) or any(rewrites(old) != filters for old in predecessors):
+        return None
+    return filters if all(map(_can_rewrite_last, (new, *predecessors))) else None
+
+
+def _can_rewrite_last(route: RouteSpec) -> bool:
+    """A regular expression can refuse a request, and authentication can depend on the new path."""
+    kinds = [one.WhichOneof("filter") for one in route.filters]
+    from_first_rewrite = dropwhile(lambda kind: kind not in _REWRITING, kinds)
+    return {"rewrite_path", "forward_auth"}.isdisjoint(from_first_rewrite)
 
 
 def path_specificity(

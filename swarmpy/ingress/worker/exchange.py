@@ -56,6 +56,7 @@ class Exchange(ResponseHandler):
         "_retry_buffer",
         "_sent_at",
         "_tries",
+        "_unfiltered_path",
         "_upstream",
         "_was_held",
         "begun_at",
@@ -93,6 +94,7 @@ class Exchange(ResponseHandler):
         self._sent_at: float = 0.0
         self._filtered: int = 0
         """Number of filters that the request has passed."""
+        self._unfiltered_path: bytes = b""
         self._is_aborted: bool = False
         self._was_held: bool = False
         self._tries: int = 0
@@ -127,6 +129,7 @@ class Exchange(ResponseHandler):
         if request.received_path and not self._settle_path(route, matcher):
             reason = b"the path is ambiguous: remove dot segments and encoded or repeated slashes"
             return self._reply(explained_reply(400, reason, self.id))
+        self._unfiltered_path = request.path
         if route.compression is not None:
             self._downstream = CompressingDownstream(self._downstream, route.compression, request)
         return self._filter(route) if route.filters else self._choose(route)
@@ -211,6 +214,9 @@ class Exchange(ResponseHandler):
         if upstream is None:
             self._was_held = pool.is_holding
             return False if pool.enqueue(self) else self._reply(LocalReply(503, RETRY_AFTER))
+        if self.route is not None and self.route.task_prefixes:
+            self.route.rewrite_for(upstream.task_id, self.request, self._unfiltered_path)
+            sent = self.request.head(self.id) + sent.partition(b"\r\n\r\n")[2]
         upstream.begin()
         self._upstream = upstream
         self._tries += 1

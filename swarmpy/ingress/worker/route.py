@@ -24,6 +24,7 @@ from swarmpy.ingress.worker.pool import Pool
 from swarmpy.pb.http_pb2 import HeaderChange, HttpRoute, Redirect
 
 _NO_POOLS: Final[Mapping[Filter, Pool]] = {}
+_NO_PREFIXES: Final[Mapping[str, tuple[Filter, ...]]] = {}
 
 
 class RouteCounters:
@@ -60,7 +61,7 @@ class Route:
 
     __slots__ = (
         "_shares", "auth_pools", "compression", "filters", "id", "is_restricted", "mirrors", "name",
-        "preserves_path", "restrictions", "rules",
+        "preserves_path", "restrictions", "rules", "task_prefixes",
     )  # fmt: skip
 
     def __init__(self, spec: HttpRoute, pools: Mapping[str, Pool], tls_port: int) -> None:
@@ -87,6 +88,8 @@ class Route:
             redirect = Redirect(scheme="https", port=port, permanent=True)
             filters.insert(0, RedirectFilter(redirect, is_own_port=True))
         self.filters = tuple(filters)
+        self.task_prefixes = _task_prefixes(spec)
+        """By task id, the path filters that replace those in `filters`."""
         is_weighted = any(share.weight for share in spec.shares)
         self._shares = tuple(
             [
@@ -102,16 +105,16 @@ class Route:
         With `..`, it could leave an added prefix, or the path that an authentication service has
         allowed. With another spelling of a prefix, that prefix would not be replaced.
         """
-        normalized = request.path
-        for one in self.filters:
-            if isinstance(one, PathFilter | ForwardAuthFilter) and has_parent_segment(path):
-                return False
+        chains = {self.filters, *self.task_prefixes.values()}
+        return all(_can_forward(filters, path, request) for filters in chains)
+
+    def rewrite_for(self, task_id: str, request: Request, path: bytes) -> None:
+        """Give a request the path that a task expects. `path` is its path before all filters."""
+        request.path = path
+        request.prefix = b""
+        for one in self.task_prefixes.get(task_id, self.filters):
             if isinstance(one, PathFilter):
-                path = one.rewrite(path, request.matched) or path
-                normalized = one.rewrite(normalized, request.matched) or normalized
-                if has_parent_segment(path):
-                    return False
-        return normalize_path(path) == normalize_path(normalized)
+                one.apply(request, 0.0)
 
     def reject_held(self) -> None:
         """Respond with 503 to the requests that wait for a task of this route's services."""
@@ -166,3 +169,23 @@ def _auth_pools(
             else:
                 found[one] = Pool("", 1)
     return found or _NO_POOLS
+
+
+def _task_prefixes(spec: HttpRoute) -> Mapping[str, tuple[Filter, ...]]:
+    found: dict[str, tuple[Filter, ...]] = {}
+    for version in spec.task_prefixes:
+        found.update(dict.fromkeys(version.task_ids, tuple(map(build_filter, version.filters))))
+    return found or _NO_PREFIXES
+
+
+def _can_forward(filters: Sequence[Filter], path: bytes, request: Request) -> bool:
+    normalized = request.path
+    for one in filters:
+        if isinstance(one, PathFilter | ForwardAuthFilter) and has_parent_segment(path):
+            return False
+        if isinstance(one, PathFilter):
+            path = one.rewrite(path, request.matched) or path
+            normalized = one.rewrite(normalized, request.matched) or normalized
+            if has_parent_segment(path):
+                return False
+    return normalize_path(path) == normalize_path(normalized)

@@ -53,6 +53,7 @@ from swarmpy.core.model.actions import (
     SetRetirement,
     SetRevisionOutcome,
     SetRollout,
+    SetTaskPrefixes,
     SetVerdict,
     SetVolumeCopies,
     SetVolumeError,
@@ -133,6 +134,7 @@ def apply_actions(  # noqa: C901, PLR0912  # one case per group of actions
                 | CloseRetiringPorts()
                 | SetPreviousBackends()
                 | SetRestrictedParts()
+                | SetTaskPrefixes()
             ):
                 _edit_retiring(tx, action)
             case SetRevisionOutcome():
@@ -213,7 +215,11 @@ def _delete(tx: Transaction, action: DeleteTask | DeleteRow) -> None:
 
 def _edit_retiring(
     tx: Transaction,
-    action: SetRetirement | CloseRetiringPorts | SetPreviousBackends | SetRestrictedParts,
+    action: SetRetirement
+    | CloseRetiringPorts
+    | SetPreviousBackends
+    | SetRestrictedParts
+    | SetTaskPrefixes,
 ) -> None:
     match action:
         case SetRetirement(service_id, retirement):
@@ -230,6 +236,10 @@ def _edit_retiring(
             with tx.routes.edit(route_id) as route:
                 del route.restricted_parts[:]
                 route.restricted_parts.extend(parts)
+        case SetTaskPrefixes(route_id, prefixes):
+            with tx.routes.edit(route_id) as route:
+                del route.task_prefixes[:]
+                route.task_prefixes.extend(prefixes)
 
 
 def _extend_drain(tx: Transaction, task: Task, desired_state: int) -> None:

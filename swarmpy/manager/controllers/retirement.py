@@ -33,7 +33,11 @@ from swarmpy.core.storage.writers import takes_over_data
 from swarmpy.ids import IdSource
 from swarmpy.interfaces import Clock
 from swarmpy.manager.controllers.base import Controller
-from swarmpy.manager.history.restrictions import has_restrictions, restriction_changes
+from swarmpy.manager.history.restrictions import (
+    has_changed_rewrites,
+    has_restrictions,
+    route_changes,
+)
 from swarmpy.manager.history.stack_revisions import revisions_of, verdicts_of
 from swarmpy.manager.queries.selectors import scheduling_context
 from swarmpy.manager.queries.service_status import service_lookup
@@ -125,11 +129,11 @@ class RetirementController(Controller):
 
     def __init__(self, store: Store, clock: Clock, ids: IdSource) -> None:
         super().__init__(store, clock, ids)
-        self._restricted: set[str] = set()
-        """The stacks with an access restriction in any revision."""
+        self._version_dependent: set[str] = set()
+        """The stacks whose routes may need the filters of another revision."""
 
     def keys(self, view: View) -> Iterable[str]:
-        self._restricted.clear()
+        self._version_dependent.clear()
         return [stack.id for stack in view.stacks]
 
     def affected_keys(self, change: RowChange) -> Iterable[str]:
@@ -142,25 +146,25 @@ class RetirementController(Controller):
             is_relevant = change.new is None or self._has_retiring(row.stack_id)
         else:
             is_relevant = change.table != "routes" or row.retiring or row.previous_backends
-        return [row.stack_id] if is_relevant or row.stack_id in self._restricted else []
+        return [row.stack_id] if is_relevant or row.stack_id in self._version_dependent else []
 
     def affected_keys_for_tasks(
         self, service_id: str, changes: Sequence[RowChange]
     ) -> Iterable[str]:
         service = self.store.view.services.find(service_id)
         key = service.stack_id if service else ""
-        return [key] if key in self._restricted or self._has_retiring(key) else []
+        return [key] if key in self._version_dependent or self._has_retiring(key) else []
 
     def _has_retiring(self, stack_id: str) -> bool:
         return bool(self.store.view.services.among("retiring_in", [stack_id]))
 
     def decide(self, view: View, key: str, now_ms: int) -> Decision:
-        self._restricted.discard(key)
+        self._version_dependent.discard(key)
         if not (revisions := revisions_of(view, key)):
             return NO_ACTION
-        if has_restrictions(revisions):
-            self._restricted.add(key)
-        actions = list(_restrictions(view, key))
+        if has_restrictions(revisions) or has_changed_rewrites(revisions):
+            self._version_dependent.add(key)
+        actions = list(_route_steps(view, key))
         if revisions[-1].outcome == REVISION_OUTCOME_SUCCEEDED:
             return Decision((*actions, *_removals(view, revisions[-1])))
         routes, try_place = view.routes.by("stack_id", key), partial(_place, view, now_ms)
@@ -171,10 +175,10 @@ class RetirementController(Controller):
         return Decision(tuple(actions))
 
 
-def _restrictions(view: View, stack_id: str) -> Iterator[Action]:
+def _route_steps(view: View, stack_id: str) -> Iterator[Action]:
     if not view.routes.among("stack_id", [stack_id]):
         return
-    for change in restriction_changes(Transaction(view), stack_id):
+    for change in route_changes(Transaction(view), stack_id):
         yield change
         if not isinstance(change, SetRestrictedParts):
             continue

@@ -1,15 +1,22 @@
 """Finds the revisions whose versions may answer the requests of a stack's routes.
 
-core/stack/rollback/restrictions.py turns their routes into restrictions.
+core/stack/rollback/restrictions.py turns their routes into restrictions. Each task also gets the
+prefix filters of its own version.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from itertools import pairwise
 from typing import Any
 
-from swarmpy.core.cluster.capabilities import RESTRICTED_PARTS
-from swarmpy.core.model.actions import Action, SetPreviousBackends, SetRestrictedParts
+from swarmpy.core.cluster.capabilities import RESTRICTED_PARTS, TASK_PREFIXES
+from swarmpy.core.model.actions import (
+    Action,
+    SetPreviousBackends,
+    SetRestrictedParts,
+    SetTaskPrefixes,
+)
 from swarmpy.core.model.service import is_job, runs_to_completion
 from swarmpy.core.model.task import is_live, should_run
 from swarmpy.core.orchestrator.depends_on import dependencies_of
@@ -17,11 +24,16 @@ from swarmpy.core.routes.filter import restrictions
 from swarmpy.core.stack.outcome import is_open
 from swarmpy.core.stack.rollback.restrictions import restricted_parts
 from swarmpy.core.stack.rollback.target import rollback_spec
-from swarmpy.core.stack.route_succession import predecessors_of, routes_to
+from swarmpy.core.stack.route_succession import (
+    predecessors_of,
+    previous_prefixes,
+    rewrites,
+    routes_to,
+)
 from swarmpy.core.status.fallback import assess
 from swarmpy.manager.history.restarts import is_same_release
 from swarmpy.manager.version_gate import may_use
-from swarmpy.pb.http_pb2 import RouteSpec
+from swarmpy.pb.http_pb2 import RouteSpec, TaskPrefixes
 from swarmpy.pb.objects_pb2 import (
     REVISION_OUTCOME_FAILED,
     REVISION_OUTCOME_IN_PROGRESS,
@@ -39,23 +51,70 @@ def has_restrictions(revisions: Iterable[StackRevision]) -> bool:
     return any(restrictions(route.filters) for row in revisions for route in row.spec.routes)
 
 
+def has_changed_rewrites(revisions: Iterable[StackRevision]) -> bool:
+    """Return whether the routes that rewrite paths differ between revisions."""
+    rewriting = (list(filter(rewrites, row.spec.routes)) for row in revisions)
+    return any(first != second for first, second in pairwise(rewriting))
+
+
 def recorded_routes(view: View, stack_id: str) -> list[RouteSpec]:
-    """Return the routes whose restrictions `restriction_changes` can keep."""
+    """Return the routes whose restrictions `route_changes` can keep."""
     if not may_use(view, RESTRICTED_PARTS):
         return []
     return [one for row in view.stack_revisions.by("stack_id", stack_id) for one in row.spec.routes]
 
 
-def restriction_changes(tx: Transaction, stack_id: str) -> list[Action]:
+def route_changes(tx: Transaction, stack_id: str) -> list[Action]:
     """Return the changes that a stack's routes need after what `tx` has written."""
     routes = _rows(tx, "routes", "stack_id", stack_id)
-    revisions = _rows(tx, "stack_revisions", "stack_id", stack_id) if routes else []
+    if not routes:
+        return []
+    revisions = _rows(tx, "stack_revisions", "stack_id", stack_id)
+    revisions.sort(key=lambda row: row.number)
+    services = {row.spec.name: row for row in _rows(tx, "services", "stack_id", stack_id)}
+    changes = _restriction_changes(tx, routes, services, revisions)
+    may_differ = has_changed_rewrites(revisions) and may_use(tx.view, TASK_PREFIXES)
+    for route in routes:
+        prefixes = tuple(_task_prefixes(tx, route, services, revisions)) if may_differ else ()
+        if prefixes != tuple(route.task_prefixes):
+            changes.append(SetTaskPrefixes(route.id, prefixes))
+    return changes
+
+
+def _task_prefixes(
+    tx: Transaction,
+    route: Route,
+    services: Mapping[str, Service],
+    revisions: Sequence[StackRevision],
+) -> Iterator[TaskPrefixes]:
+    if all(route.spec not in row.spec.routes for row in revisions):
+        return  # it was changed outside a deployment
+    names = {one.service for one in (*route.spec.backends, *route.previous_backends)}
+    for name in sorted(names & services.keys()):
+        service = services[name]
+        history = _history_by_version(tx, service)
+        tasks = list(filter(is_live, tx.view.tasks.by("service_id", service.id)))
+        for version in sorted({task.spec_version for task in tasks}):
+            deployed = _origins(tx.view, service, version, history, revisions)
+            if route.spec not in revisions[-1].spec.routes or revisions[-1] not in deployed:
+                # The routes of a revision that did not succeed may have been rolled back.
+                deployed.sort(key=lambda row: row.outcome == REVISION_OUTCOME_SUCCEEDED)
+            filters = previous_prefixes(route.spec, _last_predecessors(route, name, deployed))
+            if filters is not None:
+                task_ids = sorted(task.id for task in tasks if task.spec_version == version)
+                yield TaskPrefixes(task_ids=task_ids, filters=filters)
+
+
+def _restriction_changes(
+    tx: Transaction,
+    routes: Sequence[Route],
+    services: Mapping[str, Service],
+    revisions: Sequence[StackRevision],
+) -> list[Action]:
     is_restricted = has_restrictions(revisions) or any(row.restricted_parts for row in routes)
     if not (revisions and is_restricted and may_use(tx.view, RESTRICTED_PARTS)):
         return [SetRestrictedParts(row.id, ()) for row in routes if row.restricted_parts]
-    revisions.sort(key=lambda row: row.number)
     newest = revisions[-1]
-    services = {row.spec.name: row for row in _rows(tx, "services", "stack_id", stack_id)}
     stored = [row.spec for row in routes if not row.retiring]
     is_rolled_back = any(one not in stored for one in newest.spec.routes)
     changes: list[Action] = []
@@ -137,8 +196,7 @@ def _answering_revisions(
     """Yield the newest revision with each version of a service that may get a request."""
     if is_job(service) or runs_to_completion(service):
         return
-    history = sorted(_rows(tx, "revisions", "service_id", service.id), key=lambda row: row.number)
-    by_version = {row.verdict.spec_version: row for row in history}
+    by_version = _history_by_version(tx, service)
     tasks = tx.view.tasks.by("service_id", service.id)
     versions = {task.spec_version for task in tasks if is_live(task) and should_run(task)}
     versions.add(service.spec_version)
@@ -149,12 +207,13 @@ def _answering_revisions(
     is_restart = _has_succeeded_before(tx.view, service, by_version)
     if is_unproven and not is_restart and assess(service, tasks, {}).obstacle is None:
         versions.add(service.proven_version)  # a held request can still reach it
-    name = service.spec.name
-    # A service that was created again counts its versions from 1.
-    own = [row for row in revisions[:-1] if row.created_at_ms >= service.created_at_ms > 0]
-    deployed = [(row.spec_versions.get(name, 0), row) for row in (*own, revisions[-1])]
     for version in sorted(versions - {0}):
-        yield from _origins(tx.view, service, version, by_version, deployed)[-1:]
+        yield from _origins(tx.view, service, version, by_version, revisions)[-1:]
+
+
+def _history_by_version(tx: Transaction, service: Service) -> dict[int, Revision]:
+    history = sorted(_rows(tx, "revisions", "service_id", service.id), key=lambda row: row.number)
+    return {row.verdict.spec_version: row for row in history}
 
 
 def _origins(
@@ -162,9 +221,13 @@ def _origins(
     service: Service,
     version: int,
     by_version: dict[int, Revision],
-    deployed: Sequence[tuple[int, StackRevision]],
+    revisions: Sequence[StackRevision],
 ) -> list[StackRevision]:
     """Return the revisions that deployed a version, or the one from which commands derived it."""
+    name = service.spec.name
+    # A service that was created again counts its versions from 1.
+    own = [row for row in revisions[:-1] if row.created_at_ms >= service.created_at_ms > 0]
+    deployed = [(row.spec_versions.get(name, 0), row) for row in (*own, revisions[-1])]
     while version > 0:
         same = {version, *_same_versions(view, service, version, by_version)}
         if found := [row for number, row in deployed if number in same]:

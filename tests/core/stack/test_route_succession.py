@@ -10,6 +10,7 @@ from swarmpy.core.stack.route_succession import (
     match_set,
     path_specificity,
     previous_backends,
+    previous_prefixes,
     remainder,
 )
 from swarmpy.pb.http_pb2 import HttpMatch, RouteBackend, RouteSpec
@@ -86,6 +87,17 @@ def test_a_narrower_route_inherits_only_what_served_its_requests():
     assert inherited(route("app", path="/b/x"), *old) == []
     new.filters.add(strip_prefix="/a")
     assert inherited(new, *old) == []
+
+
+def test_an_old_version_keeps_its_prefix_only_for_the_requests_that_it_had():
+    old, new = route("web", "a.example"), route("web", "a.example")
+    assert previous_prefixes(new, [old]) is None
+    stripping = old.filters.add(strip_prefix="/api")
+    assert previous_prefixes(new, [old]) == [stripping]
+    assert previous_prefixes(old, [new]) == []
+    assert previous_prefixes(route("web", "a.example", "b.example"), [old]) is None
+    old.filters.add().forward_auth.SetInParent()
+    assert previous_prefixes(new, [old]) is None
 
 
 def stored(name, at_ms, match, predecessors=(), rivals=()):

@@ -438,7 +438,6 @@ def _circumstances(history: History, period: Period, *services: Service) -> froz
         automatic_rollback=any(one.failure_action for one in services),
         renamed=any(old.name != new.name for old, new in pairs),
         port_changed=any(old.port != new.port for old, new in pairs),
-        strip_prefix_dropped=any(old.strips_prefix and not new.strips_prefix for old, new in pairs),
         repeated=period.file == period.before.file,
         was_flawed=any(old.flaw for old, _ in pairs),
         was_paused=any(

@@ -20,7 +20,7 @@ from swarmpy.manager.brokers.storage import StorageBroker
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.apply_actions import apply_actions
 from swarmpy.manager.history.restoration import Attempt, Restoration
-from swarmpy.manager.history.restrictions import restriction_changes
+from swarmpy.manager.history.restrictions import route_changes
 from swarmpy.manager.history.stack_revisions import revisions_of
 from swarmpy.manager.kubernetes.permissions import acting_as
 from swarmpy.manager.queries.volumes import volume_finder
@@ -76,4 +76,4 @@ def _write(ctx: ManagerContext, stack_id: str, restoration: Restoration, tx: Tra
     ids = {row.id for table in tables for _, row in table.written() if row.stack_id == stack_id}
     with tx.stacks.edit(stack_id) as stack:
         stack.dropped.ids[:] = sorted({*stack.dropped.ids, *ids})
-    apply_actions(tx, restriction_changes(tx, stack_id), ctx.ids, ctx.now_ms)
+    apply_actions(tx, route_changes(tx, stack_id), ctx.ids, ctx.now_ms)

@@ -50,7 +50,7 @@ from swarmpy.manager.brokers.storage import StorageBroker
 from swarmpy.manager.context import ManagerContext, WriteGuard
 from swarmpy.manager.controllers.apply_actions import apply_actions
 from swarmpy.manager.history import stack_revisions
-from swarmpy.manager.history.restrictions import restriction_changes
+from swarmpy.manager.history.restrictions import route_changes
 from swarmpy.manager.history.service_revisions import verdict_of
 from swarmpy.manager.queries.git_sources import warn_of_stored_values
 from swarmpy.manager.queries.stack_ownership import (
@@ -178,7 +178,7 @@ def plan(ctx: ManagerContext, intent: Intent, tx: Transaction) -> DeployStackRes
         warn_of_stored_values(tx.view, spec.name, ctx.git_backend)
     recorded = spec if binds is None else without_node_ids(spec)
     number = stack_revisions.record(ctx, tx, stack, recorded, planned, request)
-    apply_actions(tx, restriction_changes(tx, stack.id), ctx.ids, ctx.now_ms)
+    apply_actions(tx, route_changes(tx, stack.id), ctx.ids, ctx.now_ms)
     record_directories(tx, spec.name, binds, planned.remove_services)
     record_setting(tx, stack, spec, binds, ctx.now_ms)
     preview = preview_data(tx, spec, intent.survey)
