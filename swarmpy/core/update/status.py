@@ -16,6 +16,7 @@ from swarmpy.core.model.service import (
     SETTLED_ROLLOUT_STATES,
     awaits_health,
     dependency_wait,
+    phase,
     recorded_job_status,
 )
 from swarmpy.core.model.slots import Slot
@@ -69,7 +70,7 @@ def is_known_good(service: Service, tasks: Iterable[Task], verdict: Verdict) -> 
     holders = [task for task in tasks if occupies_slot(task)]
     if holders:
         return has_working_task(service, holders)
-    is_untried = service.stopped and verdict.outcome == REVISION_OUTCOME_IN_PROGRESS
+    is_untried = phase(service).is_stopped and verdict.outcome == REVISION_OUTCOME_IN_PROGRESS
     return not is_untried and dependency_wait(service) is None
 
 
