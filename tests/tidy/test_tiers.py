@@ -1,6 +1,7 @@
 """Every test belongs to a tier of scripts/test, and a run reports what really happened."""
 
 import re
+import signal
 import subprocess
 import sys
 import tomllib
@@ -26,7 +27,7 @@ SETTINGS = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["pytest"
 MARKERS = [line.partition(":")[0] for line in SETTINGS["markers"] if "(count)" not in line]
 NEUTRAL_OPTIONS = (
     *("--cov", "--hypothesis-profile", "--import-mode", "--override-ini=pythonpath"),
-    *("--maxschedchunk", "--no-loadscope-reorder"),
+    *("--maxschedchunk", "--no-loadscope-reorder", "--timeout"),
 )
 """The options that select no tests."""
 IN_JOURNEYS = {"backups", "compose", "data"}
@@ -166,6 +167,27 @@ def test_a_failure_is_not_retried_and_hides_no_later_stage(run, stages, capsys):
     summary, omitted = capsys.readouterr().out.split("== did not run")
     assert "FAILED in a, c" in summary
     assert "extra" in omitted
+
+
+def test_a_background_stage_runs_beside_the_next_and_can_fail(run, stages, capsys):
+    waits = "timeout 60 sh -c 'until grep -qx b log; do sleep 0.1; done' && echo saw b; false"
+    stages += [shell("a", waits, in_background=True), shell("b")]
+    assert run()[0] == 1
+    output = capsys.readouterr().out
+    assert "saw b" in output
+    assert "FAILED in a\n" in output
+
+
+def test_ctrl_c_also_ends_the_background_stages(run, stages):
+    interrupt = "until grep -qx a log; do sleep 0.1; done; kill -INT $PPID"
+    stages += [shell(name, "exec sleep 999", in_background=True) for name in ("a", "never")]
+    stages.append(shell("b", interrupt))
+    handler = signal.signal(signal.SIGINT, signal.default_int_handler)
+    try:
+        code, _, *ran = run()
+    finally:
+        signal.signal(signal.SIGINT, handler)
+    assert (code, sorted(ran)) == (130, ["a", "b"])
 
 
 def test_a_failed_installation_fails_the_run(run, tmp_path):

@@ -9,6 +9,7 @@ import random
 import re
 import subprocess
 import sys
+import time
 
 from tests.tiers.record import Record
 from tests.tiers.runner import Outcome, report, run_stage, run_stages
@@ -45,16 +46,17 @@ def main(arguments: list[str]) -> int:
         print(*(f"{stage.name:22}{stage.description}" for stage in stages), sep="\n")
         return 0
 
+    started_s = time.monotonic()
     scope = (options.tier,) if options.tier in ("ci", "long") else ("python",)
     install = run_stage(Stage("install", "what the tests need", ((INSTALLER, *scope),)))
     if install.outcome is not Outcome.PASSED:
-        return report([install], ["all stages"])
+        return report([install], ["all stages"], install.duration_s)
     record = Record(ROOT)
     if any(stage.seeded for stage in stages):
         record.first_seed = first_seed
         print(f"The seeds start at {first_seed}; --first-seed {first_seed} repeats them.")
     results = run_stages(stages, record, resume=options.resume)
-    return report([install, *results], not_selected(table, stages))
+    return report([install, *results], not_selected(table, stages), time.monotonic() - started_s)
 
 
 def select(table: dict[str, list[Stage]], tier: str | None, patterns: list[str]) -> list[Stage]:

@@ -1,12 +1,17 @@
-"""Runs stages one after another, each once, and reports what passed, failed and did not run."""
+"""Runs each stage once, and reports what passed, failed and did not run."""
 
 from __future__ import annotations
 
 import os
+import signal
 import subprocess
 import tempfile
+import threading
 import time
 from collections import Counter
+from collections.abc import Callable, Mapping, Sequence
+from concurrent.futures import Future, ThreadPoolExecutor
+from contextlib import suppress
 from dataclasses import dataclass, field
 from enum import Enum
 from pathlib import Path
@@ -15,6 +20,16 @@ from tests.tiers.record import Record
 from tests.tiers.stage import Access, Pytest, Stage, installed_tools
 
 INTERRUPTED = 130
+LOWEST_PRIORITY = (
+    "sh",
+    "-c",
+    'echo 19 2>/dev/null >/proc/self/autogroup; exec nice -n 19 "$@"',
+    "-",
+)
+"""Linux first divides the processor among sessions, so the priority of a process is not enough."""
+
+Execute = Callable[[Sequence[str], Mapping[str, str]], int]
+"""Runs a command in an environment, and returns its exit code."""
 
 
 class Outcome(Enum):
@@ -32,26 +47,99 @@ class Result:
     duration_s: float = 0
     omitted: list[str] = field(default_factory=list)
     """What did not run, and why."""
+    output: str = ""
+    """What a stage in the background has printed."""
+
+
+class Background:
+    """Runs stages one after another, with the lowest priority."""
+
+    def __init__(self) -> None:
+        self._pool = ThreadPoolExecutor(1)
+        self._is_interrupted = threading.Event()
+        self._output: list[str] = []
+
+    def start(self, stage: Stage) -> Future[Result]:
+        return self._pool.submit(self._run, stage)
+
+    def interrupt(self) -> None:
+        self._is_interrupted.set()
+
+    def finish(self, started: Future[Result]) -> Result:
+        """Wait for a stage, and print its output."""
+        try:
+            started.result()
+        except KeyboardInterrupt:
+            self.interrupt()
+        result = started.result()
+        print(f"\n== {result.stage.name}: its output\n{result.output}", end="", flush=True)
+        return result
+
+    def _run(self, stage: Stage) -> Result:
+        if self._is_interrupted.is_set():
+            return _not_started(stage)
+        self._output.clear()
+        result = run_stage(stage, self._execute)
+        result.output = "".join(self._output)
+        return result
+
+    def _execute(self, command: Sequence[str], environment: Mapping[str, str]) -> int:
+        with tempfile.TemporaryFile("w+", errors="replace") as log:
+            argv = [*LOWEST_PRIORITY, *command]
+            with subprocess.Popen(
+                argv, env=environment, stdout=log, stderr=log, start_new_session=True
+            ) as process:
+                while process.poll() is None:
+                    if self._is_interrupted.wait(0.2):
+                        with suppress(ProcessLookupError):
+                            os.killpg(process.pid, signal.SIGINT)
+                        process.wait()
+                        raise KeyboardInterrupt
+            log.seek(0)
+            self._output.append(log.read())
+        return process.returncode
 
 
 def run_stages(stages: list[Stage], record: Record, *, resume: bool) -> list[Result]:
     """Run every stage, also after a failure. Only Ctrl-C ends the run early."""
     results: list[Result] = []
+    background, started = Background(), []
     for stage in stages:
         if any(one.outcome is Outcome.INTERRUPTED for one in results):
-            result = Result(stage, Outcome.NOT_RUN, omitted=["the run was interrupted"])
+            results.append(_not_started(stage))
         elif resume and record.has_passed(stage):
-            result = Result(stage, Outcome.RESUMED)
+            results.append(Result(stage, Outcome.RESUMED))
         else:
             record.forget(stage)
-            result = run_stage(stage)
-            if result.outcome is Outcome.PASSED and not result.omitted:
-                record.add(stage)
-        results.append(result)
-    return results
+            if stage.in_background and len(stages) > 1:
+                started.append(background.start(stage))
+            else:
+                results.append(_recorded(run_stage(stage), record))
+    if any(one.outcome is Outcome.INTERRUPTED for one in results):
+        background.interrupt()
+    return results + [_recorded(background.finish(one), record) for one in started]
 
 
-def run_stage(stage: Stage) -> Result:
+def _not_started(stage: Stage) -> Result:
+    return Result(stage, Outcome.NOT_RUN, omitted=["the run was interrupted"])
+
+
+def _recorded(result: Result, record: Record) -> Result:
+    if result.outcome is Outcome.PASSED and not result.omitted:
+        record.add(result.stage)
+    return result
+
+
+def _in_foreground(command: Sequence[str], environment: Mapping[str, str]) -> int:
+    with subprocess.Popen(command, env=environment) as process:
+        try:
+            return process.wait()
+        except KeyboardInterrupt:
+            process.wait()  # it got the signal too, and stops its daemons
+            raise
+
+
+def run_stage(stage: Stage, execute: Execute = _in_foreground) -> Result:
     if missing := stage.missing():
         outcome = Outcome.FAILED if os.environ.get("SWARMPY_NO_SKIPS") else Outcome.NOT_RUN
         return Result(stage, outcome, omitted=[f"needs {' and '.join(missing)}"])
@@ -61,7 +149,7 @@ def run_stage(stage: Stage) -> Result:
         skips = Path(directory, "skips")
         skips.touch()
         try:
-            passed = all(_run_step(stage, step, skips) == 0 for step in stage.steps)
+            passed = all(_run_step(stage, step, skips, execute) == 0 for step in stage.steps)
             outcome = Outcome.PASSED if passed else Outcome.FAILED
         except KeyboardInterrupt:
             outcome = Outcome.INTERRUPTED
@@ -70,7 +158,7 @@ def run_stage(stage: Stage) -> Result:
     return Result(stage, outcome, time.monotonic() - started_s, omitted)
 
 
-def _run_step(stage: Stage, step: Pytest | tuple[str, ...], skips: Path) -> int:
+def _run_step(stage: Stage, step: Pytest | tuple[str, ...], skips: Path, execute: Execute) -> int:
     environment = {**os.environ, **stage.environment}
     environment.pop("PYTEST_ADDOPTS", None)  # it could deselect a stage's tests
     command = step
@@ -78,15 +166,10 @@ def _run_step(stage: Stage, step: Pytest | tuple[str, ...], skips: Path) -> int:
         command = (*step.command(), f"--skip-reasons={skips}", f"--basetemp={skips.parent}/tmp")
         if step.access is not Access.USER:
             environment |= installed_tools()
-    with subprocess.Popen(command, env=environment) as process:
-        try:
-            return process.wait()
-        except KeyboardInterrupt:
-            process.wait()  # it got the signal too, and stops its daemons
-            raise
+    return execute(command, environment)
 
 
-def report(results: list[Result], not_selected: list[str]) -> int:
+def report(results: list[Result], not_selected: list[str], total_s: float) -> int:
     """Print the summary and return the exit code. The first result is the installation."""
     print("\n== summary")
     width = max(len(one.stage.name) for one in results)
@@ -102,7 +185,7 @@ def report(results: list[Result], not_selected: list[str]) -> int:
         verdict, code = "FAILED, because no stage could run", 1
     else:
         verdict, code = "no failure, but incomplete" if omitted else "passed", 0
-    print(f"{_duration(sum(one.duration_s for one in results))}  in total: {verdict}")
+    print(f"{_duration(total_s)}  in total: {verdict}")
     if omitted or not_selected:
         print("\n== did not run", *omitted, *not_selected, sep="\n")
     return code

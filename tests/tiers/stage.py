@@ -89,6 +89,8 @@ class Stage:
     """The programs without which the stage does not run, and possibly "root"."""
     seeded: bool = False
     """Whether the stage depends on the run's first seed."""
+    in_background: bool = False
+    """It has no real timeouts, so it gets the processor time that the next stages leave."""
 
     def missing(self) -> list[str]:
         return [

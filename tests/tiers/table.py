@@ -24,6 +24,7 @@ GUARDS = ("tests/guards", "tests/operator_sim/test_guards.py")
 NOT_UNIT = ("tests/e2e", "tests/guest", JOURNEYS, APPLICATIONS)
 ONLY_UNIT = tuple(f"--ignore={path}" for path in NOT_UNIT)
 FEW_EXAMPLES = (*ONLY_UNIT, "--hypothesis-profile=quick")
+VIRTUAL_TIME = ("tests/simulation", "tests/operator_sim")
 SLOWER = "slow or system or engine or hosts"
 FAST = f"not ({SLOWER} or long)"
 HOSTS = ("root", "dockerd")
@@ -70,6 +71,7 @@ def tiers(first_seed: int) -> dict[str, list[Stage]]:
         "seeds",
         "a few fixed seeds of each simulation",
         tuple(_simulate(options, 0, _seeds(few)) for options, few, _ in SIMULATIONS.values()),
+        in_background=True,
     )
     frontend = Stage(
         "frontend",
@@ -81,8 +83,8 @@ def tiers(first_seed: int) -> dict[str, list[Stage]]:
     coverage = Pytest(("tests",), "not long", options=(*ONLY_UNIT, *report))
     return {
         "quick": [static, unit],
-        "default": [static, loopback, seeds, unit],
-        "ci": [static, frontend, loopback, seeds, unit, *_ci_stages()],
+        "default": [seeds, static, loopback, unit],
+        "ci": [static, frontend, loopback, unit, *_ci_stages(seeds)],
         "long": [
             static,
             frontend,
@@ -102,12 +104,21 @@ def files_in(*paths: str) -> list[str]:
     return sorted(str(file.relative_to(ROOT)) for file in found if file.is_file())
 
 
-def _ci_stages() -> Iterator[Stage]:
+def _ci_stages(seeds: Stage) -> Iterator[Stage]:
+    slower = f"({SLOWER}) and not long"
+    real_time = (*FEW_EXAMPLES, *(f"--ignore={path}" for path in VIRTUAL_TIME))
+    yield seeds
+    yield Stage(
+        "simulations",
+        "slow tests of swarms in virtual time",
+        (Pytest(VIRTUAL_TIME, slower, Access.USER, (*FEW_EXAMPLES, "--timeout=1800")),),
+        in_background=True,
+    )
     yield _kernel("kernel", "not long")
     yield Stage(
         "unit-slow",
-        "unit tests that are slow, or need root or other programs",
-        (Pytest(("tests",), f"({SLOWER}) and not long", options=FEW_EXAMPLES),),
+        "other unit tests that are slow, or need root or other programs",
+        (Pytest(("tests",), slower, options=real_time),),
     )
     yield _journeys("journeys", "not long", JOURNEYS, APPLICATIONS)
     yield Stage(
