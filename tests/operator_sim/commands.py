@@ -36,6 +36,7 @@ def command_line(step: Step, index: int, node: str, directory: str) -> list[str]
         "rollback": ("stack", "rollback", *revision, *reason, *TIMEOUT, stack),
         "service-rollback": ("service", "rollback", *TIMEOUT, name),
         "service-restart": ("service", "restart", *TIMEOUT, name),
+        "service-update": ("service", "update", "--env-add", f"STEP={index}", *TIMEOUT, name),
         "scale": ("service", "scale", *TIMEOUT, f"{name}={step.number}"),
         "stack-stop": ("stack", "stop", *TIMEOUT, stack, *step.name.split()),
         "stack-start": ("stack", "start", *TIMEOUT, stack, *step.name.split()),

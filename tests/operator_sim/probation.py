@@ -47,6 +47,7 @@ def next_commands(release: Step, flawed: Service, other: Service) -> dict[str, l
         "update-config": [deploy(flawed, order="" if flawed.order else "start-first")],
         "scale": [command("scale", name=flawed.name, number=flawed.replicas + 1)],
         "restart": [command("stack-restart")],
+        "service-update": [command("service-update", name=flawed.name)],
         "rotate": [command("rotate", name=flawed.key)],
         "stop-start": [Step("stack-stop", wait_s=2), command("stack-start")],
     }

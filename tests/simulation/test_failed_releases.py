@@ -9,7 +9,12 @@ from swarmpy.core.model.task import is_serving
 from swarmpy.core.stack.rollback.services import RECENT_MS, Rollback
 from swarmpy.errors import Unhealthy
 from swarmpy.pb.specs_pb2 import StackSpec
-from swarmpy.pb.types_pb2 import FILE_CHANGE_LIVE, PUBLISH_MODE_ROUTED, RESTART_CONDITION_NONE
+from swarmpy.pb.types_pb2 import (
+    FILE_CHANGE_LIVE,
+    PUBLISH_MODE_ROUTED,
+    RESTART_CONDITION_NONE,
+    UPDATE_ORDER_START_FIRST,
+)
 from tests.client.test_wait import simulated
 from tests.simulation.test_releases import bad_worker, published, runs, versions, worker
 from tests.simulation.test_verdicts import app, history, on, problems, script, serving, shop
@@ -299,6 +304,32 @@ async def test_a_restart_that_cannot_start_does_not_roll_back_the_release(client
     script(swarm, lambda _: {})
     await swarm.run_for(30)
     assert (versions(swarm), await history(client)) == (["web:2", "worker:2"], ["succeeded"] * 2)
+
+
+@pytest.mark.parametrize(("life_s", "image"), [(20, "web:1"), (None, "web:2")])
+@simulated
+async def test_a_service_update_fails_the_release_only_if_that_may_have_its_flaw(
+    client, swarm, life_s, image
+):
+    await release(client, shop(app(1)))
+    await release(client, shop(app(2, life_s=life_s)))
+    await swarm.run_for(0 if life_s else 60)
+    await client.update_service("shop_web", app(3, life_s=20))
+    await swarm.run_for(90)
+    assert serving(swarm) == [image]
+    assert await history(client) == ["succeeded", "failed" if life_s else "succeeded"]
+
+
+@simulated
+async def test_a_crash_during_the_next_deployment_excuses_no_further_crashes(client, swarm):
+    await release(client, shop(app(1)))
+    await release(client, shop(app(2, life_s=20)))
+    await swarm.run_for(10)
+    following = app(3, life_s=30, start_s=12)
+    following.update.order = UPDATE_ORDER_START_FIRST
+    await release(client, shop(following))
+    await swarm.run_for(180)
+    assert serving(swarm) == ["web:1"]
 
 
 def with_token(service):

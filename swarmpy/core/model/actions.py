@@ -282,6 +282,15 @@ class ProveRevision:
 
 
 @dataclass(frozen=True, slots=True)
+class JoinRelease:
+    """Make a service's current version a part of the stack's release that it has replaced."""
+
+    service_id: str
+    rollback_target: Revision
+    """The last working revision before that release. It is empty for a new service."""
+
+
+@dataclass(frozen=True, slots=True)
 class SetPreviousBackends:
     """Replace the backends that a route falls back to."""
 
@@ -491,6 +500,7 @@ Action: TypeAlias = (
     | SetRestrictedParts
     | SetTaskPrefixes
     | ProveRevision
+    | JoinRelease
     | CreateRun
     | RecordSchedule
     | RemoveVolume

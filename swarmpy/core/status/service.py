@@ -38,7 +38,7 @@ from swarmpy.core.model.task import (
 from swarmpy.core.orchestrator.depends_on import unmet_dependencies
 from swarmpy.core.orchestrator.restart import BACKOFF_RESET_MS
 from swarmpy.core.status.crashes import crash_problems, has_crashed
-from swarmpy.core.status.fallback import pause_message
+from swarmpy.core.status.fallback import blocking_changes, pause_message
 from swarmpy.core.status.problem import Problem
 from swarmpy.core.status.replicas import Replicas, ReplicaState
 from swarmpy.core.status.retirement import WAITS, removal_problems
@@ -397,7 +397,8 @@ def _dependency_delay(
 def _rollout_problems(replicas: Replicas) -> Iterator[Problem]:
     rollout, name = replicas.service.rollout, replicas.service.spec.name
     if rollout.state == ROLLOUT_STATE_PAUSED:
-        remedy = f"deploy a corrected version, or: {replicas.rollback_command}"
+        condition = ", if the previous one can use that data" if blocking_changes(replicas) else ""
+        remedy = f"deploy a corrected version, or{condition}: {replicas.rollback_command}"
         yield Problem(SEVERITY_WARNING, "RolloutPaused", pause_message(replicas), remedy)
     elif reports_rollback(replicas.service):
         remedy = f"see swarmpy events {name}; then correct or revert this service, and deploy"

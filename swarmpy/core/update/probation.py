@@ -6,7 +6,8 @@ A false rollback is worse than a late one. A crash therefore does not count if
 - any node went down or came up while it ran, or its own is short of memory or disk space;
 - its node has a broken path to another node, or any path was broken while it ran;
 - a service that it may need was unavailable at any time while the task ran; or
-- the previous version crashed too, and did not stay up at least twice as long.
+- the previous version crashed too, and did not stay up at least twice as long. If that one was
+  still on probation, the same must hold for the version before it.
 
 An unhealthy task counts as crashed, also while it keeps running.
 
@@ -45,6 +46,7 @@ from swarmpy.pb.objects_pb2 import REVISION_OUTCOME_SUCCEEDED, Task, Verdict
 from swarmpy.pb.types_pb2 import TASK_STATE_FAILED
 
 OUTSIDE_CAUSE = " (the cause may be outside the swarm, such as a database or a firewall)"
+PROBATION_MS = 300_000
 CONFIRM_MS = 30_000
 """How long a crash loop must last. It covers the detection of a failed node."""
 CONFIRM_AT_START_MS = 120_000
@@ -201,14 +203,16 @@ class Probation:
         service = self._replicas.service
         if not service.proven_version and self._is_successor():
             return inf  # the previous version is the removed service, not an earlier attempt
-        earlier = [
-            task
-            for task in self._replicas.all_tasks
-            if task.spec_version < service.spec_version
-            and service.proven_version in {0, task.spec_version}
-            and task.status.started_at_ms
-        ]
-        last = max(earlier, key=oldest_first, default=None)
+        started = (task for task in self._replicas.all_tasks if task.status.started_at_ms)
+        earlier = [task for task in started if task.spec_version < service.spec_version]
+        previous = [task for task in earlier if service.proven_version in {0, task.spec_version}]
+        before = [task for task in earlier if task.spec_version < service.proven_version]
+        was_on_probation = any(since_ms(x) > self._started_ms - PROBATION_MS for x in before)
+        return max(self._uptime_ms(previous), self._uptime_ms(before) if was_on_probation else 0)
+
+    def _uptime_ms(self, tasks: Iterable[Task]) -> float:
+        """Return how long the last of these tasks stayed up; infinite if there was no crash."""
+        last = max(tasks, key=oldest_first, default=None)
         if last is None or not any(
             one.state == TASK_STATE_FAILED and not is_from_outside(cause_of(one), one.exit_code)
             for one in (last.status, last.previous)

@@ -45,7 +45,7 @@ from swarmpy.core.model.task import (
 from swarmpy.core.orchestrator.task_factory import can_create_tasks, changes_tasks
 from swarmpy.core.status.crashes import Neighbor, has_crashed
 from swarmpy.core.status.replicas import Replica, Replicas, ReplicaState
-from swarmpy.core.update.probation import CONFIRM_MS, Probation, recovery_ms
+from swarmpy.core.update.probation import CONFIRM_MS, PROBATION_MS, Probation, recovery_ms
 from swarmpy.core.update.progress import DEFAULT_MONITOR_MS, MAX_RECOVERY_MS, has_health_check
 from swarmpy.core.update.status import fail_update
 from swarmpy.core.update.update import current_update, deadline_ms
@@ -77,7 +77,6 @@ STEADY_MS = 500
 """How long a task must be ready, so that a command that exits at once is noticed."""
 UNPLACED_MS = 8_000
 """How long a task may lack a node. A client of release 0.4 gives up shortly afterwards."""
-PROBATION_MS = 300_000
 
 
 @dataclass(frozen=True, slots=True)

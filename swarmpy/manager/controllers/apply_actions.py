@@ -32,6 +32,7 @@ from swarmpy.core.model.actions import (
     EndReboot,
     EndTask,
     Evict,
+    JoinRelease,
     Nominate,
     ProveRevision,
     RecordSchedule,
@@ -83,7 +84,7 @@ from swarmpy.manager.controllers.task_preparation import (
     set_file_versions,
     set_service_variables,
 )
-from swarmpy.manager.history.restarts import prove_restarted
+from swarmpy.manager.history.restarts import set_rollback_target
 from swarmpy.manager.history.service_revisions import revert_to_revision, store_verdict
 from swarmpy.manager.queries.deleted_files import deleted_file_reason
 from swarmpy.manager.queries.volumes import volume_finder
@@ -140,8 +141,8 @@ def apply_actions(  # noqa: C901, PLR0912  # one case per group of actions
             case SetRevisionOutcome():
                 with tx.stack_revisions.edit(action.revision_id) as revision:
                     set_outcome(revision, action)
-            case ProveRevision():
-                prove_restarted(tx, action.service_id, action.revision)
+            case ProveRevision() | JoinRelease():
+                set_rollback_target(tx, action)
             case DeleteTask() | DeleteRow():
                 _delete(tx, action)
             case (

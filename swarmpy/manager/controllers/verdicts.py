@@ -6,7 +6,7 @@ from abc import abstractmethod
 from collections.abc import Iterable, Iterator, Sequence
 from typing import ClassVar
 
-from swarmpy.core.model.actions import NO_ACTION, Decision, ProveRevision, SetVerdict
+from swarmpy.core.model.actions import NO_ACTION, Action, Decision, SetVerdict
 from swarmpy.core.model.pod import crash_loop_message
 from swarmpy.core.model.references import networks_of
 from swarmpy.core.model.service import desired_replicas, is_one_off
@@ -19,13 +19,12 @@ from swarmpy.ids import IdSource
 from swarmpy.interfaces import Clock
 from swarmpy.manager.controllers.base import Controller
 from swarmpy.manager.history.removed_services import is_successor
-from swarmpy.manager.history.restarts import revision_before_bad_rotation
+from swarmpy.manager.history.restarts import attribute_failure
 from swarmpy.manager.history.service_revisions import current_revision
 from swarmpy.manager.queries.service_status import service_lookup
 from swarmpy.pb.objects_pb2 import (
     REVISION_OUTCOME_IN_PROGRESS,
     REVISION_OUTCOME_SUCCEEDED,
-    Revision,
     Service,
     Task,
     Verdict,
@@ -136,8 +135,8 @@ class VerdictController(OpenKeyController):
             neighbors=neighbors,
             is_successor=lambda: is_successor(view, service),
         )
-        if earlier := _before_bad_rotation(view, service, stored, decision):
-            return Decision((ProveRevision(key, earlier),))  # the next decision fails it
+        if change := _new_rollback_target(view, service, stored, decision):
+            return Decision((change,))  # the next decision fails it
         is_undecided = stored.outcome == REVISION_OUTCOME_IN_PROGRESS and not decision.actions
         until_ms = verdict.start_of(revision) + verdict.UNPLACED_MS
         if is_undecided and now_ms < until_ms and all(map(_is_starting, replicas.all_tasks)):
@@ -176,13 +175,13 @@ def neighbors_of(
             yield Neighbor(lookup.replicas_of(row), row.spec.name in declared, is_together)
 
 
-def _before_bad_rotation(
+def _new_rollback_target(
     view: View, service: Service, stored: Verdict, decision: Decision
-) -> Revision | None:
-    """Return the revision to keep, if a decision fails a probation only because of a rotation."""
+) -> Action | None:
+    """Return what must be stored before a decision fails a version's probation."""
     if verdict.has_failed_probation(stored):
         return None
     for action in decision.actions:
         if isinstance(action, SetVerdict) and verdict.has_failed_probation(action.verdict):
-            return revision_before_bad_rotation(view, service, action.verdict)
+            return attribute_failure(view, service, action.verdict)
     return None

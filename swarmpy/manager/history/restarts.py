@@ -1,6 +1,9 @@
 """Lets a version's probation continue through a restart, a rotation, or a change of its settings.
 
 A rotation is a new version of a config or secret that the stack's file does not define.
+
+If a version that a command has made fails its probation, the release before it is rolled back too,
+unless that had run for long enough to show the flaw.
 """
 
 from __future__ import annotations
@@ -8,12 +11,20 @@ from __future__ import annotations
 from copy import deepcopy
 
 from swarmpy.core.container.images import digests_for
+from swarmpy.core.model.actions import JoinRelease, ProveRevision
 from swarmpy.core.model.file_versions import following_references
 from swarmpy.core.model.service import is_job, is_restored, rules_of, runs_to_completion
 from swarmpy.core.stack.history import has_changed
-from swarmpy.core.update.verdict import is_open, is_same_version, start_of
+from swarmpy.core.storage.model import writes_data
+from swarmpy.core.update.verdict import has_failed_probation, is_open, is_same_version, start_of
 from swarmpy.manager.history.service_revisions import current_revision
-from swarmpy.pb.objects_pb2 import REVISION_OUTCOME_SUCCEEDED, Revision, Service, Verdict
+from swarmpy.pb.objects_pb2 import (
+    REVISION_OUTCOME_SUCCEEDED,
+    Revision,
+    Service,
+    StackRevision,
+    Verdict,
+)
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
 
@@ -34,9 +45,7 @@ def continue_probation(tx: Transaction, service: Service, now_ms: int) -> bool:
         return False
     service.proven_revision = stored.proven_revision
     service.proven_version = stored.proven_version
-    _renumber(tx, stored, service.spec_version)
-    if stored.released_version == stored.spec_version:
-        service.released_version = service.spec_version
+    _renumber(tx, service, stored.spec_version, service.spec_version)
     return True
 
 
@@ -63,15 +72,20 @@ def _can_be_rolled_back(view: View, service: Service) -> bool:
     return any(has_changed(row, service.spec.name, service.spec_version) for row in revisions)
 
 
-def _renumber(tx: Transaction, stored: Service, version: int) -> None:
-    """Let the stack's revisions that have a service's current version refer to another number."""
-    if version == stored.spec_version:
-        return
-    for row in tx.view.stack_revisions.by("stack_id", stored.stack_id):
-        has_version = row.spec_versions.get(stored.spec.name) == stored.spec_version
-        if has_version and row.created_at_ms >= stored.created_at_ms:
-            with tx.stack_revisions.edit(row.id) as revision:
-                revision.spec_versions[stored.spec.name] = version
+def _renumber(tx: Transaction, service: Service, old: int, new: int) -> None:
+    """Let the stack's revisions that have a version of a service refer to another number."""
+    if service.released_version == old:
+        service.released_version = new
+    for row in _revisions_with(tx.view, service, old) if old != new else ():
+        with tx.stack_revisions.edit(row.id) as revision:
+            revision.spec_versions[service.spec.name] = new
+
+
+def _revisions_with(view: View, service: Service, version: int) -> list[StackRevision]:
+    """A service that was created again counts its versions from 1."""
+    rows = view.stack_revisions.by("stack_id", service.stack_id)
+    own = (row for row in rows if row.created_at_ms >= service.created_at_ms)
+    return [row for row in own if row.spec_versions.get(service.spec.name) == version]
 
 
 def restarted_revision(view: View, service: Service) -> Revision | None:
@@ -91,22 +105,54 @@ def restarted_revision(view: View, service: Service) -> Revision | None:
     return None
 
 
-def revision_before_bad_rotation(view: View, service: Service, failed: Verdict) -> Revision | None:
-    """Return the revision before a rotation, if it did not have the flaw that has shown since.
-
-    If it gave the same 5xx responses, its own verdict has been revoked.
-    """
-    earlier, current = restarted_revision(view, service), current_revision(view, service)
-    if earlier is None or current is None or is_same_version(earlier, current):
+def attribute_failure(
+    view: View, service: Service, failed: Verdict
+) -> ProveRevision | JoinRelease | None:
+    """Return the change of the rollback target that a version's failed probation calls for."""
+    current = current_revision(view, service)
+    if current is None:
         return None
+    if earlier := restarted_revision(view, service):
+        is_rotated = not is_same_version(earlier, current)
+        is_cleared = is_rotated and not _may_have_flaw(earlier, current, failed)
+        return ProveRevision(service.id, earlier) if is_cleared else None
+    history = sorted(view.revisions.by("service_id", service.id), key=lambda row: -row.number)
+    released = next((row for row in history if row.number == service.proven_revision), None)
+    if released is None or start_of(current) >= released.verdict.probation_until_ms:
+        return None
+    if not (_has_updated_release(view, service) and _may_have_flaw(released, current, failed)):
+        return None
+    before = (row for row in history if row.verdict.spec_version < service.proven_version)
+    working = (row for row in before if row.verdict.outcome == REVISION_OUTCOME_SUCCEEDED)
+    target = next(working, Revision())
+    is_new_service = service.proven_version == 1
+    return JoinRelease(service.id, target) if target.number or is_new_service else None
+
+
+def _may_have_flaw(earlier: Revision, current: Revision, failed: Verdict) -> bool:
+    """If it gave the same 5xx responses, its own verdict has been revoked."""
     ran_ms = start_of(current) - start_of(earlier)
-    return earlier if ran_ms > 2 * failed.crashed_after_ms else None
+    return has_failed_probation(earlier.verdict) or ran_ms <= 2 * failed.crashed_after_ms
 
 
-def prove_restarted(tx: Transaction, service_id: str, revision: Revision) -> None:
-    """Undo `continue_probation`, so that a failed restart does not fail the release."""
-    with tx.services.edit(service_id) as service:
-        service.proven_revision = revision.number
-        service.proven_version = revision.verdict.spec_version
-        _renumber(tx, service, service.proven_version)
-        service.released_version = min(service.released_version, service.proven_version)
+def _has_updated_release(view: View, service: Service) -> bool:
+    """Return whether a command has replaced a version that its stack could still roll back."""
+    if is_restored(service) or _revisions_with(view, service, service.spec_version):
+        return False
+    if any(map(writes_data, view.tasks.by("service_id", service.id))):
+        return False  # the release's changes to the data are unknown
+    name, version = service.spec.name, service.proven_version
+    return any(has_changed(row, name, version) for row in _revisions_with(view, service, version))
+
+
+def set_rollback_target(tx: Transaction, action: ProveRevision | JoinRelease) -> None:
+    with tx.services.edit(action.service_id) as service:
+        if isinstance(action, ProveRevision):
+            target = action.revision
+            old, new = service.spec_version, target.verdict.spec_version
+        else:
+            target = action.rollback_target
+            old, new = service.proven_version, service.spec_version
+        _renumber(tx, service, old, new)
+        service.proven_revision = target.number
+        service.proven_version = target.verdict.spec_version

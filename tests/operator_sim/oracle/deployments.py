@@ -42,6 +42,7 @@ KEEPING_FLAWS = {
     "stack-stop",
     "stack-start",
     "rotate",
+    "service-update",
 }
 """After these commands, a bad release must still be rolled back."""
 STEADY_S = 3
@@ -216,7 +217,9 @@ def has_second_flaw_on_data(periods: list[Period]) -> bool:
             continue
         for old in first.after.file.active:
             new = second.after.file.service(old.key)
-            if new and new.version != old.version and old.flaw and new.flaw and has_data(old):
+            is_updated = (second.step.action, second.step.name) == ("service-update", old.name)
+            is_replaced = new and (is_updated or new.version != old.version)
+            if is_replaced and old.flaw and new.flaw and has_data(old):
                 return True
     return False
 

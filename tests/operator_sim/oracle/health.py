@@ -189,6 +189,7 @@ def _asks_to_stop(period: Period, one: Checked) -> bool:
             "service-restart",
             "rollback",
             "rotate",
+            "service-update",
         }
     wanted = period.file.service(one.service.key)
     if wanted is None or wanted.version != one.service.version:

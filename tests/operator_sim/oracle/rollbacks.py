@@ -77,8 +77,8 @@ def unexplained_changes(plan: StepResult, since: list[Period]) -> list[str]:
     for sign, kind, name, fields in PLANNED.findall(plan.command.stdout):
         if mentions(kept, name) or (kind == "route" and name in routes):
             continue
-        if re.fullmatch(r"\s*replicated\.replicas: .*", fields):
-            continue  # replica counts stay as deployed or scaled
+        if re.fullmatch(r"(\s*(replicated\.replicas|\S+\[STEP\]): .*)+", fields):
+            continue  # replica counts stay, and so does an update of the restored version
         unexplained.append(f"{sign} {kind} {name}")
     return unexplained
 

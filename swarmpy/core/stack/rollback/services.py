@@ -51,8 +51,9 @@ from swarmpy.core.status.fallback import assess, describe_changes, may_still_wri
 from swarmpy.core.storage.model import writes_data, written_keys
 from swarmpy.core.storage.writers import shared_source
 from swarmpy.core.update.migrations import accepts_connections
+from swarmpy.core.update.probation import PROBATION_MS
 from swarmpy.core.update.progress import DEFAULT_MONITOR_MS
-from swarmpy.core.update.verdict import PROBATION_MS, has_failed_probation, revoked
+from swarmpy.core.update.verdict import has_failed_probation, revoked
 from swarmpy.pb.objects_pb2 import (
     FAILURE_KIND_PAUSED,
     REVISION_OUTCOME_FAILED,
