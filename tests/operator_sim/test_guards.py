@@ -125,7 +125,7 @@ def test_stopping_an_unhealthy_task_at_once_is_a_violation(settings, next_step, 
     ("safeguard", "kind"),
     [
         ("core.stack.rollback.services._is_working_server", "old-code-on-new-schema"),
-        ("manager.history.restrictions.has_restrictions", "access-widened"),
+        ("manager.history.route_versions.has_restrictions", "access-widened"),
         ("manager.service_warnings._stays_with_its_database", "old-schema-requested"),
     ],
 )

@@ -84,7 +84,7 @@ from swarmpy.manager.controllers.task_preparation import (
     set_file_versions,
     set_service_variables,
 )
-from swarmpy.manager.history.restarts import set_rollback_target
+from swarmpy.manager.history.probation import set_rollback_target
 from swarmpy.manager.history.service_revisions import revert_to_revision, store_verdict
 from swarmpy.manager.queries.deleted_files import deleted_file_reason
 from swarmpy.manager.queries.volumes import volume_finder

@@ -60,7 +60,7 @@ from swarmpy.manager.controllers.service_base import (
     nodes_of,
     tasks_of,
 )
-from swarmpy.manager.history.restarts import restarted_revision
+from swarmpy.manager.history.probation import restarted_revision
 from swarmpy.manager.history.service_revisions import verdict_of
 from swarmpy.manager.queries.selectors import scheduling_context
 from swarmpy.manager.queries.service_status import service_lookup

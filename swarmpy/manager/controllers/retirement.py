@@ -33,7 +33,7 @@ from swarmpy.core.storage.writers import takes_over_data
 from swarmpy.ids import IdSource
 from swarmpy.interfaces import Clock
 from swarmpy.manager.controllers.base import Controller
-from swarmpy.manager.history.restrictions import (
+from swarmpy.manager.history.route_versions import (
     has_changed_rewrites,
     has_restrictions,
     route_changes,

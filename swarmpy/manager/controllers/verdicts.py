@@ -18,8 +18,8 @@ from swarmpy.core.update import verdict
 from swarmpy.ids import IdSource
 from swarmpy.interfaces import Clock
 from swarmpy.manager.controllers.base import Controller
+from swarmpy.manager.history.probation import attribute_failure
 from swarmpy.manager.history.removed_services import is_successor
-from swarmpy.manager.history.restarts import attribute_failure
 from swarmpy.manager.history.service_revisions import current_revision
 from swarmpy.manager.queries.service_status import service_lookup
 from swarmpy.pb.objects_pb2 import (

@@ -20,7 +20,7 @@ from swarmpy.manager.brokers.storage import StorageBroker
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.apply_actions import apply_actions
 from swarmpy.manager.history.restoration import Attempt, Restoration
-from swarmpy.manager.history.restrictions import route_changes
+from swarmpy.manager.history.route_versions import route_changes
 from swarmpy.manager.history.stack_revisions import revisions_of
 from swarmpy.manager.kubernetes.permissions import acting_as
 from swarmpy.manager.queries.volumes import volume_finder

@@ -26,7 +26,7 @@ from swarmpy.core.storage.model import written_keys
 from swarmpy.core.storage.writers import shared_source, written_by
 from swarmpy.ids import IdSource
 from swarmpy.manager.controllers.retirement import handovers
-from swarmpy.manager.history.restrictions import recorded_routes
+from swarmpy.manager.history.route_versions import recorded_routes
 from swarmpy.manager.queries.volumes import volume_finder
 from swarmpy.manager.version_gate import may_use
 from swarmpy.pb.findings_pb2 import Finding

@@ -50,7 +50,7 @@ from swarmpy.manager.brokers.storage import StorageBroker
 from swarmpy.manager.context import ManagerContext, WriteGuard
 from swarmpy.manager.controllers.apply_actions import apply_actions
 from swarmpy.manager.history import stack_revisions
-from swarmpy.manager.history.restrictions import route_changes
+from swarmpy.manager.history.route_versions import route_changes
 from swarmpy.manager.history.service_revisions import verdict_of
 from swarmpy.manager.queries.git_sources import warn_of_stored_values
 from swarmpy.manager.queries.stack_ownership import (

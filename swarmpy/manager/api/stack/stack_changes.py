@@ -39,7 +39,7 @@ from swarmpy.manager.api.workloads.service_changes import (
 from swarmpy.manager.api.workloads.stop import reject_if_stopped
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.apply_actions import apply_actions
-from swarmpy.manager.history.restarts import continue_probation
+from swarmpy.manager.history.probation import continue_probation
 from swarmpy.manager.history.restoration import Restoration
 from swarmpy.manager.history.service_revisions import record_revision, reopen_verdict
 from swarmpy.manager.queries.git_sources import stop_following

@@ -18,7 +18,7 @@ from swarmpy.manager.api.workloads.services import edit_service, names_for
 from swarmpy.manager.api.workloads.stop import reject_if_stopped
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.apply_actions import apply_actions
-from swarmpy.manager.history.restarts import continue_probation
+from swarmpy.manager.history.probation import continue_probation
 from swarmpy.manager.history.service_revisions import record_revision, reopen_verdict
 from swarmpy.manager.queries.image_pins import digests_of_revision
 from swarmpy.manager.storage.preview import check_update

@@ -36,7 +36,7 @@ from swarmpy.manager.api.workloads.service_changes import (
 )
 from swarmpy.manager.api.workloads.stop import reject_if_stopped
 from swarmpy.manager.context import ManagerContext
-from swarmpy.manager.history.restarts import continue_probation
+from swarmpy.manager.history.probation import continue_probation
 from swarmpy.manager.history.service_revisions import record_revision
 from swarmpy.manager.kubernetes.derived import Part, owners_of
 from swarmpy.manager.queries.image_pins import record_platforms

@@ -31,7 +31,7 @@ from swarmpy.core.stack.route_succession import (
     routes_to,
 )
 from swarmpy.core.status.fallback import assess
-from swarmpy.manager.history.restarts import is_same_release
+from swarmpy.manager.history.probation import is_same_release
 from swarmpy.manager.version_gate import may_use
 from swarmpy.pb.http_pb2 import RouteSpec, TaskPrefixes
 from swarmpy.pb.objects_pb2 import (
