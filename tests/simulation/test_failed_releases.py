@@ -332,6 +332,22 @@ async def test_a_crash_during_the_next_deployment_excuses_no_further_crashes(cli
     assert serving(swarm) == ["web:1"]
 
 
+@pytest.mark.parametrize("data", [False, True])
+@simulated
+async def test_a_rollback_that_another_bad_release_interrupts_is_completed(client, swarm, data):
+    await release(client, shop(app(1, data=data), worker(1)))
+    failing = app(2, name="worker", start_s=15, life_s=0.1)
+    with pytest.MonkeyPatch.context() as patched:
+        patched.setattr(Rollback, "steps", lambda _: [])
+        await begin(client, shop(app(2, data=data), failing))
+        await swarm.run_for(25)
+        await begin(client, shop(app(3, data=data), failing))
+    await swarm.run_for(60)
+    summary = (await client.stack_revisions("shop"))[-1].rollback.summary
+    assert serving(swarm) == ["web:2" if data else "web:1"]
+    assert ("revision 2" in summary) == data
+
+
 def with_token(service):
     service.task.containers[0].secrets.add(name="token", target="/run/secrets/token")
     return service

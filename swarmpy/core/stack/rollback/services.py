@@ -215,8 +215,8 @@ class Rollback:
     def _previous(self, service: Service) -> Revision | None:
         """Return the revision to which a service returns: usually the proven one.
 
-        If the release of that one has failed its probation since, it is the one before. Nothing is
-        known about the changes to the data since then.
+        If the release of that one has failed too, it is the one before. Nothing is known about
+        the changes to the data since then.
         """
         proven = self._stored(service, service.proven_version)
         is_usable = proven.number and service.proven_version not in {0, service.spec_version}

@@ -28,7 +28,9 @@ def summary(target: RollbackTarget, state: StackState, kept: Mapping[str, str]) 
         if entry.kept_because or not (is_job(service) or runs_to_completion(service)):
             is_added = entry.name not in target.source_of(entry.name).spec_versions
             names = groups.setdefault(_what_runs(entry, service, state, is_added=is_added), [])
-            names.append(_with_reason(entry.name, entry.kept_because))
+            names.append(
+                _with_reason(entry.name, entry.kept_because or _undone_source(target, entry))
+            )
     for name, row in state.services.items():
         if phase(row).is_retiring and phase(row).wants_tasks:
             groups.setdefault(_PREVIOUS, []).append(name)
@@ -44,6 +46,12 @@ def summary(target: RollbackTarget, state: StackState, kept: Mapping[str, str]) 
 
 def _with_reason(name: str, reason: str) -> str:
     return f"{name} ({reason})" if reason else name
+
+
+def _undone_source(target: RollbackTarget, entry: ChangedService) -> str:
+    """Name the revision of a restored version that is newer than the last good one."""
+    number = target.newest.rollback.restored.get(entry.name, 0)
+    return f"that of revision {number}" if number > target.base.number else ""
 
 
 def _what_runs(

@@ -207,9 +207,9 @@ class RollbackTarget:
         return next(found, None) or self.source_of(version.spec.name)
 
     def revoked_version(self, version: Revision) -> Revision | None:
-        """Return a version as it was deployed, if its release has failed its probation since."""
+        """Return a version as it was deployed, if its release has failed and is being undone."""
         for row, deployed in self._deployments_of(version, self.undone[:-1]):
-            is_revoked = row.had_succeeded and row.outcome == REVISION_OUTCOME_FAILED
+            is_revoked = row.outcome == REVISION_OUTCOME_FAILED
             earlier = self.version_before(version)
             if is_revoked and not (earlier and is_same_version(earlier, version)):
                 return deployed
