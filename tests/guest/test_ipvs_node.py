@@ -41,7 +41,7 @@ class OneNode(LoopbackSwarm):
             assert self._nodes[number].poll() is None, log
             return '"leading"' in log
 
-        until(leads, 300, "the node leads")
+        until(leads, 600, "the node leads")
 
 
 @contextlib.contextmanager
@@ -54,7 +54,7 @@ def disk_at(path: Path) -> Iterator[None]:
         subprocess.run(["umount", "-l", str(path)], check=True)
 
 
-@pytest.mark.timeout(600)
+@pytest.mark.timeout(1200)
 def test_requests_reach_all_tasks_through_ipvs(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

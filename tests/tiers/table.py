@@ -11,6 +11,7 @@ from tests.tiers.stage import ROOT, Access, Pytest, Stage, cores
 NEWER_PYTHONS = ("3.14", "3.15")
 JOURNEYS = "tests/journeys/test_journeys.py"
 APPLICATIONS = "tests/journeys/applications/test_applications.py"
+IPVS = "tests/guest/test_ipvs.py"
 TWO_NODES = "tests/e2e/two_nodes"
 LOOPBACK_SWARM = (
     "tests/e2e/workloads/test_quickstart.py::test_hello_process_runs_as_processes_without_an_engine"
@@ -114,7 +115,7 @@ def _ci_stages(seeds: Stage) -> Iterator[Stage]:
         (Pytest(VIRTUAL_TIME, slower, Access.USER, (*FEW_EXAMPLES, "--timeout=1800")),),
         in_background=True,
     )
-    yield _kernel("kernel", "not long")
+    yield _kernel("kernel", "not long", ("tests/guest",))
     yield Stage(
         "unit-slow",
         "other unit tests that are slow, or need root or other programs",
@@ -192,7 +193,8 @@ def _other_shards() -> Iterator[Stage]:
         "removing a safeguard makes a test or a seed fail",
         (Pytest(GUARDS, options=("--maxschedchunk=1",), distribution="load"),),
     )
-    yield _kernel("all-kernel", "")
+    yield _kernel("kernel-ipvs", "", (IPVS,))
+    yield _kernel("kernel-others", "", tuple(x for x in files_in("tests/guest") if x != IPVS))
     yield _journeys("all-journeys", "", JOURNEYS)
     yield _journeys("applications", "", APPLICATIONS)
     yield Stage(
@@ -245,14 +247,14 @@ def _fast_tests(python: str = Pytest.python) -> Pytest:
     return Pytest(("tests",), FAST, Access.USER, FEW_EXAMPLES, python=python)
 
 
-def _kernel(name: str, markers: str) -> Stage:
+def _kernel(name: str, markers: str, paths: tuple[str, ...]) -> Stage:
     return Stage(
         name,
         "IPVS and other kernel features, in a QEMU guest",
         (
             # An emulated processor would need a minute for this.
             (".venv/bin/python", "-m", "compileall", "-q", "swarmpy"),
-            Pytest(("tests/guest",), markers, Access.GUEST),
+            Pytest(paths, markers, Access.GUEST),
         ),
         {"GUEST_TIMEOUT_S": "2400"},
         needs=("root", "qemu-system-x86_64"),
