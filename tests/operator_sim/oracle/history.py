@@ -35,6 +35,8 @@ class State:
     scaled: Mapping[str, int] = field(default_factory=dict)
     suspended: frozenset[str] = frozenset()
     stopped: frozenset[str] = frozenset()
+    dropped_while_stopped: frozenset[str] = frozenset()
+    """If a failed deployment has left them in place, a rollback does not start them."""
     drained: frozenset[str] = frozenset()
     roles: frozenset[str] = frozenset()
     """Those of the invited members."""
@@ -270,8 +272,10 @@ class History:
                 names = {one.name for one in state.file.active}
                 named = _announced_as_stopped(result, file)
                 stopped = (stopped & names) | (named if stopped >= names else named & stopped)
+            stopped |= state.dropped_while_stopped & _announced_as_stopped(result, file)
+            dropped = (state.dropped_while_stopped | state.stopped) - {x.name for x in file.active}
             state = replace(state, is_certain=is_certain, scaled={}, stopped=stopped)
-            return replace(state, file=file, deployed=deployed)
+            return replace(state, file=file, deployed=deployed, dropped_while_stopped=dropped)
         if step.action in {
             "stack-start",
             "stack-restart",
