@@ -86,6 +86,9 @@ async def test_an_undone_or_automatic_rollback_holds_nothing(team):
     for worker in (1, 2):
         team.push("Release", SHOP % ("crash", worker))
         await team.run(NOW, 4)
+    team.push("Correct only the failed service", SHOP % (3, 2))
+    await team.run(NOW)
+    assert team.images() == ["web:3", "worker:2"]
 
 
 @simulated()

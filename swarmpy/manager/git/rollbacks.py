@@ -9,12 +9,10 @@ from collections.abc import Collection
 from typing import NamedTuple
 
 from swarmpy.core.container.images import digests_for, images_of
-from swarmpy.core.findings.causes import cause_of
 from swarmpy.core.stack.history import has_same_manifest
 from swarmpy.core.update.verdict import is_same_version
 from swarmpy.manager.git.interface import LoadedCommit
 from swarmpy.manager.history.stack_revisions import revisions_of
-from swarmpy.pb.causes_pb2 import CAUSE_MANUAL_ROLLBACK
 from swarmpy.pb.git_pb2 import COMMIT_STATE_FAILED, GitCommit, GitSource
 from swarmpy.pb.objects_pb2 import Revision, Service, StackRevision
 from swarmpy.store.view import View
@@ -43,7 +41,7 @@ def rollback_since(
         service = current.get(name, Service())
         if name in renewed or _runs_version(view, service, version):
             continue
-        if own.rolled_back or _was_restored_by_user(service, version, commit):
+        if own.rolled_back or _was_restored_by_user(view, service, version, commit):
             names.append(name)
     has_other_file = own.rolled_back and not has_same_manifest(own, revisions[-1])
     return UserRollback(names, has_other_file) if names or has_other_file else None
@@ -57,11 +55,14 @@ def unchanged_services(
     return [name for name in hashes if old is None or old.service_hash(name) == hashes[name]]
 
 
-def _was_restored_by_user(service: Service, version: int, commit: GitCommit) -> bool:
+def _was_restored_by_user(view: View, service: Service, version: int, commit: GitCommit) -> bool:
     if service.restored_version <= version:
         return False
-    may_be_automatic = commit.state == COMMIT_STATE_FAILED
-    return not may_be_automatic or cause_of(service.rollout) == CAUSE_MANUAL_ROLLBACK
+    if commit.state != COMMIT_STATE_FAILED:
+        return True
+    rows = sorted(view.revisions.by("service_id", service.id), key=lambda row: row.number)
+    restored = (row for row in rows if row.verdict.spec_version == service.restored_version)
+    return bool(next(restored, Revision()).deployed_by)  # an automatic rollback has no author
 
 
 def _runs_version(view: View, service: Service, version: int) -> bool:
