@@ -29,6 +29,7 @@ from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.history.probation import continue_probation
 from swarmpy.manager.history.service_revisions import record_revision
 from swarmpy.manager.queries.stack_state import relevant_files
+from swarmpy.manager.storage.preview import warn_of_restart
 from swarmpy.pb.objects_pb2 import Config, Secret
 from swarmpy.pb.specs_pb2 import ConfigSpec, SecretSpec, ServiceSpec
 from swarmpy.rpc.call_warnings import warn
@@ -141,6 +142,7 @@ def _update_follower(
 ) -> None:
     """If the service's release is rolled back later, it keeps the new version of the file."""
     with tx.services.edit(service_id) as service:
+        warn_of_restart(tx.view, service)
         set_spec(service, spec, tx.view)
         is_on_probation = continue_probation(tx, service, ctx.now_ms)
         record_revision(tx, service, reason, ctx.ids)

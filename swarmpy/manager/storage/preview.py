@@ -334,6 +334,18 @@ def _storage_inputs(service: Service) -> tuple[object, ...]:
     return data, task.placement, binding.concurrency(service), set(ports)
 
 
+def warn_of_restart(view: View, service: Service) -> None:
+    """Give the risks of replacing a service's tasks without a change to its mounts."""
+    name, find = service.spec.name, volume_finder(view)
+    anonymous = [row for row in view.volumes.by("workload", name) if data_kind(row).is_anonymous]
+    if not anonymous:
+        return
+    same = {name: service}
+    change = DataChange(same, same, find, find, anonymous, view.nodes.by_id(), [name])
+    for finding in filter(is_risk, data_warnings(change)):
+        warn(finding)
+
+
 def check_update(view: View, old: Service, new: Service) -> None:
     """Give the warnings of `data_warnings` for a change to one service.
 

@@ -22,6 +22,7 @@ OTHER_DATA = (
     "DirectoryStartsEmpty"
 )
 """What announces that an edit leads to other data."""
+RESTARTS = ("stack-restart", "service-restart", "service-update", "rotate")
 OTHER_COPY = (
     "VolumeSplit DirectorySplit PathSplit PathDataElsewhere PathNotShared PathAwaitsRestart "
     "PathNotBound NodesNotSurveyed"
@@ -211,6 +212,8 @@ def _not_inherited(history: History, uses: list[Use], losses: list[Loss]) -> Ite
         # A task that only reads can still be using the writer's volume.
         heirs += (x for x in uses[:index] if earlier.file in x.found and x.task.ended_s > at_s)
         is_updated = any(one.task.version != earlier.task.version for one in (reader, *heirs))
+        actions = {one.step.action for one in history.between(earlier.task.started_s, at_s)}
+        is_updated |= not actions.isdisjoint(RESTARTS)
         if (is_updated or has_new_ports) and "start-first" in facts:
             codes.append("UpdateStartsEmpty")
         if reader.service.role == "cron" and any(_overlaps(one, uses) for one in (earlier, reader)):

@@ -21,7 +21,7 @@ from swarmpy.manager.controllers.apply_actions import apply_actions
 from swarmpy.manager.history.probation import continue_probation
 from swarmpy.manager.history.service_revisions import record_revision, reopen_verdict
 from swarmpy.manager.queries.image_pins import digests_of_revision
-from swarmpy.manager.storage.preview import check_update
+from swarmpy.manager.storage.preview import check_update, warn_of_restart
 from swarmpy.pb.control_pb2 import (
     ListRevisionsRequest,
     ListRevisionsResponse,
@@ -114,6 +114,7 @@ class Rollouts:
 
         def change(tx: Transaction, service: Service) -> None:
             reject_if_stopped(service)
+            warn_of_restart(tx.view, service)
             restart(service, tx.view)
             continue_probation(tx, service, self._ctx.now_ms)
             record_revision(tx, service, "restarted", self._ctx.ids)
