@@ -286,6 +286,7 @@ class JoinRelease:
     """Make a service's current version a part of the stack's release that it has replaced."""
 
     service_id: str
+    released_version: int
     rollback_target: Revision
     """The last working revision before that release. It is empty for a new service."""
 

@@ -94,7 +94,10 @@ def revocation(
 
     `created_ms` is by service name. A service that was created again counts its versions from 1.
     """
-    if revision.outcome == REVISION_OUTCOME_SUCCEEDED:
+    has_succeeded = revision.outcome == REVISION_OUTCOME_SUCCEEDED
+    # A version that has crashed and was then updated can still turn out to have the flaw.
+    is_in_doubt = revision.outcome == REVISION_OUTCOME_SUPERSEDED and revision.had_succeeded
+    if has_succeeded or is_in_doubt:
         for key in sorted(revision.spec_versions.items()):
             if created_ms.get(key[0], 0) > revision.created_at_ms:
                 continue
@@ -105,7 +108,7 @@ def revocation(
                 remedy = "swarmpy stack rollback also undoes the revision's other changes"
                 failure = DeploymentFailure(kind=FAILURE_KIND_UNHEALTHY, service=key[0])
                 return Assessment(verdict.outcome, f"{verdict.message}; {remedy}", failure=failure)
-            if verdict.outcome == REVISION_OUTCOME_SUPERSEDED:
+            if has_succeeded and verdict.outcome == REVISION_OUTCOME_SUPERSEDED:
                 return Assessment(verdict.outcome, verdict.message)
     return None
 

@@ -8,6 +8,7 @@ unless that had run for long enough to show the flaw.
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from copy import deepcopy
 
 from swarmpy.core.container.images import digests_for
@@ -25,6 +26,7 @@ from swarmpy.pb.objects_pb2 import (
     StackRevision,
     Verdict,
 )
+from swarmpy.pb.types_pb2 import FAILURE_ACTION_ROLLBACK
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
 
@@ -117,32 +119,51 @@ def attribute_failure(
         is_cleared = is_rotated and not _may_have_flaw(earlier, current, failed)
         return ProveRevision(service.id, earlier) if is_cleared else None
     history = sorted(view.revisions.by("service_id", service.id), key=lambda row: -row.number)
-    released = next((row for row in history if row.number == service.proven_revision), None)
+    is_new = service.proven_version == history[-1].verdict.spec_version == 1
+    if is_new and has_failed_probation(history[-1].verdict):
+        return JoinRelease(service.id, 1, Revision())  # it has no version worth restoring
+    released = _replaced_release(view, service, history)
     if released is None or start_of(current) >= released.verdict.probation_until_ms:
         return None
-    if not (_has_updated_release(view, service) and _may_have_flaw(released, current, failed)):
+    if not _may_have_flaw(released, current, failed):
         return None
-    before = (row for row in history if row.verdict.spec_version < service.proven_version)
-    working = (row for row in before if row.verdict.outcome == REVISION_OUTCOME_SUCCEEDED)
-    target = next(working, Revision())
-    is_new_service = service.proven_version == 1
-    return JoinRelease(service.id, target) if target.number or is_new_service else None
+    version = released.verdict.spec_version
+    target = _target_before(view, service, version, history)
+    return None if target is None else JoinRelease(service.id, version, target)
 
 
 def _may_have_flaw(earlier: Revision, current: Revision, failed: Verdict) -> bool:
     """If it gave the same 5xx responses, its own verdict has been revoked."""
-    ran_ms = start_of(current) - start_of(earlier)
-    return has_failed_probation(earlier.verdict) or ran_ms <= 2 * failed.crashed_after_ms
+    if has_failed_probation(earlier.verdict) or earlier.verdict.crashes:
+        return True
+    return start_of(current) - start_of(earlier) <= 2 * failed.crashed_after_ms
 
 
-def _has_updated_release(view: View, service: Service) -> bool:
-    """Return whether a command has replaced a version that its stack could still roll back."""
-    if is_restored(service) or _revisions_with(view, service, service.spec_version):
-        return False
-    if any(map(writes_data, view.tasks.by("service_id", service.id))):
-        return False  # the release's changes to the data are unknown
-    name, version = service.spec.name, service.proven_version
-    return any(has_changed(row, name, version) for row in _revisions_with(view, service, version))
+def _replaced_release(view: View, service: Service, history: Sequence[Revision]) -> Revision | None:
+    """Return the last version that a deployment started, if commands have replaced it since."""
+    for row in history:
+        version = row.verdict.spec_version
+        if version == service.restored_version:
+            return None
+        if revisions := _revisions_with(view, service, version):
+            can_roll_back = any(has_changed(one, service.spec.name, version) for one in revisions)
+            return row if can_roll_back and version < service.spec_version else None
+    return None
+
+
+def _target_before(
+    view: View, service: Service, version: int, history: Sequence[Revision]
+) -> Revision | None:
+    """Return the working revision before a version, which is empty for a new service."""
+    if service.proven_version < version:
+        return next((row for row in history if row.number == service.proven_revision), Revision())
+    is_trusted = service.spec.update.failure_action == FAILURE_ACTION_ROLLBACK
+    if any(map(writes_data, view.tasks.by("service_id", service.id))) and not is_trusted:
+        return None  # that version's changes to the data are unknown
+    if version == 1:
+        return Revision()
+    before = (row for row in history if row.verdict.spec_version < version)
+    return next((row for row in before if row.verdict.outcome == REVISION_OUTCOME_SUCCEEDED), None)
 
 
 def set_rollback_target(tx: Transaction, action: ProveRevision | JoinRelease) -> None:
@@ -152,7 +173,7 @@ def set_rollback_target(tx: Transaction, action: ProveRevision | JoinRelease) ->
             old, new = service.spec_version, target.verdict.spec_version
         else:
             target = action.rollback_target
-            old, new = service.proven_version, service.spec_version
+            old, new = action.released_version, service.spec_version
         _renumber(tx, service, old, new)
         service.proven_revision = target.number
         service.proven_version = target.verdict.spec_version

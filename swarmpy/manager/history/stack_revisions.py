@@ -161,7 +161,9 @@ def _record_changes(
     rollback.SetInParent()
     for row in services:
         old = view.services.find(row.id) or Service()
-        is_retry = row.id in updated and verdict_of(view, old).outcome == REVISION_OUTCOME_FAILED
+        verdict = verdict_of(view, old)
+        is_failing = verdict.outcome == REVISION_OUTCOME_FAILED or verdict.crashes > 0
+        is_retry = row.id in updated and is_failing
         if old.spec_version == row.spec_version and not is_retry:
             continue
         entry = rollback.services.add(name=row.spec.name)
