@@ -59,30 +59,36 @@ def violations(history: History) -> Iterator[Violation]:
             continue
         if period.step.action == "service-rollback":
             yield from _service_rollback(history, period)
-        if period.file is None:
-            continue
-        yield from _interrupted_migration(history, period)
-        state = replace(period.after, scaled={})
-        flawed = [one for one in period.file.active if state.flaw(one)]
-        if period.step.action == "deploy" and not was_applied(period.command):
-            is_left = period.result.commit and period.result.commit.state in {"held", "superseded"}
-            is_left = is_left and (period.step.in_background or not period.step.approves)
-            yield from () if flawed or is_left or adds_writer(period) else _refused(history, period)
-        elif period.step.in_background:
-            history.cases["not judged: requests of overlapping deployments"] += 1
-            yield from _superseded(period)
-        elif state.stopped or not history.can_run(period.file, state):
-            history.cases["not judged: requests of stopped or unplaceable files"] += 1
-            yield from _agreement(period)
-        elif not flawed:
-            history.cases["judged: good deployments"] += 1
-            yield from _good(history, period)
-        elif flawed[0].role != "cron":
-            found = list(_bad(history, period, flawed[0]))
-            is_excused = any(history.excusing_code(one.excuse, one.at_s) for one in found)
-            history.cases["judged: bad deployments"] += 1
-            history.cases["judged: bad deployments that need an excuse"] += is_excused
-            yield from found
+        if period.file is not None:
+            yield from _deployment(history, period)
+
+
+def _deployment(history: History, period: Period) -> Iterator[Violation]:
+    yield from _interrupted_migration(history, period)
+    state = replace(period.after, scaled={})
+    flawed = [one for one in period.file.active if state.flaw(one)]
+    if period.step.action == "deploy" and not was_applied(period.command):
+        is_left = period.result.commit and period.result.commit.state in {"held", "superseded"}
+        is_left = is_left and (period.step.in_background or not period.step.approves)
+        yield from () if flawed or is_left or adds_writer(period) else _refused(history, period)
+    elif period.step.in_background:
+        history.cases["not judged: requests of overlapping deployments"] += 1
+        yield from _superseded(period)
+    elif state.stopped or not history.can_run(period.file, state):
+        history.cases["not judged: requests of stopped or unplaceable files"] += 1
+        yield from _agreement(period)
+    elif not flawed:
+        history.cases["judged: good deployments"] += 1
+        yield from _good(history, period)
+    elif period.step.name and all(one.name != period.step.name for one in flawed):
+        history.cases["not judged: requests of single services beside a flawed one"] += 1
+        yield from _agreement(period)
+    elif flawed[0].role != "cron":
+        found = list(_bad(history, period, flawed[0]))
+        is_excused = any(history.excusing_code(one.excuse, one.at_s) for one in found)
+        history.cases["judged: bad deployments"] += 1
+        history.cases["judged: bad deployments that need an excuse"] += is_excused
+        yield from found
 
 
 def _false_rollbacks(history: History) -> Iterator[Violation]:

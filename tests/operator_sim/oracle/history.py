@@ -35,8 +35,8 @@ class State:
     scaled: Mapping[str, int] = field(default_factory=dict)
     suspended: frozenset[str] = frozenset()
     stopped: frozenset[str] = frozenset()
-    dropped_while_stopped: frozenset[str] = frozenset()
-    """If a failed deployment has left them in place, a rollback does not start them."""
+    was_stopped: bool = False
+    """A stop also covers the removed services that a failed deployment has left in place."""
     drained: frozenset[str] = frozenset()
     roles: frozenset[str] = frozenset()
     """Those of the invited members."""
@@ -272,10 +272,11 @@ class History:
                 names = {one.name for one in state.file.active}
                 named = _announced_as_stopped(result, file)
                 stopped = (stopped & names) | (named if stopped >= names else named & stopped)
-            stopped |= state.dropped_while_stopped & _announced_as_stopped(result, file)
-            dropped = (state.dropped_while_stopped | state.stopped) - {x.name for x in file.active}
+            if state.was_stopped and state.file and step.action == "rollback":
+                listed = {one.name for one in state.file.active}
+                stopped |= _announced_as_stopped(result, file) - listed
             state = replace(state, is_certain=is_certain, scaled={}, stopped=stopped)
-            return replace(state, file=file, deployed=deployed, dropped_while_stopped=dropped)
+            return replace(state, file=file, deployed=deployed)
         if step.action in {
             "stack-start",
             "stack-restart",
@@ -283,6 +284,8 @@ class History:
             return replace(
                 state, stopped=frozenset(), is_certain=state.is_certain and not command.exit_code
             )
+        if step.action == "service-restart":
+            state = replace(state, stopped=state.stopped - {step.name})
         is_pending = result.commit and result.commit.is_pending
         if is_pending or (command.exit_code and self.faults(command.started_s, command.ended_s)):
             drained = state.drained | {result.node} if step.action == "drain" else state.drained
@@ -346,7 +349,10 @@ def _after_command(state: State, step: Step, node: str) -> State:
         "service-rollback": {"is_certain": False},
         "scale": {"scaled": {**state.scaled, step.name: step.number}},
         "suspend": {"suspended": state.suspended | {step.name}},
-        "stack-stop": {"stopped": state.stopped | ({step.name} if step.name else names)},
+        "stack-stop": {
+            "stopped": state.stopped | ({step.name} if step.name else names),
+            "was_stopped": True,
+        },
         "drain": {"drained": state.drained | {node}},
         "activate": {"drained": state.drained - {node}},
         "invite": {"roles": state.roles | {step.name}},

@@ -58,7 +58,9 @@ def _since_last_good(history: History, plan: StepResult) -> list[Period]:
 def _may_pass_probation(period: Period) -> bool:
     """The guarantees list these flaws as limits. Such a release can become the last good one."""
     flaws = {period.after.flaw(one) for one in period.file.active}
-    return period.command.exit_code == 0 and not flaws.isdisjoint(("rare-crash", "wrong-port"))
+    only_cron_jobs = {one.role for one in period.file.active if one.flaw} == {"cron"}
+    may_pass = only_cron_jobs or not flaws.isdisjoint(("rare-crash", "wrong-port"))
+    return period.command.exit_code == 0 and may_pass
 
 
 def unexplained_changes(plan: StepResult, since: list[Period]) -> list[str]:

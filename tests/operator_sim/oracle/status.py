@@ -89,6 +89,8 @@ def _failing_requests(history: History, status: Command) -> Iterator[Violation]:
             if any(fault.kind == "hang" for fault in faults):
                 causes.append((f"{STACK}_{service.name}", {"Unhealthy"}))
             causes += _causes_after_rollback(history, service, entry, at_s)
+            # A good deployment may just have ended the failures.
+            causes += _causes_after_rollback(history, service, entry, at_s - SLICE_S)
             if any(one.error == "500" for one in history.requests(entry, from_s, at_s)):
                 # A flawed version can still answer while a slow update replaces it.
                 causes.append((f"{STACK}_{service.name}", {"ErrorResponses"}))
@@ -247,6 +249,9 @@ def _needs_a_person(history: History, at_s: float, problem: dict) -> bool:
     reason, services = problem["reason"], state.file.active
     if reason == "DivergedCopy":
         return bool(history.run.faults)
+    if reason == "TasksFailing":  # three incidents within an hour
+        own = (one for one in history.run.tasks if f"{one.stack}_{one.service}" == problem["name"])
+        return sum(at_s - 3600 < one.hung_s < one.ended_s < at_s for one in own) >= 3
     if reason == "DataLeftBehind":
         service = problem["name"].partition(".")[0]
         nodes = {one.node for one in history.run.tasks if f"{one.stack}_{one.service}" == service}
