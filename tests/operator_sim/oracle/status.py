@@ -138,6 +138,7 @@ def _causes_after_rollback(
         elif not entry.isdigit():  # the rollback has removed the new route
             flawed = (one for period in own for one in period.file.active if one.flaw)
             yield from ((f"{STACK}_{one.name}", FLAWS.get(one.flaw, FAILING)) for one in flawed)
+            yield from ((f"{STACK}_{one.name}", {"RolledBack"}) for one in own[0].file.active)
 
 
 def _has_failure(history: History, entry: str, from_s: float, until_s: float) -> bool:
@@ -193,7 +194,9 @@ def _crashes(history: History) -> Iterator[Violation]:
         if not is_current or not statuses or statuses[-1].started_s < due_s:
             continue
         since = (one for one in statuses if min(times_s) < one.ended_s < due_s + SLICE_S)
-        if not any(_names(status, f"{STACK}_{service.name}", FAILING) for status in since):
+        is_held_back = service.renamed_from and max(times_s) < due_s - WITHIN_S / 2
+        reasons = FAILING | {"TasksPending"} if is_held_back else FAILING
+        if not any(_names(status, f"{STACK}_{service.name}", reasons) for status in since):
             message = f"{service.name} has crashed three times, and status has never named it"
             yield Violation(4, "silent-crashes", due_s, message, circumstances(service.flaw))
 
