@@ -115,7 +115,10 @@ def previous_task(service: Service, tasks: Iterable[Task]) -> Task | None:
     """
 
     def is_proven(task: Task) -> bool:
-        return task.spec_version == service.proven_version and bool(task.status.started_at_ms)
+        if task.spec_version != service.proven_version:
+            return False
+        # A restored version has worked under its earlier number.
+        return bool(task.status.started_at_ms) or task.spec_version == service.restored_version
 
     return max(
         (
