@@ -26,7 +26,10 @@ pytestmark = [
     ),
 ]
 
-DEFAULT = "305,368,bind-volume-on-other-node,deployment-removes-workloads,replicas-split-volume"
+DEFAULT = (
+    "305,368,bind-volume-on-other-node,deployment-removes-workloads,replicas-split-volume,"
+    "old-version-gets-new-path,restart-and-rotation-during-probation"
+)
 SELECTED = os.environ.get("SWARMPY_TEST_OPERATOR", DEFAULT).split(",")
 if "examples" in SELECTED:
     SELECTED.remove("examples")
