@@ -22,6 +22,7 @@ from swarmpy.core.model.actions import SetRevisionOutcome
 from swarmpy.core.model.service import dependency_wait, is_job, phase, runs_to_completion
 from swarmpy.core.model.standby import conversion_failure, conversion_progress
 from swarmpy.core.status.replicas import Replicas, failing_task_id
+from swarmpy.core.update.probation import is_between_crashes
 from swarmpy.core.update.verdict import (
     STEADY_MS,
     SUCCEEDED,
@@ -212,6 +213,8 @@ def _assess_service(  # noqa: PLR0911  one for each state of the service
     found = Convergence(
         replicas, revision.created_at_ms, at_ms, state.services.get, has_failed=has_failed
     ).assess()
+    if found == SUCCEEDED and is_between_crashes(verdict) and not is_final:
+        return Assessment(REVISION_OUTCOME_IN_PROGRESS)
     is_placed = verdict.is_unplaceable and not found.is_unplaceable
     if is_placed and not is_final and found.outcome != REVISION_OUTCOME_IN_PROGRESS:
         return Assessment(REVISION_OUTCOME_IN_PROGRESS)

@@ -67,6 +67,11 @@ def awaits_recovery(verdict: Verdict) -> bool:
     return bool(verdict.crashes) and is_soon and not verdict.has_crash_loop
 
 
+def is_between_crashes(verdict: Verdict) -> bool:
+    """Return whether ready tasks prove nothing yet, because the version has crashed repeatedly."""
+    return verdict.crashes > 1 and awaits_recovery(verdict)
+
+
 def available_since_ms(other: Replicas, needed_since_ms: int) -> float:
     """Return since when a service has been up without a restart; infinity if it is down.
 

@@ -29,6 +29,7 @@ from swarmpy.core.stack.outcome import (
 from swarmpy.core.stack.plan import StackPlan
 from swarmpy.core.status.replicas import Replicas
 from swarmpy.core.storage.volumes import conversion
+from swarmpy.core.update.probation import is_between_crashes
 from swarmpy.core.update.verdict import SUCCEEDED, Convergence
 from swarmpy.errors import NotFound
 from swarmpy.manager.auth.admission import ACTOR
@@ -243,6 +244,8 @@ def _repeats(revision: StackRevision, last: StackRevision, planned: StackPlan) -
 
 def _has_converged(view: View, services: list[Service], planned: StackPlan, now_ms: int) -> bool:
     """Return whether the services that a deployment waits for already have all their tasks."""
+    if any(is_between_crashes(verdict_of(view, row)) for row in services):
+        return False
     names = {one.name for one in planned.changes if one.kind == "service"}
     by_name, nodes = {row.spec.name: row for row in services}, view.nodes.by_id()
     awaited = (row for row in services if row.spec.name in names and phase(row).is_active)
