@@ -30,6 +30,7 @@ from swarmpy.pb.images_pb2 import PushedImage
 from swarmpy.pb.notifications_pb2 import Receiver
 from swarmpy.pb.objects_pb2 import (
     CANARY_STATE_RUNNING,
+    ROLLOUT_STATE_PAUSED,
     ROLLOUT_STATE_ROLLING_BACK,
     ROLLOUT_STATE_UPDATING,
     Account,
@@ -156,6 +157,9 @@ SCHEMAS: tuple[Schema, ...] = (
             "file": lambda service: files_of((service.spec, service.previous_spec)),
             "network": lambda service: networks_of((service.spec, service.previous_spec)),
             "volume": lambda service: tuple(mounted_volumes(service.spec.task)),
+            "update": lambda service: (
+                ("paused",) if service.rollout.state == ROLLOUT_STATE_PAUSED else ()
+            ),
             "has_bind_mount": lambda service: (
                 ("yes",) if any(True for _ in bind_mounts(service.spec.task)) else ()
             ),

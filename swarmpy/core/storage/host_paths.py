@@ -42,6 +42,7 @@ from swarmpy.core.storage.volumes.binding import BINDINGS, concurrency, last_nod
 from swarmpy.core.storage.volumes.reattach import owner_id
 from swarmpy.pb.binds_pb2 import PATH_STATE_PRESENT
 from swarmpy.pb.objects_pb2 import (
+    ROLLOUT_STATE_PAUSED,
     VOLUME_BINDING_BOUND,
     VOLUME_BINDING_PER_NODE,
     HostPath,
@@ -105,7 +106,7 @@ def path_uses(state: PathState) -> dict[tuple[str, str], PathUse]:
         spec = workload.service.spec
         # An update through the Docker API does not separate a service from its data.
         is_exempt = keeps_own_model(workload.service) and spec.name not in recorded
-        for data in () if is_exempt else data_of(spec.task, state.find_volume):
+        for data in () if is_exempt else _mounted_data(workload.service, state.find_volume):
             use = PathUse(workload, data)
             is_local = data.path and data.location is Location.NODE and not is_template(data.path)
             if is_local and (data.is_written or use.key not in uses):
@@ -117,6 +118,13 @@ def path_uses(state: PathState) -> dict[tuple[str, str], PathUse]:
         for key, use in uses.items()
         if use.data.path in written or any(overlaps(use.data.path, path) for path in written)
     }
+
+
+def _mounted_data(service: Service, find: VolumeLookup) -> Iterator[Data]:
+    """While an update is paused, tasks of the previous version start too, with their own mounts."""
+    if service.rollout.state == ROLLOUT_STATE_PAUSED:
+        yield from data_of(service.previous_spec.task, find)
+    yield from data_of(service.spec.task, find)
 
 
 def unlocated_workloads(state: PathState) -> set[str]:

@@ -43,7 +43,7 @@ from swarmpy.manager.storage.users import (
     volume_users,
 )
 from swarmpy.manager.version_gate import gets_raft_log
-from swarmpy.pb.objects_pb2 import Service, Task, Volume
+from swarmpy.pb.objects_pb2 import ROLLOUT_STATE_PAUSED, Service, Task, Volume
 from swarmpy.store.store import Store
 from swarmpy.store.view import View
 from swarmpy.store.watch import RowChange
@@ -88,6 +88,7 @@ def path_state(view: View) -> PathState:
     nodes = {node.id: node for node in view.nodes if not runs_host_processes(node)}
     rows = [row for row in view.volumes.by("kind", "host_path") if not row.removing]
     services = {row.id: row for row in view.services.by("has_bind_mount", "yes")}
+    services.update((row.id, row) for row in view.services.by("update", "paused"))
     for volume in view.volumes.by("kind", "binds_path"):
         services.update((row.id, row) for row in view.services.by("volume", volume.spec.name))
     cron_jobs = (row for row in view.cron_jobs if any(mount_sources(row.spec.job.task)))
@@ -180,6 +181,9 @@ class DataLocator(Controller):
                     row.spec.task if change.table == "services" else row.spec.job.task
                     for row in rows
                 ]
+                if change.table == "services":
+                    paused = (row for row in rows if row.rollout.state == ROLLOUT_STATE_PAUSED)
+                    specs += (row.previous_spec.task for row in paused)
                 names = [name for spec in specs for name in mounted_volumes(spec)]
                 has_paths = any(any(True for _ in bind_mounts(spec)) for spec in specs)
                 has_paths |= bool(names and self.store.view.volumes.by("kind", "binds_path"))
