@@ -21,9 +21,10 @@ from swarmpy.core.model.service import is_job, runs_to_completion
 from swarmpy.core.model.task import is_live, should_run
 from swarmpy.core.orchestrator.depends_on import dependencies_of
 from swarmpy.core.routes.filter import restrictions
+from swarmpy.core.stack.history import has_changed
 from swarmpy.core.stack.outcome import is_open
 from swarmpy.core.stack.rollback.restrictions import restricted_parts
-from swarmpy.core.stack.rollback.target import rollback_spec
+from swarmpy.core.stack.rollback.target import rollback_spec, source_of
 from swarmpy.core.stack.route_succession import (
     predecessors_of,
     previous_prefixes,
@@ -228,9 +229,19 @@ def _origins(
     # A service that was created again counts its versions from 1.
     own = [row for row in revisions[:-1] if row.created_at_ms >= service.created_at_ms > 0]
     deployed = [(row.spec_versions.get(name, 0), row) for row in (*own, revisions[-1])]
+    # The service's own history can be too short to show what a rollback has restored.
+    restored = [
+        (number + 1, source_of(row, name, revisions))
+        for number, row in deployed
+        if number and name in row.rollback.restored and has_changed(row, name, number)
+    ]
     while version > 0:
         same = {version, *_same_versions(view, service, version, by_version)}
         if found := [row for number, row in deployed if number in same]:
+            return found
+        if found := [
+            row for number, row in restored if number in same and name in row.spec_versions
+        ]:
             return found
         version = min(same)
         if version == service.restored_version:
