@@ -348,6 +348,14 @@ async def test_a_rollback_that_another_bad_release_interrupts_is_completed(clien
     assert ("revision 2" in summary) == data
 
 
+@simulated
+async def test_a_service_returns_to_data_that_it_shared_before(client, swarm):
+    sharer = app(1, name="sharer", data=True)
+    await release(client, shop(app(1, data=True), sharer))
+    await fail(client, shop(app(2, life_s=0.1), sharer))
+    assert swarm.newest_view().services.resolve("shop_web").spec.task.containers[0].image == "web:1"
+
+
 def with_token(service):
     service.task.containers[0].secrets.add(name="token", target="/run/secrets/token")
     return service

@@ -340,6 +340,8 @@ class Rollback:
         """Name the service that has taken over data or a port of the previous version, if any."""
         needed = self._claims(target, target) - self._claims(service.spec, service.spec)
         for other in self._state.services.values() if needed else ():
+            if self._runs_base_version(other):
+                continue  # it has run beside the previous version
             returns = any(row is other and self._is_left(one, row) for one, row in self._changed)
             final = self._stored(other, other.proven_version).spec if returns else other.spec
             if other is not service and (
@@ -347,6 +349,15 @@ class Rollback:
             ):
                 return f"{other.spec.name} uses {claim}"
         return ""
+
+    def _runs_base_version(self, service: Service) -> bool:
+        name, target = service.spec.name, self._target
+        if any(row is service and self._has_returned(one, row) for one, row in self._changed):
+            restored = self._stored(service, service.spec_version)
+            return target.revision_with(restored) is target.source_of(name)
+        return (
+            target.base.spec_versions.get(name) == service.spec_version and phase(service).is_active
+        )
 
     def _claims(self, spec: ServiceSpec, final: ServiceSpec) -> set[str]:
         """Ports are those of the `final` spec, because the allocator waits until one is free."""
