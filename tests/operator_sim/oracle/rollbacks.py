@@ -81,6 +81,8 @@ def unexplained_changes(plan: StepResult, since: list[Period]) -> list[str]:
             continue
         if re.fullmatch(r"(\s*(replicated\.replicas|\S+\[STEP\]): .*)+", fields):
             continue  # replica counts stay, and so does an update of the restored version
+        if fields.strip() == "state: stopped -> started" and since[-1].after.stopped:
+            continue  # a commit does not start what a user has stopped
         unexplained.append(f"{sign} {kind} {name}")
     return unexplained
 
