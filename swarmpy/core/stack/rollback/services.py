@@ -355,9 +355,9 @@ class Rollback:
         if any(row is service and self._has_returned(one, row) for one, row in self._changed):
             restored = self._stored(service, service.spec_version)
             return target.revision_with(restored) is target.source_of(name)
-        return (
-            target.base.spec_versions.get(name) == service.spec_version and phase(service).is_active
-        )
+        if name in target.base.rollback.restored and is_restored(service):
+            return service.spec_version == target.base.spec_versions.get(name, 0) + 1
+        return service.spec_version == target.base.spec_versions.get(name)
 
     def _claims(self, spec: ServiceSpec, final: ServiceSpec) -> set[str]:
         """Ports are those of the `final` spec, because the allocator waits until one is free."""
