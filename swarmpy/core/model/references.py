@@ -130,7 +130,7 @@ def keep_equal_versions(resolved: TaskSpec, stored: TaskSpec, names: NameIndex) 
 
     A rollback returns to an old version, and a newer copy of it is no reason to replace tasks.
     """
-    if follows_kubernetes_rules(resolved):
+    if resolved == stored or follows_kubernetes_rules(resolved):
         return
     in_use = {(table, one.name): one.id for table, one in following_references(stored)}
     for table, reference in following_references(resolved):

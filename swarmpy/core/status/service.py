@@ -401,5 +401,5 @@ def _rollout_problems(replicas: Replicas) -> Iterator[Problem]:
         remedy = f"deploy a corrected version, or{condition}: {replicas.rollback_command}"
         yield Problem(SEVERITY_WARNING, "RolloutPaused", pause_message(replicas), remedy)
     elif reports_rollback(replicas.service):
-        remedy = f"see swarmpy events {name}; then correct or revert this service, and deploy"
+        remedy = f"see swarmpy events {name}; then deploy a corrected version of this service"
         yield Problem(SEVERITY_WARNING, "RolledBack", rollout.message, remedy)
