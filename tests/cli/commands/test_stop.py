@@ -220,4 +220,6 @@ def test_a_service_that_a_failed_deployment_only_starts_has_no_new_version(ok, t
     ok("stack stop")
     edit(tmp_path, "fake.log: hello", 'fake.exit_after_s: "0", fake.exit_code: "1"')
     edit(tmp_path, "image: agent", "image: agent2")
-    assert "keep their new version: shop_agent, shop_web;" in ok("stack deploy --no-rollback", 4)
+    output = ok("stack deploy --no-rollback", 4)
+    assert "keep their new version: shop_agent;" in output
+    assert "the update of shop_web is paused" in output
