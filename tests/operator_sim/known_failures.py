@@ -14,9 +14,7 @@ EXAMPLES = Path(__file__).with_name("examples")
 
 KNOWN_FAILURES: dict[str, str] = {
     "slow-new-service-rolls-back-others": "no-recovery new-service others-rolled-back",
-    "two-bad-releases-with-data": (
-        "previous-version-down|incomplete-rollback|false-history second-flaw-on-data"
-    ),
+    "two-bad-releases-with-data": "previous-version-down|incomplete-rollback second-flaw-on-data",
 }
 """Name -> signature. Each word is a violation's kind or one of its circumstances. "a|b" is
 either, and "!a" must be absent.

@@ -213,8 +213,6 @@ def _not_inherited(history: History, uses: list[Use], losses: list[Loss]) -> Ite
         heirs += (x for x in uses[:index] if earlier.file in x.found and x.task.ended_s > at_s)
         is_updated = any(one.task.version != earlier.task.version for one in (reader, *heirs))
         actions = {one.step.action for one in history.between(earlier.task.started_s, at_s)}
-        between = (x for x in uses[:index] if x.task.started_s > earlier.task.started_s)
-        is_updated |= any(one.task.version != reader.task.version for one in between)
         is_updated |= not actions.isdisjoint(RESTARTS)
         if (is_updated or has_new_ports) and "start-first" in facts:
             codes.append("UpdateStartsEmpty")

@@ -192,8 +192,7 @@ def _bad(history: History, period: Period, flawed: Service) -> Iterator[Violatio
         history.cases["judged: rollbacks after a further command"] += last is not period
         if (outcome := _outcome(last.last.history)) != "failed":
             message = f"the history calls a deployment with the flaw {flaw} {outcome}"
-            on_data = has_second_flaw_on_data([period, last])
-            facts |= circumstances(outcome, last.step.action, second_flaw_on_data=on_data)
+            facts |= {outcome, last.step.action}
             yield Violation(2, "false-history", last.ended_s, message, facts, excuse)
         yield from _mixed_release(history, period, last, flawed)
         yield from _old_code_on_new_schema(history, period, last)
