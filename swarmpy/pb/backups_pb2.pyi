@@ -170,6 +170,7 @@ class BackupStatus(_message.Message):
     SCHEDULE_FIELD_NUMBER: _builtins.int
     IS_BLOCKED_FIELD_NUMBER: _builtins.int
     KEEP_LOWERED_AT_MS_FIELD_NUMBER: _builtins.int
+    PAUSED_S_FIELD_NUMBER: _builtins.int
     scheduled_since_ms: _builtins.int
     """when the leader first saw the current schedule"""
     attempted_at_ms: _builtins.int
@@ -196,6 +197,8 @@ class BackupStatus(_message.Message):
     """`error` says why no attempt can be made"""
     keep_lowered_at_ms: _builtins.int
     """no snapshot is removed until an attempt has ended after this"""
+    paused_s: _builtins.float
+    """how long its containers were paused for the last good snapshot"""
     def __init__(
         self,
         *,
@@ -213,10 +216,11 @@ class BackupStatus(_message.Message):
         schedule: _builtins.str = ...,
         is_blocked: _builtins.bool = ...,
         keep_lowered_at_ms: _builtins.int = ...,
+        paused_s: _builtins.float = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["added_bytes", b"added_bytes", "attempted_at_ms", b"attempted_at_ms", "data_bytes", b"data_bytes", "error", b"error", "failures", b"failures", "finished_at_ms", b"finished_at_ms", "is_blocked", b"is_blocked", "keep_lowered_at_ms", b"keep_lowered_at_ms", "remedy", b"remedy", "repository", b"repository", "schedule", b"schedule", "scheduled_since_ms", b"scheduled_since_ms", "snapshot_at_ms", b"snapshot_at_ms", "snapshot_id", b"snapshot_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["added_bytes", b"added_bytes", "attempted_at_ms", b"attempted_at_ms", "data_bytes", b"data_bytes", "error", b"error", "failures", b"failures", "finished_at_ms", b"finished_at_ms", "is_blocked", b"is_blocked", "keep_lowered_at_ms", b"keep_lowered_at_ms", "paused_s", b"paused_s", "remedy", b"remedy", "repository", b"repository", "schedule", b"schedule", "scheduled_since_ms", b"scheduled_since_ms", "snapshot_at_ms", b"snapshot_at_ms", "snapshot_id", b"snapshot_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -30,6 +30,7 @@ RELEASED = {
     "0.5.0": RELEASE_0_5,
 }
 SAFE_TO_IGNORE: dict[str, str] = {
+    "BackupStatus.paused_s": "it does not report long pauses",
     "ClosedPort.conflict": "it chooses the remedy from the text, as in that release",
     "Event.problem": "it records no problems, and the message has the reason too",
     "Event.stack_id": "it finds the namespace through the object, or treats it as cluster-wide",

@@ -87,3 +87,4 @@ def record_attempt(
     status.snapshot_at_ms, status.snapshot_id = snapshot.at_ms, snapshot.id
     status.repository = snapshot.repository
     status.data_bytes, status.added_bytes = outcome.data_bytes, outcome.added_bytes
+    status.paused_s = outcome.paused_s
