@@ -28,6 +28,7 @@ from swarmpy.core.model.service import rules_of
 from swarmpy.core.model.task import has_node, is_live, occupies_slot
 from swarmpy.core.model.template_text import is_template
 from swarmpy.core.model.volumes import VolumeLookup, is_before_switch, is_bound
+from swarmpy.core.orchestrator.previous_version import previous_task
 from swarmpy.core.scheduler.constraint import matches
 from swarmpy.core.storage.model import (
     Data,
@@ -106,7 +107,7 @@ def path_uses(state: PathState) -> dict[tuple[str, str], PathUse]:
         spec = workload.service.spec
         # An update through the Docker API does not separate a service from its data.
         is_exempt = keeps_own_model(workload.service) and spec.name not in recorded
-        for data in () if is_exempt else _mounted_data(workload.service, state.find_volume):
+        for data in () if is_exempt else _mounted_data(workload, state.find_volume):
             use = PathUse(workload, data)
             is_local = data.path and data.location is Location.NODE and not is_template(data.path)
             if is_local and (data.is_written or use.key not in uses):
@@ -120,10 +121,12 @@ def path_uses(state: PathState) -> dict[tuple[str, str], PathUse]:
     }
 
 
-def _mounted_data(service: Service, find: VolumeLookup) -> Iterator[Data]:
+def _mounted_data(workload: Workload, find: VolumeLookup) -> Iterator[Data]:
     """While an update is paused, tasks of the previous version start too, with their own mounts."""
+    service = workload.service
     if service.rollout.state == ROLLOUT_STATE_PAUSED:
-        yield from data_of(service.previous_spec.task, find)
+        previous = previous_task(service, workload.tasks())
+        yield from data_of(service.previous_spec.task if previous is None else previous.spec, find)
     yield from data_of(service.spec.task, find)
 
 
