@@ -213,7 +213,9 @@ def _not_inherited(history: History, uses: list[Use], losses: list[Loss]) -> Ite
         heirs += (x for x in uses[:index] if earlier.file in x.found and x.task.ended_s > at_s)
         is_updated = any(one.task.version != earlier.task.version for one in (reader, *heirs))
         actions = {one.step.action for one in history.between(earlier.task.started_s, at_s)}
-        is_updated |= not actions.isdisjoint(RESTARTS)
+        is_updated |= not actions.isdisjoint(RESTARTS) or _starts_beside_other_version(
+            history, reader
+        )
         if (is_updated or has_new_ports) and "start-first" in facts:
             codes.append("UpdateStartsEmpty")
         if reader.service.role == "cron" and any(_overlaps(one, uses) for one in (earlier, reader)):
@@ -227,6 +229,14 @@ def _not_inherited(history: History, uses: list[Use], losses: list[Loss]) -> Ite
                 codes.append("AnonymousVolume")
         message = f"{reader} found {found} of the {expected} records of {earlier}"
         yield _missing_data(history, earlier, reader, message, " ".join(codes))
+
+
+def _starts_beside_other_version(history: History, use: Use) -> bool:
+    """That task has the slot's volume even without the mount, since its image may declare it."""
+    own = use.task
+    in_slot = (x for x in history.run.tasks if (x.service, x.slot) == (own.service, own.slot))
+    running = (x for x in in_slot if x.started_s < own.started_s < x.ended_s)
+    return any(one.version != own.version for one in running)
 
 
 def _is_restart(use: Use, earlier: list[Use]) -> bool:
