@@ -206,7 +206,10 @@ class Probation:
     def _previous_uptime_ms(self) -> float:
         """Return how long the previous version stayed up between crashes; infinite without any."""
         service = self._replicas.service
-        if not service.proven_version and self._is_successor():
+        is_new = (
+            not service.proven_version or self._started_ms < service.created_at_ms + PROBATION_MS
+        )
+        if is_new and self._is_successor():
             return inf  # the previous version is the removed service, not an earlier attempt
         started = (task for task in self._replicas.all_tasks if task.status.started_at_ms)
         earlier = [task for task in started if task.spec_version < service.spec_version]

@@ -12,12 +12,18 @@ from collections.abc import Sequence
 from copy import deepcopy
 
 from swarmpy.core.container.images import digests_for
-from swarmpy.core.model.actions import JoinRelease, ProveRevision
+from swarmpy.core.model.actions import JoinRelease, ProveRevision, SetVerdict
 from swarmpy.core.model.file_versions import following_references
 from swarmpy.core.model.service import is_job, is_restored, rules_of, runs_to_completion
 from swarmpy.core.stack.history import has_changed
 from swarmpy.core.storage.model import writes_data
-from swarmpy.core.update.verdict import has_failed_probation, is_open, is_same_version, start_of
+from swarmpy.core.update.verdict import (
+    has_failed_probation,
+    is_open,
+    is_same_version,
+    revoked,
+    start_of,
+)
 from swarmpy.manager.history.service_revisions import current_revision
 from swarmpy.pb.objects_pb2 import (
     REVISION_OUTCOME_SUCCEEDED,
@@ -109,8 +115,8 @@ def restarted_revision(view: View, service: Service) -> Revision | None:
 
 def attribute_failure(
     view: View, service: Service, failed: Verdict
-) -> ProveRevision | JoinRelease | None:
-    """Return the change of the rollback target that a version's failed probation calls for."""
+) -> ProveRevision | JoinRelease | SetVerdict | None:
+    """Return what a version's failed probation means for the versions before it."""
     current = current_revision(view, service)
     if current is None:
         return None
@@ -127,9 +133,21 @@ def attribute_failure(
         return None
     if not _may_have_flaw(released, current, failed):
         return None
+    return _fail_release(view, service, released, history, failed.message)
+
+
+def _fail_release(
+    view: View, service: Service, released: Revision, history: Sequence[Revision], message: str
+) -> JoinRelease | SetVerdict | None:
+    """Include a replaced release in the rollback, or else only record that it has failed."""
     version = released.verdict.spec_version
     target = _target_before(view, service, version, history)
-    return None if target is None else JoinRelease(service.id, version, target)
+    if target is not None:
+        return JoinRelease(service.id, version, target)
+    if has_failed_probation(released.verdict):
+        return None
+    # Only a person can go back that far, and `stack rollback` must then skip the release.
+    return SetVerdict(service.id, revoked(released.verdict, message))
 
 
 def _may_have_flaw(earlier: Revision, current: Revision, failed: Verdict) -> bool:
