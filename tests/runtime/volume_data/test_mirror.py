@@ -1,5 +1,8 @@
 """The local copy that a backup uploads."""
 
+import os
+import shutil
+import subprocess
 from contextlib import asynccontextmanager, nullcontext
 
 import pytest
@@ -10,7 +13,7 @@ from swarmpy.pb.storage_pb2 import FileSystemUsage
 from swarmpy.runtime.storage.volume_data import mirror
 from swarmpy.runtime.storage.volume_data.staging import opened
 from swarmpy.runtime.storage.volume_data.syscalls import timestamps_track_mapped_writes
-from tests.runtime.volume_data.trees import VOLUME, describe
+from tests.runtime.volume_data.trees import MEBIBYTE, VOLUME, Node, describe, write_sparse
 
 
 @pytest.mark.system
@@ -95,6 +98,74 @@ async def test_a_copy_ends_if_something_else_fills_the_disk(source, monkeypatch)
     monkeypatch.setattr(mirror, "disk_space", lambda _: FileSystemUsage(free_bytes=next(free, 0)))
     with pytest.raises(StorageFull, match="MiB are free"):
         await source.data.mirror(VOLUME, "b", pytest.fail)
+
+
+async def test_a_damaged_block_in_the_copy_of_a_changed_file_is_repaired(source):
+    (source.root / "table").write_bytes(b"rows")
+    copy = await source.data.mirror(VOLUME, "b", nullcontext)
+    (copy / "table").write_bytes(b"junk")
+    (source.root / "table").touch()
+    await source.data.mirror(VOLUME, "b", nullcontext)
+    assert (copy / "table").read_bytes() == b"rows"
+
+
+@pytest.fixture
+def disk(mkfs, tmp_path, _root):
+    """A node on a file system of its own."""
+    if not shutil.which(mkfs[0]):
+        pytest.skip(f"needs {mkfs[0]}: run scripts/test --ci as root")
+    image, directory = tmp_path / "disk.img", tmp_path / "disk"
+    write_sparse(image, 4 << 30, [])
+    directory.mkdir()
+    subprocess.run([*mkfs, "-q", image], check=True)
+    subprocess.run(["mount", "-oloop", image, directory], check=True)
+    yield Node(directory)
+    subprocess.run(["umount", directory], check=True)
+    image.unlink()
+
+
+@pytest.mark.system
+@pytest.mark.sample(1)
+@pytest.mark.parametrize(
+    ("mkfs", "attribute", "is_shared"),
+    [
+        pytest.param(["mkfs.xfs"], "", True, id="xfs"),
+        pytest.param(["mkfs.xfs", "-mreflink=0"], "", False, id="xfs without reflinks"),
+        pytest.param(["mkfs.btrfs"], "", True, id="btrfs"),
+        pytest.param(["mkfs.btrfs"], "+C", False, id="btrfs with nodatacow"),
+    ],
+)
+async def test_large_files_are_cloned_where_possible(disk, attribute, is_shared, monkeypatch):
+    monkeypatch.setattr(mirror, "CLONE_RANGE_BYTES", MEBIBYTE)
+    root = disk.create()
+    if attribute:
+        subprocess.run(["chattr", attribute, root], check=True)
+    sizes = {"same": 3_000_001, "grows": 5_000_001, "shrinks": 2_000_001, "becomes small": 9}
+    for name in (*sizes, "becomes sparse"):
+        (root / name).write_bytes(os.urandom(sizes["same"]))
+
+    def overwrite():
+        for name, size in sizes.items():
+            with (root / name).open("r+b") as file:
+                file.truncate(size)
+                file.seek(size // 2)
+                file.write(os.urandom(4))
+
+    @asynccontextmanager
+    async def paused():
+        overwrite()
+        write_sparse(root / "becomes sparse", 4 * MEBIBYTE, [MEBIBYTE])
+        yield
+        expected.update(describe(root))
+        overwrite()
+
+    expected = {}
+    for _ in range(2):
+        copy = await disk.data.mirror(VOLUME, "b", paused)
+        assert describe(copy) == expected
+    for name in ("same", "grows", "shrinks"):
+        extents = subprocess.check_output(["filefrag", "-v", name], cwd=copy, text=True)
+        assert ("shared" in extents) == is_shared
 
 
 def has_reliable_times(directory):

@@ -2,6 +2,7 @@
 
 It lists the entries in walk order. Each is a `RECORD` and its path; a regular file continues with
 one `CHUNK` for each block of its data, and `END_OF_CHUNKS`. Both sides read it as a stream.
+A file that was cloned has no chunks, so none of its blocks counts as known.
 """
 
 from __future__ import annotations
@@ -14,8 +15,13 @@ from typing import Final, TypeAlias
 
 from xxhash import xxh3_128_digest
 
+from swarmpy.interfaces import Clock
 from swarmpy.runtime.storage.volume_data.entry import Totals
-from swarmpy.runtime.storage.volume_data.syscalls import read_at
+from swarmpy.runtime.storage.volume_data.syscalls import (
+    read_at,
+    timestamps_track_mapped_writes,
+    write_back,
+)
 from swarmpy.runtime.storage.volume_data.tree_reader import Found, walk
 
 CHUNK_BYTES: Final = 128 << 10
@@ -26,6 +32,8 @@ CHUNK: Final = struct.Struct("<QI16s")
 END_OF_CHUNKS: Final = bytes(CHUNK.size)
 END: Final = RECORD.pack(0xFFFF, 0, False, 0, 0, 0)
 MAX_PATH_BYTES: Final = 1 << 18
+TIMESTAMP_GRANULARITY_S: Final = 2.0
+"""A file that changed this recently can change again without getting a new ctime."""
 
 Stamp: TypeAlias = tuple[bool, int, int, int]
 """Whether any later change must alter the rest; and the source's inode number, ctime and size."""
@@ -101,6 +109,49 @@ class Cursor:
                 return chunk
             self._has_chunks = False
         return b""
+
+
+class Changes:
+    """Compares the regular files of a tree, in walk order, with the manifest of its copy."""
+
+    def __init__(self, root: int, known: Cursor, clock: Clock) -> None:
+        self._known = known
+        self._clock = clock
+        self._has_reliable_times = timestamps_track_mapped_writes(root)
+
+    def is_unchanged(self, found: Found) -> bool:
+        return self._seek(found) and self._known.stamp == (True, *_version(found))
+
+    def stamp(self, found: Found) -> Stamp:
+        """Return the stamp for content that is read after this call."""
+        age_s = self._clock.now() - found.status.st_ctime
+        is_reliable = self._has_reliable_times and age_s >= TIMESTAMP_GRANULARITY_S
+        if is_reliable:  # a write through mmap updates the ctime only if the page was clean
+            write_back(found.open(), wait=True)
+        return (is_reliable, *_version(found))
+
+    def known_chunks(self, found: Found) -> Iterator[bytes]:
+        if self._seek(found):
+            yield from iter(self._known.next_chunk, b"")
+
+    def blocks(self, found: Found) -> Iterator[tuple[bytes, bytes, bool]]:
+        """Yield the `CHUNK` and the data of each block, and whether the manifest has it."""
+        known = self.known_chunks(found)
+        old = next(known, b"")
+        for offset, chunk, data in read_chunks(found):
+            while old and CHUNK.unpack(old)[0] < offset:
+                old = next(known, b"")
+            yield chunk, data, chunk == old
+
+    def _seek(self, found: Found) -> bool:
+        key = sort_key(found.path)
+        while self._known.key is not None and self._known.key < key:
+            self._known.advance()
+        return self._known.key == key
+
+
+def _version(found: Found) -> tuple[int, int, int]:
+    return found.status.st_ino, found.status.st_ctime_ns, found.status.st_size
 
 
 def chunk_length(chunk: bytes) -> int:

@@ -6,13 +6,11 @@ import asyncio
 import concurrent.futures
 import threading
 from collections.abc import Callable, Coroutine
-from contextlib import AbstractContextManager, nullcontext
-from typing import Any, TypeAlias, TypeVar
+from typing import Any, TypeVar
 
 from swarmpy.interfaces.transfer import MAX_FRAME_BYTES, TransferStream
 
 T = TypeVar("T")
-Waiting: TypeAlias = Callable[[], AbstractContextManager[None]]
 
 
 class Aborted(BaseException):
@@ -22,10 +20,8 @@ class Aborted(BaseException):
 class Pipe:
     """The blocking view of a stream. One frame is sent while the next one is being filled."""
 
-    def __init__(self, stream: TransferStream, waiting: Waiting = nullcontext) -> None:
-        """The thread enters `waiting` whenever it waits for the stream."""
+    def __init__(self, stream: TransferStream) -> None:
         self._stream = stream
-        self._waiting = waiting
         self._loop = asyncio.get_running_loop()
         self._lock = threading.Lock()
         self._is_aborted = False
@@ -110,16 +106,13 @@ class Pipe:
 
     def _result(self, future: concurrent.futures.Future[T]) -> T:
         try:
-            with self._waiting():
-                return future.result()
+            return future.result()
         except concurrent.futures.CancelledError:
             raise Aborted from None
 
 
-async def run_with_pipe(
-    stream: TransferStream, work: Callable[[Pipe], T], waiting: Waiting = nullcontext
-) -> T:
-    pipe = Pipe(stream, waiting)
+async def run_with_pipe(stream: TransferStream, work: Callable[[Pipe], T]) -> T:
+    pipe = Pipe(stream)
     try:
         return await run_blocking(lambda: work(pipe), on_cancel=pipe.abort)
     finally:

@@ -16,6 +16,7 @@ import os
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, nullcontext
 from pathlib import Path
+from typing import BinaryIO
 
 from swarmpy.core.model.binds import stack_of
 from swarmpy.errors import WrongState
@@ -26,6 +27,7 @@ from swarmpy.runtime.storage.volume_data.entry import Totals
 from swarmpy.runtime.storage.volume_data.pipe import Pipe
 from swarmpy.runtime.storage.volume_data.syscalls import exchange, sync_file_system
 from swarmpy.runtime.storage.volume_data.tree_reader import SINGLE_FILE
+from swarmpy.runtime.storage.volume_data.tree_update import TreeUpdate
 from swarmpy.runtime.storage.volume_data.tree_writer import TreeWriter, remove_entry
 
 
@@ -100,7 +102,13 @@ class StagingCopy:
 
     def update(self, pipe: Pipe, totals: Totals, on_progress: Callable[[], None]) -> None:
         """Receive one pass, and make it durable."""
-        self.receive(pipe, totals, on_progress)
+
+        def on_scan() -> None:
+            pipe.check()
+            on_progress()
+
+        with self.updating(on_scan) as (update, old):
+            sync.Target(update, pipe, old, totals, on_progress).run()
         self.flush()
 
     def flush(self) -> None:
@@ -109,8 +117,12 @@ class StagingCopy:
             sync_file_system(root)
         self._mark_ready()
 
-    def receive(self, pipe: Pipe, totals: Totals, on_progress: Callable[[], None]) -> None:
-        """Receive one pass. After an interrupted one, the manifest is rebuilt from the tree."""
+    @contextmanager
+    def updating(self, on_scan: Callable[[], None]) -> Iterator[tuple[TreeUpdate, BinaryIO]]:
+        """Yield the update for one pass, and the current manifest for its source.
+
+        After an interrupted pass, the manifest is rebuilt from the tree, with calls of `on_scan`.
+        """
         old, new = self._directory / "manifest.old", self._directory / "manifest.new"
         has_manifest = self._has_received or (self.is_ready() and self._manifest.exists())
         self._has_received = False
@@ -122,8 +134,7 @@ class StagingCopy:
             else:
                 with old.open("wb") as file:
                     for data in manifest.scan(root):
-                        pipe.check()
-                        on_progress()
+                        on_scan()
                         file.write(data)
             with (
                 old.open("rb") as for_source,
@@ -131,8 +142,9 @@ class StagingCopy:
                 new.open("wb") as file,
                 TreeWriter(root) as writer,
             ):
-                target = sync.Target(writer, pipe, (for_source, file), totals, on_progress)
-                target.run(manifest.Cursor(known.read))
+                update = TreeUpdate(writer, manifest.Cursor(known.read), file)
+                yield update, for_source
+                update.finish()
             new.replace(self._manifest)
             old.unlink()
         self._has_received = True

@@ -20,25 +20,18 @@ from typing import BinaryIO, Final
 
 from xxhash import xxh3_128_digest
 
-from swarmpy.errors import StorageCorrupt, WrongState
+from swarmpy.errors import WrongState
 from swarmpy.interfaces import Clock
 from swarmpy.runtime.storage.volume_data import manifest
-from swarmpy.runtime.storage.volume_data.entry import Entry, Totals, quoted
-from swarmpy.runtime.storage.volume_data.manifest import CHUNK, CHUNK_BYTES, Cursor, Stamp, sort_key
+from swarmpy.runtime.storage.volume_data.entry import Entry, Totals
+from swarmpy.runtime.storage.volume_data.manifest import CHUNK, CHUNK_BYTES, Changes, Cursor, Stamp
 from swarmpy.runtime.storage.volume_data.pipe import Pipe
-from swarmpy.runtime.storage.volume_data.syscalls import (
-    punch_hole,
-    read_at,
-    timestamps_track_mapped_writes,
-    write_back,
-)
+from swarmpy.runtime.storage.volume_data.syscalls import read_at
 from swarmpy.runtime.storage.volume_data.tree_reader import Found, walk
-from swarmpy.runtime.storage.volume_data.tree_writer import TreeWriter, set_metadata
+from swarmpy.runtime.storage.volume_data.tree_update import FileUpdate, TreeUpdate, mismatch
 
 VERSION: Final = 1
 """Of the operations and the manifest."""
-TIMESTAMP_GRANULARITY_S: Final = 2.0
-"""A file that changed this recently can change again without getting a new ctime."""
 _FLUSH_AFTER_BYTES: Final = 8 << 20
 """Digests are sent after this much reading, so that the target verifies in parallel."""
 _MANIFEST_FRAME_BYTES: Final = 512 << 10
@@ -97,24 +90,20 @@ class Source:
         self._pipe = pipe
         self._clock = clock
         self._totals = totals
-        self._has_reliable_times = timestamps_track_mapped_writes(root)
         self._manifest, self._position = b"", 0
         self._unflushed_bytes = 0
 
     def run(self) -> None:
         pipe, totals = self._pipe, self._totals
         pipe.write(_HELLO.pack(VERSION, directory_identity(os.fstat(self._root))))
-        known = Cursor(self._read_manifest)
+        changes = Changes(self._root, Cursor(self._read_manifest), self._clock)
         with closing(walk(self._root, totals)) as tree:
             for found in tree:
                 totals.entries += 1
                 if found.kind != stat.S_IFREG:
                     pipe.write(_encode(found.entry(), manifest.NO_STAMP))
                     continue
-                key = sort_key(found.path)
-                while known.key is not None and known.key < key:
-                    known.advance()
-                self._send_file(found, known if known.key == key else None)
+                self._send_file(found, changes)
         pipe.write(b"%c%s" % (_DONE, _COUNT.pack(totals.entries)))
         pipe.drain()
         if pipe.read(len(_CONFIRMED)) != _CONFIRMED:
@@ -131,20 +120,16 @@ class Source:
         self._position += length
         return self._manifest[self._position - length : self._position]
 
-    def _send_file(self, found: Found, known: Cursor | None) -> None:
-        status, pipe, totals = found.status, self._pipe, self._totals
-        version = (status.st_ino, status.st_ctime_ns, status.st_size)
-        if known is not None and known.stamp == (True, *version):
-            totals.data_bytes += sum(map(manifest.chunk_length, iter(known.next_chunk, b"")))
+    def _send_file(self, found: Found, changes: Changes) -> None:
+        pipe, totals = self._pipe, self._totals
+        if changes.is_unchanged(found):
+            totals.data_bytes += sum(map(manifest.chunk_length, changes.known_chunks(found)))
             pipe.write(b"%c%s%s" % (_UNCHANGED, _LENGTH.pack(len(found.path)), found.path))
             return
-        pipe.write(_encode(found.entry(), (self._will_show_changes(found), *version)))
-        old = b"" if known is None else known.next_chunk()
-        for offset, chunk, data in manifest.read_chunks(found):
-            while known is not None and old and CHUNK.unpack(old)[0] < offset:
-                old = known.next_chunk()
+        pipe.write(_encode(found.entry(), changes.stamp(found)))
+        for chunk, data, is_known in changes.blocks(found):
             totals.data_bytes += len(data)
-            if chunk == old:
+            if is_known:
                 self._send_digest(chunk, len(data))
             else:
                 pipe.write(b"%c%s" % (_DATA, chunk))
@@ -158,15 +143,6 @@ class Source:
         if self._unflushed_bytes >= _FLUSH_AFTER_BYTES:
             self._unflushed_bytes = 0
             self._pipe.flush()
-
-    def _will_show_changes(self, found: Found) -> bool:
-        """Return whether any change after this call gives the file a different ctime."""
-        age_s = self._clock.now() - found.status.st_ctime
-        if not self._has_reliable_times or age_s < TIMESTAMP_GRANULARITY_S:
-            return False
-        # A write through mmap updates the ctime only if the page was clean.
-        write_back(found.open(), wait=True)
-        return True
 
 
 def read_hello(pipe: Pipe) -> bytes:
@@ -191,36 +167,32 @@ class Target:
 
     def __init__(
         self,
-        writer: TreeWriter,
+        update: TreeUpdate,
         pipe: Pipe,
-        manifests: tuple[BinaryIO, BinaryIO],
+        old: BinaryIO,
         totals: Totals,
         on_progress: Callable[[], None],
     ) -> None:
-        """`manifests` are the tree's current one, for the source, and the one to write."""
-        self._writer = writer
+        """`old` is the tree's current manifest, for the source."""
+        self._update = update
         self._pipe = pipe
-        self._old, self._new = manifests
+        self._old = old
         self._totals = totals
         self._on_progress = on_progress
 
-    def run(self, known: Cursor) -> None:
+    def run(self) -> None:
         pipe, totals = self._pipe, self._totals
         while (operation := self._next_operation()) != _DONE:
             totals.entries += 1
             if operation == _UNCHANGED:
                 totals.path = _read_field(pipe, *_LENGTH.unpack(pipe.read(_LENGTH.size)))
-                self._keep_file(known)
+                totals.data_bytes += self._update.keep_file(totals.path)
             elif operation == _NEW:
-                self._replace(*_decode(pipe), known)
+                self._replace(*_decode(pipe))
             else:
                 raise ValueError("unknown operation")
-        while known.key is not None:
-            self._writer.remove(known.path)
-            _skip_subtree(known)
         if _COUNT.unpack(pipe.read(_COUNT.size)) != (totals.entries,):
             raise ValueError("the number of entries differs")
-        self._new.write(manifest.END)
 
     def _next_operation(self) -> int:
         self._on_progress()
@@ -230,85 +202,34 @@ class Target:
             self._pipe.drain()
         return operation
 
-    def _seek(self, known: Cursor) -> bool:
-        """Delete the entries before the current path. Return whether the path is known."""
-        key = sort_key(self._totals.path)
-        while known.key is not None and known.key < key:
-            self._writer.remove(known.path)
-            _skip_subtree(known)
-        return known.key == key
-
-    def _keep_file(self, known: Cursor) -> None:
-        if not self._seek(known):
-            raise ValueError("an unknown file is unchanged")
-        parent, name = self._writer.locate(known.path)
-        status = os.lstat(name, dir_fd=parent)
-        if not stat.S_ISREG(status.st_mode) or status.st_size != known.stamp[3]:
-            raise self._mismatch()
-        self._new.write(manifest.record(known.path, known.kind, known.stamp))
-        while chunk := known.next_chunk():
-            self._new.write(chunk)
-            self._totals.data_bytes += manifest.chunk_length(chunk)
-        self._new.write(manifest.END_OF_CHUNKS)
-        known.advance()
-
-    def _replace(self, entry: Entry, stamp: Stamp, known: Cursor) -> None:
+    def _replace(self, entry: Entry, stamp: Stamp) -> None:
         self._totals.path = entry.path
-        is_known = self._seek(known)
-        has_same_kind = is_known and known.kind == entry.kind
-        if has_same_kind:
-            known.advance()
-        elif is_known:
-            _skip_subtree(known)
-        self._new.write(manifest.record(entry.path, entry.kind, stamp))
         if entry.kind != stat.S_IFREG:
-            self._writer.add(entry)
+            self._update.add(entry)
             return
-        descriptor = self._writer.open_file(entry.path, existing=has_same_kind)
-        try:
-            end = self._receive_chunks(descriptor, has_old_data=has_same_kind)
-            if has_same_kind:
-                os.ftruncate(descriptor, end)
-            if end != entry.size:
-                os.ftruncate(descriptor, entry.size)
-            set_metadata(descriptor, entry)
-        finally:
-            os.close(descriptor)
+        with self._update.changed_file(entry, stamp) as file:
+            self._receive_chunks(file)
 
-    def _receive_chunks(self, descriptor: int, *, has_old_data: bool) -> int:
-        """Write and verify a file's data, and return where it ends."""
-        pipe, totals, end = self._pipe, self._totals, 0
+    def _receive_chunks(self, file: FileUpdate) -> None:
+        """Write and verify a file's data."""
+        pipe, totals = self._pipe, self._totals
         while (operation := self._next_operation()) != _END_OF_FILE:
-            chunk = pipe.read(CHUNK.size)
+            chunk = bytes(pipe.read(CHUNK.size))
             offset, length, digest = CHUNK.unpack(chunk)
-            if operation not in {_DATA, _KEEP} or offset < end or not 0 < length <= CHUNK_BYTES:
+            if (
+                operation not in {_DATA, _KEEP}
+                or offset < file.end
+                or not 0 < length <= CHUNK_BYTES
+            ):
                 raise ValueError("invalid block")
-            if has_old_data and offset > end:
-                punch_hole(descriptor, end, offset)
             if operation == _DATA:
                 data = pipe.read(length)
-                self._writer.write(descriptor, data, offset)
+                file.write(chunk, data)
                 totals.sent_bytes += length
             else:
                 pipe.check()
-                data = read_at(descriptor, length, offset)
+                data = read_at(file.descriptor, length, offset)
+                file.keep(chunk)
             if xxh3_128_digest(data) != digest:
-                raise self._mismatch()
-            self._new.write(chunk)
+                raise mismatch(totals.path)
             totals.data_bytes += length
-            end = offset + length
-        self._new.write(manifest.END_OF_CHUNKS)
-        return end
-
-    def _mismatch(self) -> StorageCorrupt:
-        return StorageCorrupt(
-            f"the copy of {quoted(self._totals.path)} does not match its source",
-            remedy="try again; if it happens again, check the target node's disk",
-        )
-
-
-def _skip_subtree(known: Cursor) -> None:
-    prefix = known.path + b"/"
-    known.advance()
-    while known.key is not None and known.path.startswith(prefix):
-        known.advance()

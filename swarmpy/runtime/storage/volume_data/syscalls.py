@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import ctypes
 import errno
+import fcntl
 import os
+import struct
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -14,6 +16,7 @@ _AT_FDCWD, _RENAME_NOREPLACE, _RENAME_EXCHANGE = -100, 1, 2
 _PUNCH_HOLE_KEEP_SIZE = 3
 _START_WRITEBACK, _WAIT_FOR_WRITEBACK = 2, 7
 _EXT4, _XFS, _F2FS = 0xEF53, 0x58465342, 0xF2F52010
+_FICLONERANGE = 0x4020940D
 _ZEROS_BYTES = 1 << 20
 SECTOR_BYTES = 512
 
@@ -48,6 +51,16 @@ def write_back(descriptor: int, *, wait: bool) -> None:
 def timestamps_track_mapped_writes(descriptor: int) -> bool:
     """Return whether a write to a clean, memory-mapped page updates the file's ctime."""
     return file_system_type(descriptor) in {_EXT4, _XFS, BTRFS_MAGIC, _F2FS}
+
+
+def may_have_reflinks(descriptor: int) -> bool:
+    """ZFS is left out, because its clone of a busy file waits for the next transaction group."""
+    return file_system_type(descriptor) in {_XFS, BTRFS_MAGIC}
+
+
+def clone_range(source: int, target: int, offset: int, length: int) -> None:
+    """Let `target` share a range of `source`, with its holes. Length 0 means up to the end."""
+    fcntl.ioctl(target, _FICLONERANGE, struct.pack("qQQQ", source, offset, length, offset))
 
 
 def punch_hole(descriptor: int, start: int, end: int) -> None:
