@@ -36,10 +36,10 @@ class _App(typer.Typer):
 class _DeferredGroup(TyperGroup):
     """A group that builds only the subcommand that is run; each one takes almost a millisecond.
 
-    It imports the module `more`, if there is one, only for a subcommand that it does not have.
+    It imports the modules in `more` only for a subcommand that it does not have.
     """
 
-    more: ClassVar[str]
+    more: ClassVar[tuple[str, ...]]
     deferred: Sequence[CommandInfo] = ()
 
     def resolve_command(self, ctx: Any, args: list[str]) -> Any:
@@ -54,6 +54,9 @@ class _DeferredGroup(TyperGroup):
     def get_command(self, ctx: Any, cmd_name: str) -> Any:
         if cmd_name not in self.commands:
             self._build([info for info in self.deferred if _name_of(info) == cmd_name])
+        for module in self.more:
+            if cmd_name not in self.commands:
+                self._import(module)
         if cmd_name not in self.commands:
             self._build_all()
         return super().get_command(ctx, cmd_name)
@@ -70,9 +73,12 @@ class _DeferredGroup(TyperGroup):
     def _build_all(self) -> None:
         self._build(self.deferred)
         self.deferred = ()
-        if self.more:
-            group = typer.main.get_group(importlib.import_module(self.more).app)
-            self.commands = {**group.commands, **self.commands}
+        for module in reversed(self.more):
+            self._import(module)
+
+    def _import(self, module: str) -> None:
+        group = typer.main.get_group(importlib.import_module(module).app)
+        self.commands = {**group.commands, **self.commands}
 
 
 def _name_of(info: CommandInfo) -> str:
@@ -80,10 +86,10 @@ def _name_of(info: CommandInfo) -> str:
     return info.name or typer.main.get_command_name(info.callback.__name__)
 
 
-def group_app(help_text: str, *, more: str = "") -> typer.Typer:
+def group_app(help_text: str, *, more: tuple[str, ...] = ()) -> typer.Typer:
     """Return a Typer app for a command that has subcommands.
 
-    `more` names a module whose `app` has further subcommands that are slow to load.
+    `more` names modules whose `app` has further subcommands that are slow to load.
     """
     app = _App(
         cls=type("Group", (_DeferredGroup,), {"more": more}),

@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from copy import deepcopy
-from functools import partial
 from typing import TYPE_CHECKING, Protocol
 
 from swarmpy.client.git_sources import GitSourceCalls
@@ -14,12 +13,13 @@ from swarmpy.client.stacks import MIGRATION_TIMEOUT_S, StackCalls
 from swarmpy.core.findings.policy import refuse, threshold, unsilenced
 from swarmpy.errors import InvalidInput, WrongState
 from swarmpy.pb.binds_pb2 import BindSource
-from swarmpy.pb.control_pb2 import DeployStackResponse
+from swarmpy.pb.control_pb2 import DeployStackRequest, DeployStackResponse, ObjectName
 from swarmpy.pb.findings_pb2 import Finding
 from swarmpy.pb.specs_pb2 import StackSpec
-from swarmpy.rpc.call_warnings import reported_to, warn
+from swarmpy.rpc.call_warnings import reported_to
 
 if TYPE_CHECKING:
+    from swarmpy.client._deployment import Deployment
     from swarmpy.core.container.images import ImageBuild
     from swarmpy.core.stack.builds import BuiltImages
 
@@ -75,6 +75,54 @@ class LoadedStackCalls(GitSourceCalls, ImageCalls, StackCalls):
 
         Raises as `deploy`.
         """
+        request = DeployStackRequest(
+            dry_run=dry_run,
+            reason=reason,
+            check_index=check_index,
+            refuse_emptied_secrets=not allow_empty_secrets,
+            remove_now=remove_now,
+            take_over=take_over,
+            rollback_on_failure=not no_rollback,
+            ignore_stored=ignore_stored,
+            services=services,
+        )
+        deployment = await self._prepare(loaded, request, fail_on, on_finding)
+        await self._resolve_images(deployment, loaded, built, resolve_image)
+        if image_digests is not None:
+            request.image_digests.clear()
+            request.image_digests.update(image_digests)
+        response = await deployment.run(migration_timeout_s)
+        response.image_digests.update(request.image_digests)
+        self._report_result(deployment, loaded, response, resolve_image)
+        return response
+
+    async def _prepare(
+        self,
+        loaded: _LoadedStack,
+        request: DeployStackRequest,
+        fail_on: str | None,
+        on_finding: Callable[[Finding], None] | None,
+    ) -> Deployment:
+        """Add a loaded file to a request that has the caller's options."""
+        if not request.ignore_stored:
+            await self._refuse_stored(loaded)
+        refuse(unsilenced(loaded.findings, loaded.spec.silence), threshold(fail_on))
+        request.spec.CopyFrom(loaded.spec)
+        request.keep_content.extend(ObjectName(kind=kind, name=name) for kind, name in loaded.kept)
+        request.bind_sources.extend(loaded.bind_sources)
+        request.rollback_on_failure &= loaded.rollback_on_failure
+        request.ignore_stored = True  # checked above
+        request.reads_outcome = True
+        return self._deployment(request, fail_on, on_finding)
+
+    async def _resolve_images(
+        self,
+        deployment: Deployment,
+        loaded: _LoadedStack,
+        built: BuiltImages | None,
+        resolve_image: str,
+    ) -> None:
+        """Add the built images and the digests of the other tags to the deployment's request."""
         from swarmpy.core.findings.catalogue import client as codes  # noqa: PLC0415
         from swarmpy.core.stack.builds import BuiltImages, apply_lookups, disable_pinning  # noqa: PLC0415
         from swarmpy.core.stack.selection import merged, selected  # noqa: PLC0415
@@ -83,18 +131,10 @@ class LoadedStackCalls(GitSourceCalls, ImageCalls, StackCalls):
             raise InvalidInput(
                 f"invalid resolve_image {resolve_image!r}: expected always, changed or never"
             )
-        if not ignore_stored:
-            await self._refuse_stored(loaded)
-        if limit := threshold(fail_on):
-            refuse(unsilenced(loaded.findings, loaded.spec.silence), limit)
-
-        def report(findings: Iterable[Finding]) -> None:
-            for one in (kept := unsilenced(findings, loaded.spec.silence)):
-                (on_finding or warn)(one)
-            refuse(kept, limit)
-
+        request = deployment.request
+        services = request.services
         if loaded.builds and built is None:
-            report([codes.IMAGES_NOT_BUILT()])
+            deployment.report([codes.IMAGES_NOT_BUILT()])
         spec = selected(loaded.spec, services) if services else deepcopy(loaded.spec)
         built = built or BuiltImages()
         if resolve_image == "never":
@@ -102,42 +142,32 @@ class LoadedStackCalls(GitSourceCalls, ImageCalls, StackCalls):
         found = await self.resolve_stack_images(
             spec, only_changed=resolve_image == "changed", skip=built.private
         )
-        apply_lookups(spec, found, built, mode=resolve_image, dry_run=dry_run)
-        report(codes.TAG_NOT_RESOLVED(x, detail=found.errors[x]) for x in sorted(found.errors))
-        digests = found.digests if image_digests is None else image_digests
-        deploy = (
-            self.plan_stack
-            if dry_run
-            else partial(
-                self.deploy,
-                reason=reason,
-                take_over=take_over,
-                migration_timeout_s=migration_timeout_s,
-            )
+        apply_lookups(spec, found, built, mode=resolve_image, dry_run=request.dry_run)
+        deployment.report(
+            codes.TAG_NOT_RESOLVED(x, detail=found.errors[x]) for x in sorted(found.errors)
         )
-        response = await deploy(
-            merged(loaded.spec, spec) if services else spec,
-            check_index=check_index,
-            image_digests=digests,
-            keep_content=loaded.kept,
-            bind_sources=loaded.bind_sources,
-            allow_empty_secrets=allow_empty_secrets,
-            remove_now=remove_now,
-            rollback_on_failure=loaded.rollback_on_failure and not no_rollback,
-            services=services,
-            ignore_stored=True,  # checked above
-            fail_on=fail_on,
-            on_finding=on_finding,
-        )
-        response.image_digests.update(digests)
+        request.spec.CopyFrom(merged(loaded.spec, spec) if services else spec)
+        request.image_digests.update(found.digests)
+
+    @staticmethod
+    def _report_result(
+        deployment: Deployment,
+        loaded: _LoadedStack,
+        response: DeployStackResponse,
+        resolve_image: str,
+    ) -> None:
+        """Report what only the client can conclude from a response."""
+        from swarmpy.core.findings.catalogue import client as codes  # noqa: PLC0415
+
         names = [one.name for one in loaded.bind_sources if one.name]
         if names and not response.planned_binds:
-            report([codes.FILES_NOT_SENT(*names)])
-        if on_finding and resolve_image == "always":
+            deployment.report([codes.FILES_NOT_SENT(*names)])
+        if deployment.request.reads_findings and resolve_image == "always":
             own = {one.image for one in loaded.builds}
-            moved = _moved_tags_with_data(spec, response)
-            report(codes.TAG_MOVED(name, image=image) for name, image in moved if image not in own)
-        return response
+            moved = _moved_tags_with_data(deployment.request.spec, response)
+            deployment.report(
+                codes.TAG_MOVED(name, image=image) for name, image in moved if image not in own
+            )
 
     async def _refuse_stored(self, loaded: _LoadedStack) -> None:
         from swarmpy.core.stack.stored_inputs import refuse_stored  # noqa: PLC0415

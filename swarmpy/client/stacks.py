@@ -2,15 +2,12 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import nullcontext, suppress
-from copy import deepcopy
+from contextlib import suppress
+from typing import TYPE_CHECKING
 
 from swarmpy.client.calls import Calls
-from swarmpy.core.findings.finding import identities
-from swarmpy.core.findings.policy import at_least, refuse, threshold
-from swarmpy.errors import InUse, NotFound, PermissionDenied, TimedOut, WrongState
+from swarmpy.errors import NotFound, PermissionDenied
 from swarmpy.pb.binds_pb2 import BindSource
 from swarmpy.pb.control_pb2 import (
     DeployStackRequest,
@@ -24,7 +21,7 @@ from swarmpy.pb.control_pb2 import (
     RemoveStackResponse,
     StackSummary,
 )
-from swarmpy.pb.findings_pb2 import FINDING_SEVERITY_RISK, Finding
+from swarmpy.pb.findings_pb2 import Finding
 from swarmpy.pb.objects_pb2 import (
     ROLLOUT_STATE_ROLLED_BACK,
     ROLLOUT_STATE_ROLLING_BACK,
@@ -33,9 +30,11 @@ from swarmpy.pb.objects_pb2 import (
 from swarmpy.pb.specs_pb2 import StackSpec
 from swarmpy.rpc.call_warnings import reported_to, warn
 
+if TYPE_CHECKING:
+    from swarmpy.client._deployment import Deployment
+
 MIGRATION_TIMEOUT_S = 600.0
 """How long a deployment waits for a running migration. With 0, it raises InUse at once."""
-_MIGRATION_POLL_S = 1.0
 
 
 class StackCalls(Calls):
@@ -89,15 +88,6 @@ class StackCalls(Calls):
         Returns the objects that were created, updated, removed or unchanged. Raises InvalidInput,
         StateConflict, or TimedOut if the migration outlasts `migration_timeout_s`.
         """
-        if keep_content:  # fails if the leader would store them empty
-            await self.plan_stack(
-                spec,
-                image_digests=image_digests,
-                keep_content=keep_content,
-                allow_empty_secrets=True,
-                on_finding=lambda _repeated: None,
-                services=services,
-            )
         request = DeployStackRequest(
             spec=spec,
             reason=reason,
@@ -113,63 +103,17 @@ class StackCalls(Calls):
             ignore_stored=ignore_stored,
             reads_outcome=True,
         )
-        return await self._deploy(request, fail_on, on_finding, migration_timeout_s)
+        return await self._deployment(request, fail_on, on_finding).run(migration_timeout_s)
 
-    async def _deploy(
+    def _deployment(
         self,
         request: DeployStackRequest,
         fail_on: str | None,
         on_finding: Callable[[Finding], None] | None,
-        timeout_s: float = 0,
-    ) -> DeployStackResponse:
-        """Plan or deploy. If the caller acts on findings, a plan precedes the deployment."""
-        limit, seen = threshold(fail_on), identities(())
-        request.reads_findings = on_finding is not None
+    ) -> Deployment:
+        from swarmpy.client._deployment import Deployment  # noqa: PLC0415  not for listings
 
-        def report(findings: Sequence[Finding]) -> None:
-            for one in findings:
-                if on_finding and identities([one]) - seen:
-                    on_finding(one)
-            seen.update(identities(findings))
-
-        if request.dry_run or limit or on_finding:
-            preview = deepcopy(request)
-            preview.dry_run = True
-            with nullcontext() if request.dry_run else reported_to(lambda _repeated: None):
-                planned = await self._connection.read(lambda c: c.DeployStack, preview)
-            if limit and not planned.has_findings:
-                raise WrongState(
-                    "nothing was deployed: the leader's version cannot apply --fail-on",
-                    remedy="upgrade the managers, or deploy without it",
-                )
-            early = at_least(planned.findings, limit or FINDING_SEVERITY_RISK)
-            report(planned.findings if request.dry_run else early)
-            refuse(planned.findings, limit)
-            if request.dry_run:
-                return planned
-        request.fail_on = limit  # the state can change after the plan
-        response = await self._commit(request, timeout_s)
-        report(response.findings)
-        return response
-
-    async def _commit(self, request: DeployStackRequest, timeout_s: float) -> DeployStackResponse:
-        """Send a deployment, again and again while the leader refuses it for a migration."""
-        loop, awaited = asyncio.get_running_loop(), ""
-        until = loop.time() + timeout_s
-        while True:
-            try:
-                return await self._connection.write(lambda c: c.DeployStack, request)
-            except InUse as error:
-                if not (timeout_s and (name := error.fields.get("migration"))):
-                    raise
-                if loop.time() >= until:
-                    message = f"nothing was deployed, because after {timeout_s:g} s {error.message}"
-                    raise TimedOut(message, remedy=error.remedy) from None
-                if name != awaited:
-                    warn(f"waiting, because {error.message}; {error.remedy}")
-                awaited = name
-                request.waiting_since_ms = int(error.fields["waiting_since_ms"])
-            await asyncio.sleep(_MIGRATION_POLL_S)
+        return Deployment(self._connection, request, fail_on, on_finding)
 
     async def plan_stack(  # noqa: PLR0913  one for each field of the request
         self,
@@ -205,13 +149,7 @@ class StackCalls(Calls):
             reads_outcome=True,
         )
         request.keep_content.extend(ObjectName(kind=kind, name=name) for kind, name in keep_content)
-        response = await self._deploy(request, fail_on, on_finding)
-        if keep_content and not response.kept_content:
-            raise WrongState(
-                "the leader runs an older version that cannot keep deployed configs or secrets",
-                remedy="upgrade the managers, or deploy the stack with its files",
-            )
-        return response
+        return await self._deployment(request, fail_on, on_finding).plan()
 
     async def stack_revisions(self, name: str) -> list[StackRevision]:
         """List the revisions of a stack, oldest first."""
@@ -296,7 +234,7 @@ class StackCalls(Calls):
             take_over=take_over,
             reads_outcome=True,
         )
-        return await self._deploy(request, fail_on, on_finding, migration_timeout_s)
+        return await self._deployment(request, fail_on, on_finding).run(migration_timeout_s)
 
     return_stack = rollback_stack
 

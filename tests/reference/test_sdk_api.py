@@ -7,20 +7,18 @@ import pytest
 import typer
 
 from swarmpy import Client, SyncClient
-from swarmpy.cli.commands import stack, stack_follow
+from swarmpy.cli.commands import stack
 from swarmpy.pb.git_pb2 import GitSecrets
 from tests.reference.sdk_api import PAGE, page
 
 GUIDE = PAGE.with_name("sdk.md").read_text()
 ROWS = re.findall(r"^\| `stack (\w+)[^|]*\| `(\w+)(\(.*?\))`", GUIDE, re.MULTILINE)
-COMMANDS = {
-    **typer.main.get_group(stack.app).commands,
-    **typer.main.get_group(stack_follow.app).commands,
-}
+GROUP = typer.main.get_group(stack.app)
+COMMANDS = {name: GROUP.get_command(None, name) for name in GROUP.list_commands(None)}
 OFFLINE = {"config", "schema"}
 TERMINAL_FLAGS = {
     "detach", "timeout", "quiet", "output", "filter", "no_trunc", "verbose", "show_values",
-    "timestamps", "raw", "no_resolve", "until", "no_task_ids", "details",
+    "timestamps", "raw", "no_resolve", "until", "no_task_ids", "details", "yes",
 }  # fmt: skip
 DOCKER_FLAGS = {"prune", "with_registry_auth"}
 ARGUMENTS = {

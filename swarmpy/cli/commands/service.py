@@ -34,7 +34,7 @@ from swarmpy.pb.objects_pb2 import Revision, RevisionOutcome
 app = group_app(
     "Manage services.\n\nSERVICE is an ID, a unique ID prefix or a name. In a project's directory, "
     "exec, inspect, logs, ps, restart, start and stop also take the name in the Compose file.",
-    more="swarmpy.cli.commands.service_create",
+    more=("swarmpy.cli.commands.service_create",),
 )
 
 ServiceArgument = Annotated[str, typer.Argument(metavar="SERVICE")]

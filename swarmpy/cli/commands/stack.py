@@ -1,34 +1,21 @@
-"""`swarmpy stack`: deploys, plans, rolls back and removes stacks.
-
-`plan` and `diff` exit with 0 if nothing would change, 2 if something would change, and 1 on any
-error, so that scripts can distinguish the three.
-"""
+"""`swarmpy stack`: lists, stops, rolls back and removes stacks."""
 
 from __future__ import annotations
 
 import json
-import shlex
-from collections.abc import Iterator
-from contextlib import contextmanager, suppress
-from dataclasses import asdict, dataclass
-from functools import partial
-from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
 from swarmpy import SyncClient
 from swarmpy.cli.flags import unsupported
 from swarmpy.cli.flags.base import (
-    AllowEmptySecretsOption,
     Format,
-    FormatOption,
     ListFlags,
     ShowValuesOption,
     WaitFlags,
     with_flags,
 )
-from swarmpy.cli.flags.resolve_image import ResolveImageOption, check_mode
 from swarmpy.cli.flags.stack import (
     EnvFilesOption,
     FailOnOption,
@@ -36,19 +23,19 @@ from swarmpy.cli.flags.stack import (
     NameArgument,
     ProfilesOption,
     ReasonOption,
+    TakeOverOption,
     VerboseOption,
     has_project,
     load_compose_files,
-    may_have_builds,
     stack_or_project,
 )
 from swarmpy.cli.lazy import group_app
 from swarmpy.cli.output import render, time
-from swarmpy.cli.output.changes import plain_change, show_changes, show_deployed
-from swarmpy.cli.output.findings import FindingPrinter, older_notes
+from swarmpy.cli.output.changes import show_changes
+from swarmpy.cli.output.findings import FindingPrinter
 from swarmpy.cli.output.logs import LogFlags, print_merged_logs
-from swarmpy.cli.output.progress import undo_command, wait
-from swarmpy.cli.output.serialize import enum_value_name, plain
+from swarmpy.cli.output.progress import wait
+from swarmpy.cli.output.serialize import enum_value_name
 from swarmpy.cli.output.services import report_and_wait, show_services
 from swarmpy.cli.output.table import Columns
 from swarmpy.cli.output.tasks import show_tasks
@@ -56,286 +43,22 @@ from swarmpy.cli.output.volumes import (
     listed_volumes,
     report_removed,
     volumes_of_stack,
-    warn_if_renamed,
 )
-from swarmpy.core.findings.finding import merged, uncoded
-from swarmpy.core.findings.policy import refuse, threshold
 from swarmpy.core.model.service import (
-    dependency_wait,
     phase,
-    runs_to_completion,
-    update_pause_reason,
 )
 from swarmpy.core.stack.history import describe_outcome
 from swarmpy.core.stack.masking import mask_revisions
-from swarmpy.errors import (
-    CannotBePlaced,
-    InvalidInput,
-    SwarmPyError,
-    Unhealthy,
-)
-from swarmpy.pb.control_pb2 import DeployStackResponse, StackSummary, TaskForecast
+from swarmpy.pb.control_pb2 import StackSummary
 from swarmpy.pb.objects_pb2 import REVISION_OUTCOME_UNKNOWN, RevisionOutcome, StackRevision
-from swarmpy.rpc import call_warnings
-
-if TYPE_CHECKING:
-    from concurrent.futures import Future
-
-    from swarmpy.core.stack.builds import Builder
-    from swarmpy.manifest.load import LoadedStack
 
 app = group_app(
     "Manage stacks.\n\nIn a project's directory, STACK can be left out, except for rm and follow.",
-    more="swarmpy.cli.commands.stack_follow",
+    more=(
+        "swarmpy.cli.commands.stack_deploy",
+        "swarmpy.cli.commands.stack_follow",
+    ),
 )
-
-
-CHANGES_EXIT_CODE = 2
-"""Exit code of a plan that would change something."""
-
-TakeOverOption = Annotated[
-    bool,
-    typer.Option(
-        "--take-over",
-        help="Do not wait for a migration of an earlier deployment that is still running.",
-    ),
-]
-ServiceOption = Annotated[
-    list[str] | None,
-    typer.Option(
-        "--service",
-        metavar="NAME",
-        help="Change only this service and what it mounts, and remove nothing. Can be repeated.",
-    ),
-]
-IgnoreStoredOption = Annotated[
-    bool,
-    typer.Option("--ignore-stored", help="Use local values for what stack follow has stored."),
-]
-NoBuildOption = Annotated[
-    bool, typer.Option("--no-build", help="Do not build images; use the existing ones.")
-]
-
-
-@dataclass(frozen=True, slots=True)
-class DeployFlags(WaitFlags):
-    """Flags of `stack deploy`."""
-
-    services: ServiceOption = None
-    reason: ReasonOption = ""
-    fail_on: FailOnOption = None
-    check_index: Annotated[
-        int,
-        typer.Option(
-            metavar="N",
-            help="Fail unless the stack's index still equals N, as printed by swarmpy stack plan.",
-        ),
-    ] = 0
-    dry_run: Annotated[
-        bool,
-        typer.Option("--dry-run", help="Show the plan without deploying, like swarmpy stack plan."),
-    ] = False
-    resolve_image: ResolveImageOption = "always"
-    prune: Annotated[bool, typer.Option("--prune/--no-prune", hidden=True)] = True
-    """Objects missing from the manifest are always removed; false refuses to remove workloads."""
-    with_registry_auth: Annotated[bool, typer.Option("--with-registry-auth", hidden=True)] = False
-    """Accepted for Docker compatibility: nodes use the logins from `swarmpy registry login`."""
-    remove_now: Annotated[
-        bool,
-        typer.Option(
-            "--remove-now",
-            help="Remove the services, ports and routes that the file lacks at once, and not "
-            "when the deployment has succeeded.",
-        ),
-    ] = False
-    no_rollback: Annotated[
-        bool,
-        typer.Option("--no-rollback", help="If a service fails, keep the others' new versions."),
-    ] = False
-    take_over: TakeOverOption = False
-    no_build: NoBuildOption = False
-    ignore_stored: IgnoreStoredOption = False
-    verbose: VerboseOption = False
-    env_files: EnvFilesOption = None
-    allow_empty_secrets: AllowEmptySecretsOption = False
-    show_values: ShowValuesOption = False
-
-
-@dataclass(frozen=True, slots=True)
-class PlanFlags:
-    """Flags of `stack plan` and `stack diff`."""
-
-    services: ServiceOption = None
-    resolve_image: ResolveImageOption = "always"
-    no_build: NoBuildOption = False
-    ignore_stored: IgnoreStoredOption = False
-    verbose: VerboseOption = False
-    env_files: EnvFilesOption = None
-    allow_empty_secrets: AllowEmptySecretsOption = False
-    show_values: ShowValuesOption = False
-
-    def as_dry_run(self) -> DeployFlags:
-        return DeployFlags(dry_run=True, **asdict(self))
-
-
-def _removed_workloads(planned: DeployStackResponse) -> list[str]:
-    removed = (change for change in planned.changes if change.action == "removed")
-    return [change.name for change in removed if change.kind in {"service", "cron job"}]
-
-
-def _refuse_to_remove(planned: DeployStackResponse) -> None:
-    """Two projects can have directories of the same name, so that name removes nothing."""
-    if names := _removed_workloads(planned):
-        raise InvalidInput(
-            f"the stack's name comes from its directory, and this would remove {', '.join(names)}",
-            remedy=f"if that is intended, name it: swarmpy stack deploy {planned.stack.name}",
-        )
-
-
-def _refuse_to_prune(planned: DeployStackResponse) -> None:
-    """Raise InvalidInput if the plan removes a service or cron job; warn of other removals."""
-    removed = [change for change in planned.changes if change.action == "removed"]
-    if names := _removed_workloads(planned):
-        raise InvalidInput(
-            "--prune=false is not supported: a stack always matches its file, so this deployment "
-            f"would remove {', '.join(names)}",
-            remedy="add them to the file to keep them, or deploy without the flag to remove them",
-        )
-    for change in removed:
-        render.warn(f"--prune=false does not keep {change.kind} {change.name}")
-
-
-def _load(
-    name: str | None,
-    files: list[Path] | None,
-    profiles: list[str] | None,
-    flags: DeployFlags,
-    printer: FindingPrinter,
-) -> tuple[LoadedStack, Future[Builder] | None]:
-    """Load the Compose files, and inspect the builder if there is anything to build.
-
-    Both take about as long, so the inspection starts first if it will probably be needed.
-    """
-    builder = _inspect_builder() if not flags.no_build and may_have_builds(files) else None
-    loaded = load_compose_files(files, name, profiles, flags.env_files, printer=printer)
-    from swarmpy.client._builds import with_builds_of  # noqa: PLC0415  slow to import
-
-    loaded = with_builds_of(loaded, flags.services or ())
-    if flags.no_build or not loaded.builds:
-        return loaded, None
-    return loaded, builder or _inspect_builder()
-
-
-def _inspect_builder() -> Future[Builder]:
-    from swarmpy.runtime.docker.build import inspect_builder_in_background  # noqa: PLC0415
-
-    return inspect_builder_in_background()
-
-
-def _submit(
-    client: SyncClient,
-    loaded: LoadedStack,
-    flags: DeployFlags,
-    builder: Future[Builder] | None,
-    printer: FindingPrinter,
-) -> DeployStackResponse:
-    """Deploy a stack, or with `flags.dry_run` return what that would change."""
-    from swarmpy.cli.output.push_progress import push_with_progress  # noqa: PLC0415
-    from swarmpy.client._builds import prepare_images  # noqa: PLC0415  slow to import
-
-    check_mode(flags.resolve_image)
-    is_guessed = loaded.is_named_after_directory and not flags.dry_run
-    if loaded.builds or is_guessed or not flags.prune:  # find these errors before building
-        checks = flags.check_index, flags.allow_empty_secrets, flags.ignore_stored
-        planned = client.run(client.client._plan_unbuilt(loaded, flags.services or (), *checks))
-        if not flags.prune:
-            _refuse_to_prune(planned)
-        if is_guessed:
-            _refuse_to_remove(planned)
-            warn_if_renamed(client, loaded.spec.name, planned.changes)
-    refuse(printer.shown, threshold(flags.fail_on))
-    push = partial(push_with_progress, client.client)
-    built = client.run(
-        prepare_images(client.client, loaded, builder=builder, dry_run=flags.dry_run, push=push)
-    )
-    refuse(printer.shown, threshold(flags.fail_on))  # a build can add warnings
-    response = client.deploy_loaded(
-        loaded,
-        dry_run=flags.dry_run,
-        reason=flags.reason,
-        check_index=flags.check_index,
-        resolve_image=flags.resolve_image,
-        allow_empty_secrets=flags.allow_empty_secrets,
-        remove_now=flags.remove_now,
-        take_over=flags.take_over,
-        no_rollback=flags.no_rollback,
-        ignore_stored=flags.ignore_stored,
-        migration_timeout_s=flags.timeout,
-        services=flags.services or (),
-        built=built,
-        fail_on=flags.fail_on,
-        on_finding=printer,
-    )
-    if any(change.action != "unchanged" for change in response.changes):
-        printer.show(loaded.findings)
-    return response
-
-
-@app.command("deploy")
-@with_flags
-def deploy(
-    name: NameArgument = None,
-    files: FilesOption = None,
-    profiles: ProfilesOption = None,
-    *,
-    flags: DeployFlags,
-) -> None:
-    """Deploy a new stack or update an existing stack.
-
-    Images with a build section are built, and pushed to the swarm unless they name a registry. All
-    changes are applied atomically. The command then waits for the services to converge.
-    """
-    if flags.with_registry_auth:
-        render.warn(unsupported.REGISTRY_AUTH_WARNING)
-    if flags.dry_run:
-        _show_plan(name, files, profiles, flags)
-        return
-    printer = FindingPrinter(verbose=flags.verbose)
-    loaded, builder = _load(name, files, profiles, flags, printer)
-    with call_warnings.reported_to(printer), SyncClient.connect() as client:
-        response = _submit(client, loaded, flags, builder, printer)
-        if name is None:
-            warn_if_renamed(client, response.stack.name, response.changes)
-        show_deployed(response.changes)
-        for note in older_notes(response):
-            render.note(note)
-        try:
-            wait(client, response, flags, "deployment", undo_command(response))
-        except (Unhealthy, CannotBePlaced) as error:
-            with suppress(SwarmPyError):
-                if "serving" not in error.fields:
-                    _warn_of_kept_versions(client, response)
-            raise
-
-
-def _warn_of_kept_versions(client: SyncClient, response: DeployStackResponse) -> None:
-    """Name the services whose update the failure of a deployment has neither ended nor undone."""
-    changes = (x for x in response.changes if (x.kind, x.action) == ("service", "updated"))
-    updated = {x.name for x in changes if [one.field for one in x.fields] != ["state"]}
-    versions = {row.id: row.spec_version for row in response.services if row.spec.name in updated}
-    if names := sorted(
-        row.spec.name
-        for row in client.stack(response.stack.name).services
-        if row.spec_version == versions.get(row.id) and not update_pause_reason(row)
-        if not (dependency_wait(row) or runs_to_completion(row))
-        if row.spec_version > 1  # a first version that was tried again has nothing to undo
-    ):
-        render.warn(
-            f"the deployment has failed, but these services keep their new version: "
-            f"{', '.join(names)}; to undo it: swarmpy stack rollback {response.stack.name}"
-        )
-
-
 _COLUMNS: Columns[StackSummary] = {
     "NAME": lambda row: row.stack.name,
     "SERVICES": lambda row: str(row.services),
@@ -469,93 +192,6 @@ def rm(
             client.wait_gone(stacks=stacks, timeout_s=flags.timeout)
 
 
-@app.command("plan")
-@with_flags
-def plan(
-    name: NameArgument = None,
-    files: FilesOption = None,
-    profiles: ProfilesOption = None,
-    output: FormatOption = Format.TABLE,
-    *,
-    flags: PlanFlags,
-) -> None:
-    """Show what a deployment would change.
-
-    The plan includes the tasks that would be replaced and the nodes that would run them. Images
-    with a build section are built on the local engine, but not pushed.
-
-    Exit codes: 0 no changes, 2 changes, 1 error.
-    """
-    _show_plan(name, files, profiles, flags.as_dry_run(), output)
-
-
-def _show_plan(
-    name: str | None,
-    files: list[Path] | None,
-    profiles: list[str] | None,
-    flags: DeployFlags,
-    output: Format = Format.TABLE,
-) -> None:
-    printer = FindingPrinter(verbose=flags.verbose)
-    with _exit_1_on_error(), call_warnings.reported_to(printer):
-        loaded, builder = _load(name, files, profiles, flags, printer)
-        with SyncClient.connect() as client:
-            response = _submit(client, loaded, flags, builder, printer)
-            if name is None:
-                warn_if_renamed(client, response.stack.name, response.changes)
-    if output is not Format.TABLE:
-        printer.show(map(uncoded, older_notes(response)))
-        changes = [one for one in response.changes if one.action != "unchanged"]
-        document = {
-            "stack": loaded.spec.name,
-            "index": str(response.index),  # too large for the numbers of jq and JavaScript
-            "changes": [plain_change(one, show_values=flags.show_values) for one in changes],
-            "forecasts": list(map(plain, response.forecasts)),
-            "findings": list(map(plain, merged(printer.shown))),
-        }
-        render.dump(document, output)
-        raise typer.Exit(CHANGES_EXIT_CODE if changes else 0)
-    differs = show_changes(response.changes, show_values=flags.show_values)
-    for forecast in response.forecasts:
-        render.echo(f"tasks of {forecast.service}: {_format_forecast(forecast)}")
-    for note in older_notes(response):
-        render.echo(note)
-    if differs:
-        selection = (word for one in flags.services or () for word in ("--service", one))
-        options = shlex.join((*selection, "--check-index", str(response.index)))
-        render.echo(
-            f"index {response.index}: to deploy only if nobody has changed the stack since, "
-            f"use stack deploy {options}"
-        )
-    _finish_plan(differs=differs)
-
-
-@app.command("diff")
-@with_flags
-def diff(
-    name: NameArgument = None,
-    files: FilesOption = None,
-    profiles: ProfilesOption = None,
-    *,
-    flags: PlanFlags,
-) -> None:
-    """Show how a stack differs from its Compose file.
-
-    With STACK, but neither -c nor --service, no file is read: the stack is compared with its last
-    revision, which shows the changes that were made by hand.
-
-    Exit codes: 0 no differences, 2 differences, 1 error.
-    """
-    printer = FindingPrinter(verbose=flags.verbose)
-    with _exit_1_on_error(), SyncClient.connect() as client:
-        if files or flags.services or not name:
-            loaded, builder = _load(name, files, profiles, flags.as_dry_run(), printer)
-            response = _submit(client, loaded, flags.as_dry_run(), builder, printer)
-        else:
-            response = client.rollback_stack(name, -1, dry_run=True, on_finding=printer)
-    _finish_plan(differs=show_changes(response.changes, show_values=flags.show_values))
-
-
 _REVISION_COLUMNS: Columns[StackRevision] = {
     "REVISION": lambda row: str(row.number),
     "SERVICES": lambda row: str(len(row.spec.services) + len(row.spec.cron_jobs)),
@@ -676,36 +312,3 @@ def _last_good(client: SyncClient, stack: str) -> int:
             "record whether it succeeded"
         )
     return target.number
-
-
-@contextmanager
-def _exit_1_on_error() -> Iterator[None]:
-    """Exit with 1 on every error, because exit code 2 means "changes" for these commands."""
-    try:
-        yield
-    except SwarmPyError as error:
-        render.fail(error.message, error.remedy)
-        raise typer.Exit(1) from error
-
-
-def _format_forecast(forecast: TaskForecast) -> str:
-    """Return "2 replaced, 1 started (node1 2, node2 1)", and why other tasks would be pending."""
-    counts = (
-        ("replaced", forecast.replaced),
-        ("started", forecast.started),
-        ("stopped", forecast.stopped),
-    )
-    summary_text = ", ".join(f"{count} {what}" for what, count in counts if count)
-    nodes = ", ".join(f"{name} {count}" for name, count in sorted(forecast.nodes.items()))
-    waiting = forecast.replaced + forecast.started - sum(forecast.nodes.values())
-    return (
-        summary_text
-        + (f" ({nodes})" if nodes else "")
-        + (f"; {waiting} pending: {forecast.reason}" if waiting else "")
-    )
-
-
-def _finish_plan(*, differs: bool) -> None:
-    if differs:
-        raise typer.Exit(CHANGES_EXIT_CODE)
-    render.echo("nothing would change")

@@ -5,12 +5,15 @@ from __future__ import annotations
 import os
 import re
 from contextlib import suppress
+from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
 import typer
 
 from swarmpy import SyncClient
+from swarmpy.cli.flags.base import AllowEmptySecretsOption, ShowValuesOption, WaitFlags
+from swarmpy.cli.flags.resolve_image import ResolveImageOption
 from swarmpy.cli.output import render
 from swarmpy.cli.output.findings import FindingPrinter
 from swarmpy.errors import InvalidInput, SwarmPyError
@@ -68,6 +71,90 @@ ReasonOption = Annotated[
     str,
     typer.Option(help="Reason to record in the history of the stack and of each changed service."),
 ]
+TakeOverOption = Annotated[
+    bool,
+    typer.Option(
+        "--take-over",
+        help="Do not wait for a migration of an earlier deployment that is still running.",
+    ),
+]
+ServiceOption = Annotated[
+    list[str] | None,
+    typer.Option(
+        "--service",
+        metavar="NAME",
+        help="Change only this service and what it mounts, and remove nothing. Can be repeated.",
+    ),
+]
+IgnoreStoredOption = Annotated[
+    bool,
+    typer.Option("--ignore-stored", help="Use local values for what stack follow has stored."),
+]
+NoBuildOption = Annotated[
+    bool, typer.Option("--no-build", help="Do not build images; use the existing ones.")
+]
+
+
+@dataclass(frozen=True, slots=True)
+class DeployFlags(WaitFlags):
+    """Flags of `stack deploy`."""
+
+    services: ServiceOption = None
+    reason: ReasonOption = ""
+    fail_on: FailOnOption = None
+    yes: Annotated[bool, typer.Option("--yes", "-y", help="Answer yes to every question.")] = False
+    check_index: Annotated[
+        int,
+        typer.Option(
+            metavar="N",
+            help="Fail unless the stack's index still equals N, as printed by swarmpy stack plan.",
+        ),
+    ] = 0
+    dry_run: Annotated[
+        bool,
+        typer.Option("--dry-run", help="Show the plan without deploying, like swarmpy stack plan."),
+    ] = False
+    resolve_image: ResolveImageOption = "always"
+    prune: Annotated[bool, typer.Option("--prune/--no-prune", hidden=True)] = True
+    """Objects missing from the manifest are always removed; false refuses to remove workloads."""
+    with_registry_auth: Annotated[bool, typer.Option("--with-registry-auth", hidden=True)] = False
+    """Accepted for Docker compatibility: nodes use the logins from `swarmpy registry login`."""
+    remove_now: Annotated[
+        bool,
+        typer.Option(
+            "--remove-now",
+            help="Remove the services, ports and routes that the file lacks at once, and not "
+            "when the deployment has succeeded.",
+        ),
+    ] = False
+    no_rollback: Annotated[
+        bool,
+        typer.Option("--no-rollback", help="If a service fails, keep the others' new versions."),
+    ] = False
+    take_over: TakeOverOption = False
+    no_build: NoBuildOption = False
+    ignore_stored: IgnoreStoredOption = False
+    verbose: VerboseOption = False
+    env_files: EnvFilesOption = None
+    allow_empty_secrets: AllowEmptySecretsOption = False
+    show_values: ShowValuesOption = False
+
+
+@dataclass(frozen=True, slots=True)
+class PlanFlags:
+    """Flags of `stack plan` and `stack diff`."""
+
+    services: ServiceOption = None
+    resolve_image: ResolveImageOption = "always"
+    no_build: NoBuildOption = False
+    ignore_stored: IgnoreStoredOption = False
+    verbose: VerboseOption = False
+    env_files: EnvFilesOption = None
+    allow_empty_secrets: AllowEmptySecretsOption = False
+    show_values: ShowValuesOption = False
+
+    def as_dry_run(self) -> DeployFlags:
+        return DeployFlags(dry_run=True, **asdict(self))
 
 
 def _labels_of_services() -> list[dict[str, str]]:

@@ -1,0 +1,317 @@
+"""`swarmpy stack deploy`, `plan` and `diff`.
+
+A deployment has four steps: resolve, plan, confirm and execute. `plan` and `diff` end after two.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import typer
+
+from swarmpy import SyncClient
+from swarmpy.cli.flags import unsupported
+from swarmpy.cli.flags.base import (
+    Format,
+    FormatOption,
+    with_flags,
+)
+from swarmpy.cli.flags.resolve_image import check_mode
+from swarmpy.cli.flags.stack import (
+    DeployFlags,
+    FilesOption,
+    NameArgument,
+    PlanFlags,
+    ProfilesOption,
+    load_compose_files,
+    may_have_builds,
+)
+from swarmpy.cli.lazy import command_app
+from swarmpy.cli.output import render
+from swarmpy.cli.output.changes import show_changes, show_deployed
+from swarmpy.cli.output.findings import FindingPrinter, older_notes
+from swarmpy.cli.output.plan import exit_1_on_error, finish_plan, show_plan
+from swarmpy.cli.output.progress import undo_command, wait
+from swarmpy.cli.output.volumes import (
+    warn_if_renamed,
+)
+from swarmpy.cli.questions import Questions
+from swarmpy.client._deployment import Deployment
+from swarmpy.core.findings.finding import is_risk
+from swarmpy.core.findings.policy import refuse, threshold
+from swarmpy.core.model.service import (
+    dependency_wait,
+    runs_to_completion,
+    update_pause_reason,
+)
+from swarmpy.errors import (
+    CannotBePlaced,
+    InvalidInput,
+    SwarmPyError,
+    Unhealthy,
+)
+from swarmpy.pb.control_pb2 import (
+    DeployStackRequest,
+    DeployStackResponse,
+)
+from swarmpy.rpc import call_warnings
+
+if TYPE_CHECKING:
+    from concurrent.futures import Future
+
+    from swarmpy.core.stack.builds import Builder
+    from swarmpy.manifest.load import LoadedStack
+
+app = command_app()
+
+
+@dataclass(frozen=True, slots=True)
+class Command:
+    """What the steps of one command share."""
+
+    client: SyncClient
+    flags: DeployFlags
+    loaded: LoadedStack
+    is_named: bool
+    """Whether the command line names the stack."""
+    builder: Future[Builder] | None
+    printer: FindingPrinter
+    questions: Questions
+
+
+@app.command("deploy")
+@with_flags
+def deploy(
+    name: NameArgument = None,
+    files: FilesOption = None,
+    profiles: ProfilesOption = None,
+    *,
+    flags: DeployFlags,
+) -> None:
+    """Deploy a new stack or update an existing stack.
+
+    Images with a build section are built, and pushed to the swarm unless they name a registry. All
+    changes are applied atomically. The command then waits for the services to converge.
+    """
+    if flags.with_registry_auth:
+        render.warn(unsupported.REGISTRY_AUTH_WARNING)
+    if flags.dry_run:
+        with exit_1_on_error(), _load(name, files, profiles, flags) as command:
+            show_plan(_dry_run(command), flags, command.printer, Format.TABLE)
+        return
+    with _load(name, files, profiles, flags) as command:
+        deployment = _resolve(command)
+        planned = command.client.run(deployment.plan())
+        _confirm(command, planned)
+        _execute(command, deployment)
+
+
+@app.command("plan")
+@with_flags
+def plan(
+    name: NameArgument = None,
+    files: FilesOption = None,
+    profiles: ProfilesOption = None,
+    output: FormatOption = Format.TABLE,
+    *,
+    flags: PlanFlags,
+) -> None:
+    """Show what a deployment would change.
+
+    The plan includes the tasks that would be replaced and the nodes that would run them. Images
+    with a build section are built on the local engine, but not pushed.
+
+    Exit codes: 0 no changes, 2 changes, 1 error.
+    """
+    with exit_1_on_error(), _load(name, files, profiles, flags.as_dry_run()) as command:
+        show_plan(_dry_run(command), command.flags, command.printer, output)
+
+
+@app.command("diff")
+@with_flags
+def diff(
+    name: NameArgument = None,
+    files: FilesOption = None,
+    profiles: ProfilesOption = None,
+    *,
+    flags: PlanFlags,
+) -> None:
+    """Show how a stack differs from its Compose file.
+
+    With STACK, but neither -c nor --service, no file is read: the stack is compared with its last
+    revision, which shows the changes that were made by hand.
+
+    Exit codes: 0 no differences, 2 differences, 1 error.
+    """
+    with exit_1_on_error():
+        if files or flags.services or not name:
+            with _load(name, files, profiles, flags.as_dry_run()) as command:
+                response = _dry_run(command)
+        else:
+            printer = FindingPrinter(verbose=flags.verbose)
+            with SyncClient.connect() as client:
+                response = client.rollback_stack(name, -1, dry_run=True, on_finding=printer)
+    finish_plan(differs=show_changes(response.changes, show_values=flags.show_values))
+
+
+@contextmanager
+def _load(
+    name: str | None, files: list[Path] | None, profiles: list[str] | None, flags: DeployFlags
+) -> Iterator[Command]:
+    """Load the Compose files, inspect the builder if there is anything to build, and connect.
+
+    The inspection takes as long as the loading, so it starts first if it will probably be needed.
+    """
+    check_mode(flags.resolve_image)
+    printer = FindingPrinter(verbose=flags.verbose)
+    builder = _inspect_builder() if not flags.no_build and may_have_builds(files) else None
+    loaded = load_compose_files(files, name, profiles, flags.env_files, printer=printer)
+    from swarmpy.client._builds import with_builds_of  # noqa: PLC0415  slow to import
+
+    loaded = with_builds_of(loaded, flags.services or ())
+    if flags.no_build or not loaded.builds:
+        builder = None
+    elif builder is None:
+        builder = _inspect_builder()
+    questions = Questions(assume_yes=flags.yes or flags.dry_run)
+    with call_warnings.reported_to(printer), SyncClient.connect() as client:
+        yield Command(client, flags, loaded, name is not None, builder, printer, questions)
+
+
+def _inspect_builder() -> Future[Builder]:
+    from swarmpy.runtime.docker.build import inspect_builder_in_background  # noqa: PLC0415
+
+    return inspect_builder_in_background()
+
+
+def _resolve(command: Command) -> Deployment:
+    """Build the images and look up the tags. Return a deployment with the complete request."""
+    from swarmpy.cli.output.push_progress import push_with_progress  # noqa: PLC0415
+    from swarmpy.client._builds import prepare_images  # noqa: PLC0415  slow to import
+
+    client, flags, loaded = command.client, command.flags, command.loaded
+    sdk = client.client
+    request = DeployStackRequest(
+        dry_run=flags.dry_run,
+        reason=flags.reason,
+        check_index=flags.check_index,
+        refuse_emptied_secrets=not flags.allow_empty_secrets,
+        remove_now=flags.remove_now,
+        take_over=flags.take_over,
+        rollback_on_failure=not flags.no_rollback,
+        ignore_stored=flags.ignore_stored,
+        services=flags.services,
+    )
+    deployment = client.run(sdk._prepare(loaded, request, flags.fail_on, command.printer))
+    _check_before_build(command)
+    push = partial(push_with_progress, sdk)
+    built = client.run(
+        prepare_images(sdk, loaded, builder=command.builder, dry_run=flags.dry_run, push=push)
+    )
+    refuse(command.printer.shown, threshold(flags.fail_on))  # a build can add warnings
+    client.run(sdk._resolve_images(deployment, loaded, built, flags.resolve_image))
+    return deployment
+
+
+def _check_before_build(command: Command) -> None:
+    client, flags, loaded = command.client, command.flags, command.loaded
+    is_guessed = loaded.is_named_after_directory and not flags.dry_run
+    if loaded.builds or is_guessed or not flags.prune:
+        checks = flags.check_index, flags.allow_empty_secrets, flags.ignore_stored
+        planned = client.run(client.client._plan_unbuilt(loaded, flags.services or (), *checks))
+        if not flags.prune:
+            _refuse_to_prune(planned)
+        if is_guessed:
+            _refuse_to_remove(planned)
+            warn_if_renamed(client, loaded.spec.name, planned.changes)
+    refuse(command.printer.shown, threshold(flags.fail_on))
+
+
+def _dry_run(command: Command) -> DeployStackResponse:
+    deployment = _resolve(command)
+    planned = command.client.run(deployment.plan())
+    _report(command, deployment, planned)
+    return planned
+
+
+def _confirm(command: Command, planned: DeployStackResponse) -> None:
+    """Ask whether to accept the plan's risks. Raises typer.Abort."""
+    has_risk = any(map(is_risk, planned.findings))
+    if has_risk and not command.questions.ask(f"Deploy {planned.stack.name}?"):
+        raise typer.Abort
+
+
+def _execute(command: Command, deployment: Deployment) -> None:
+    """Commit the deployment, and wait for its outcome."""
+    client, flags = command.client, command.flags
+    response = client.run(deployment.commit(flags.timeout))
+    _report(command, deployment, response)
+    show_deployed(response.changes)
+    for note in older_notes(response):
+        render.note(note)
+    try:
+        wait(client, response, flags, "deployment", undo_command(response))
+    except (Unhealthy, CannotBePlaced) as error:
+        with suppress(SwarmPyError):
+            if "serving" not in error.fields:
+                _warn_of_kept_versions(client, response)
+        raise
+
+
+def _report(command: Command, deployment: Deployment, response: DeployStackResponse) -> None:
+    client, loaded = command.client, command.loaded
+    client.client._report_result(deployment, loaded, response, command.flags.resolve_image)
+    if any(change.action != "unchanged" for change in response.changes):
+        command.printer.show(loaded.findings)
+    if not command.is_named:
+        warn_if_renamed(client, response.stack.name, response.changes)
+
+
+def _removed_workloads(planned: DeployStackResponse) -> list[str]:
+    removed = (change for change in planned.changes if change.action == "removed")
+    return [change.name for change in removed if change.kind in {"service", "cron job"}]
+
+
+def _refuse_to_remove(planned: DeployStackResponse) -> None:
+    """Two projects can have directories of the same name, so that name removes nothing."""
+    if names := _removed_workloads(planned):
+        raise InvalidInput(
+            f"the stack's name comes from its directory, and this would remove {', '.join(names)}",
+            remedy=f"if that is intended, name it: swarmpy stack deploy {planned.stack.name}",
+        )
+
+
+def _refuse_to_prune(planned: DeployStackResponse) -> None:
+    """Raise InvalidInput if the plan removes a service or cron job; warn of other removals."""
+    removed = [change for change in planned.changes if change.action == "removed"]
+    if names := _removed_workloads(planned):
+        raise InvalidInput(
+            "--prune=false is not supported: a stack always matches its file, so this deployment "
+            f"would remove {', '.join(names)}",
+            remedy="add them to the file to keep them, or deploy without the flag to remove them",
+        )
+    for change in removed:
+        render.warn(f"--prune=false does not keep {change.kind} {change.name}")
+
+
+def _warn_of_kept_versions(client: SyncClient, response: DeployStackResponse) -> None:
+    """Name the services whose update the failure of a deployment has neither ended nor undone."""
+    changes = (x for x in response.changes if (x.kind, x.action) == ("service", "updated"))
+    updated = {x.name for x in changes if [one.field for one in x.fields] != ["state"]}
+    versions = {row.id: row.spec_version for row in response.services if row.spec.name in updated}
+    if names := sorted(
+        row.spec.name
+        for row in client.stack(response.stack.name).services
+        if row.spec_version == versions.get(row.id) and not update_pause_reason(row)
+        if not (dependency_wait(row) or runs_to_completion(row))
+        if row.spec_version > 1  # a first version that was tried again has nothing to undo
+    ):
+        render.warn(
+            f"the deployment has failed, but these services keep their new version: "
+            f"{', '.join(names)}; to undo it: swarmpy stack rollback {response.stack.name}"
+        )
