@@ -40,6 +40,8 @@ SAFE_TO_IGNORE: dict[str, str] = {
     "StackRollback.restored": "it leaves the routes as they are",
     "StackRollback.excluded": "it restores only the removed services that it has recorded",
     "Retirement.successor_is_unplaceable": "it reads the text of the obstacle",
+    "Volume.task_hostnames": "an update changes the hostname, as in that release",
+    "TaskStatus.sandbox_id": "it passes on no hostname",
     "Task.health_rule": "the task keeps running, and keeps its readiness",
     "TaskStatus.failing_checks": "it judges the task by its readiness",
     "TaskStatus.check_time_s": "the progress deadline is not extended, as in that release",

@@ -146,6 +146,8 @@ def status_of(
     status.CopyFrom(before)
     status.error = ""
     _set_containers(status, statuses)
+    if (sandbox := observed.pod.containers.get(SANDBOX)) is not None:
+        status.sandbox_id = sandbox.container_id
     if offline is not None:
         status.offline_restarts.CopyFrom(offline)
     mains = [entry for entry in statuses if not entry.init]

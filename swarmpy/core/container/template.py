@@ -160,7 +160,7 @@ def values_of(task: Task, node: NodeDescription, address: str = "") -> dict[str,
         task.pod.uid or task.id,
         f"{task.service_name}.{slot}.{task.id}",
         slot,
-        task.pod.name or task.hostname or task_name(task),
+        task.pod.name or (task.name and task.hostname) or task_name(task),
         task.addresses[0].address.partition("/")[0] if task.addresses else "",
     )
     pairs = (*task.service_labels.items(), *task.pod.labels.items())

@@ -33,15 +33,17 @@ def has_started_unready(task: Task) -> bool:
     return task.status.state >= TASK_STATE_STARTING and bool(task.addresses) and is_unready(task)
 
 
+def default_hostname(task: Task) -> str:
+    """Return the hostname of a task whose spec sets none, or "" if it is not known yet."""
+    container_id = task.status.sandbox_id if needs_sandbox(task.spec) else task.status.container_id
+    return task.hostname or container_id[:SHORT_ID_LENGTH]
+
+
 def hostname_of(task: Task, node: Node | None) -> str:
     """Return a task's hostname in lowercase, or "" if it must not resolve to the task."""
     if not _applies(task.spec) or not task.spec.containers:
         return ""
-    hostname = task.spec.containers[0].hostname or task.hostname
-    if not hostname:
-        return (
-            "" if needs_sandbox(task.spec) else task.status.container_id[:SHORT_ID_LENGTH].lower()
-        )
+    hostname = task.spec.containers[0].hostname or default_hostname(task)
     if "{{" not in hostname:
         return hostname.lower()
     if node is None:

@@ -71,7 +71,7 @@ from swarmpy.core.model.kubernetes.claims import release
 from swarmpy.core.model.service import resize
 from swarmpy.core.model.slots import slots_of
 from swarmpy.core.model.task import is_serving, is_valid_transition
-from swarmpy.core.model.volumes import data_kind, volume_uses
+from swarmpy.core.model.volumes import data_kind, may_have_data, volume_uses
 from swarmpy.core.network.loopback import stamp_claims
 from swarmpy.core.routes.traefik_drain import traefik_drain_s
 from swarmpy.core.stack.outcome import set_outcome
@@ -89,6 +89,7 @@ from swarmpy.manager.history.service_revisions import revert_to_revision, store_
 from swarmpy.manager.queries.deleted_files import deleted_file_reason
 from swarmpy.manager.queries.volumes import volume_finder
 from swarmpy.manager.storage.data_watch import end_watch, keep_changes
+from swarmpy.manager.storage.hostnames import Hostnames
 from swarmpy.manager.storage.users import redirect_mounts
 from swarmpy.manager.storage.volumes.binding import claim_volumes, must_wait
 from swarmpy.pb.causes_pb2 import CAUSE_UNSPECIFIED
@@ -110,10 +111,11 @@ def apply_actions(  # noqa: C901, PLR0912  # one case per group of actions
 ) -> None:
     """Write every action to `tx`, which takes ownership of the objects that the actions carry."""
     creator = TaskCreator(tx, ids, now_ms)
+    hostnames = Hostnames(tx.view)
     for action in actions:
         match action:
             case AssignTask():
-                _assign(tx, action.task_id, action.node_id, ids, now_ms)
+                _assign(tx, action.task_id, action.node_id, hostnames, ids, now_ms)
             case CreateTask():
                 creator.create(action.task)
             case CreateRun() | RecordEvent() | BindVolume():
@@ -144,7 +146,7 @@ def apply_actions(  # noqa: C901, PLR0912  # one case per group of actions
             case ProveRevision() | JoinRelease():
                 set_rollback_target(tx, action)
             case DeleteTask() | DeleteRow():
-                _delete(tx, action)
+                _delete(tx, action, hostnames)
             case (
                 AllocateBalancer()
                 | AllocateSubnet()
@@ -200,10 +202,11 @@ def _create(tx: Transaction, action: CreateRun | RecordEvent | BindVolume, ids: 
             _store_binding(tx, action, ids)
 
 
-def _delete(tx: Transaction, action: DeleteTask | DeleteRow) -> None:
+def _delete(tx: Transaction, action: DeleteTask | DeleteRow, hostnames: Hostnames) -> None:
     if isinstance(action, DeleteTask):
         if task := tx.tasks.find(action.task_id):
             keep_changes(tx, task)
+            hostnames.record(tx, task)
         tx.tasks.delete(action.task_id)
         return
     if action.table == "stacks":  # volumes outlive their stack, and stay in its namespace
@@ -500,7 +503,9 @@ def _end_reboot(tx: Transaction, action: EndReboot, now_ms: int) -> None:
                 node.ClearField("reboot")
 
 
-def _assign(tx: Transaction, task_id: str, node_id: str, ids: IdSource, now_ms: int) -> None:
+def _assign(
+    tx: Transaction, task_id: str, node_id: str, hostnames: Hostnames, ids: IdSource, now_ms: int
+) -> None:
     """Assign a task to a node, or shut it down if one of its volumes is now unavailable there."""
     with tx.tasks.edit(task_id) as task:
         assert task.node_id in {"", node_id}, "a task never moves"
@@ -512,6 +517,8 @@ def _assign(tx: Transaction, task_id: str, node_id: str, ids: IdSource, now_ms: 
         if warning is not None:
             _create(tx, warning, ids)
         task.node_id = node_id
+        if may_have_data(task):
+            task.hostname = hostnames.of_task(task) or task.hostname
         task.pending_reason, task.pending_cause = "", CAUSE_UNSPECIFIED
         task.nominated_node_id = ""
         _set_state(task, TASK_STATE_ASSIGNED, now_ms)

@@ -224,14 +224,6 @@ def _postgres_data(service: Service, _project: Project) -> Iterator[Finding]:
         yield service.finding("environment", codes.PGDATA_OUTSIDE_VOLUME)
 
 
-def _rabbitmq_hostname(service: Service, _project: Project) -> Iterator[Finding]:
-    """RabbitMQ keeps its data in a directory that is named after the host."""
-    container = service.container
-    has_data = any(mount.target.startswith("/var/lib/rabbitmq") for mount in container.mounts)
-    if has_data and not container.hostname and "RABBITMQ_NODENAME" not in container.environment:
-        yield service.finding("volumes", codes.RABBITMQ_HOSTNAME)
-
-
 def _finished_service(service: Service, project: Project) -> Iterator[Finding]:
     is_final = service.spec.task.restart.condition == RESTART_CONDITION_NONE
     if is_final and service.section.has("restart") and not project.is_for_swarm:
@@ -428,7 +420,6 @@ CHECKS: Sequence[Callable[[Service, Project], Iterator[Finding]]] = (
     _health_check,
     _writable_layer,
     _postgres_data,
-    _rabbitmq_hostname,
     _finished_service,
     _one_shot_service,
     _optional_dependencies,

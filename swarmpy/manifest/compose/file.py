@@ -6,7 +6,7 @@ import re
 from collections.abc import Mapping
 from typing import TypeVar
 
-from swarmpy.core.findings.catalogue import all_kinds
+from swarmpy.core.findings.catalogue import RETIRED_CODES, all_kinds
 from swarmpy.core.findings.catalogue.manifest import INACTIVE_PROFILE
 from swarmpy.core.model.volumes import mounted_volumes
 from swarmpy.core.validation.stack import stack_errors
@@ -221,11 +221,11 @@ def _read_silence(extension: Reader) -> list[str]:
     for path, item in extension.items("silence"):
         if (code := as_text(item, path, extension.problems)) is None:
             continue
-        if code not in kinds:
+        if code not in kinds and code not in RETIRED_CODES:
             remedy = suggest_name(code, kinds) or "use the code in brackets after the message"
             what = f"no warning or note has the code {code!r}"
             extension.problems.add(item.place, path, what, remedy=remedy)
-        elif kinds[code].severity == FINDING_SEVERITY_RISK:
+        elif code in kinds and kinds[code].severity == FINDING_SEVERITY_RISK:
             what = f"{code} is a risk, which cannot be silenced"
             extension.problems.add(item.place, path, what, remedy="remove it from the list")
         codes.add(code)

@@ -106,7 +106,7 @@ def launch_of(
     environment = {
         **{name: os.environ[name] for name in INHERITED if name in os.environ},
         "HOSTNAME": spec.hostname
-        or task.hostname
+        or (task.name and task.hostname)
         or f"{task.service_name}.{task.slot or task.node_id}",
         "SWARMPY_ADDRESS": address,
         "SWARMPY_FILES": str(files),

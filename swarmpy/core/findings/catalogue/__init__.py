@@ -4,6 +4,9 @@ from importlib import import_module
 
 from swarmpy.core.findings.finding import KINDS, Kind
 
+RETIRED_CODES = frozenset({"RabbitmqHostname"})
+"""Released warnings that no longer occur. Files may still silence them."""
+
 
 def all_kinds() -> dict[str, Kind]:
     """Import every topic, and return the kinds by code."""

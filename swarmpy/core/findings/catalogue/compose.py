@@ -21,12 +21,6 @@ PGDATA_OUTSIDE_VOLUME = warning(
     "{objects}: a restart creates a new container, without the files in PGDATA",
     "keep them in a volume",
 )
-RABBITMQ_HOSTNAME = warning(
-    "RabbitmqHostname",
-    "{objects}: a restart changes the container's hostname, so RabbitMQ starts without its "
-    "earlier queues and users",
-    "set hostname",
-)
 NOT_RUN_AGAIN = _detail(
     "NotRunAgain",
     "{objects}: once it has completed, deploying it unchanged does not run it again",

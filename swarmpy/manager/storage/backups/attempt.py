@@ -17,12 +17,14 @@ from swarmpy.core.storage.backups.repositories import is_scheduled_to
 from swarmpy.core.storage.backups.schedule import busy_reason, record_attempt
 from swarmpy.core.storage.backups.snapshots import Snapshot, volume_snapshot, volume_tags
 from swarmpy.core.storage.backups.source import command_container, source_node
+from swarmpy.core.storage.hostnames import hostname_tags
 from swarmpy.errors import InUse, SwarmPyError, Unavailable
 from swarmpy.manager.auth.namespaces import Namespaces
 from swarmpy.manager.brokers.transfer import TransferBroker
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.apply_actions import apply_actions
 from swarmpy.manager.storage.backups.locks import RepositoryLock
+from swarmpy.manager.storage.hostnames import Hostnames
 from swarmpy.pb.backups_pb2 import BACKUP_PHASE_DONE, BackupProgress, Repository
 from swarmpy.pb.objects_pb2 import Node, Volume
 from swarmpy.pb.volume_archive_pb2 import BackupJob
@@ -98,6 +100,7 @@ class BackupAttempts:
         namespaces = Namespaces(view)
         namespace = namespaces.of_object(volume)
         tags = volume_tags(view.cluster.id, repository, namespace, volume, is_manual=is_manual)
+        tags |= hostname_tags(Hostnames(view).of_volume(volume))
         job = BackupJob(volume=volume, access=repository.access, tags=tags, now_ms=self._ctx.now_ms)
         if volume.spec.backup.HasField("command"):
             tasks = (

@@ -19,6 +19,7 @@ from swarmpy.core.model.standby import wanted_storage
 from swarmpy.core.model.volumes import ANY_IDENTITY, is_moving, is_per_node
 from swarmpy.core.storage.backups.repositories import find_repository
 from swarmpy.core.storage.backups.snapshots import SHORT_ID_LENGTH, Snapshot, volume_selector
+from swarmpy.core.storage.hostnames import restored_hostnames
 from swarmpy.core.storage.recovery.volume_restore import (
     NoSnapshot,
     choose_node,
@@ -150,7 +151,7 @@ class RestoreJob:
         except (InUse, AlreadyExists):  # the node refuses before it changes anything
             await self._set_committing(row, is_committing=was_committing)
             raise
-        await self._ctx.write(lambda tx: self._record_success(tx, node, identity))
+        await self._ctx.write(lambda tx: self._record_success(tx, node, source, identity))
 
     async def _set_committing(self, before: Volume, *, is_committing: bool) -> None:
         def change(volume: Volume) -> None:
@@ -161,12 +162,16 @@ class RestoreJob:
 
         await self._edit(change)
 
-    def _record_success(self, tx: Transaction, node: Node, identity: str) -> None:
+    def _record_success(
+        self, tx: Transaction, node: Node, source: SnapshotSource, identity: str
+    ) -> None:
         ctx, row = self._ctx, self._row(tx.view)
         restore = row.restore
         with tx.volumes.edit(row.id) as volume:
             _clear_error(volume)
             _finish(volume, ctx.now_ms)
+            namespace = Namespaces(tx.view).of_object(row)
+            volume.task_hostnames.update(restored_hostnames(source.tags, namespace))
             if restore.is_automatic:
                 backup = volume.backup
                 backup.snapshot_id, backup.repository = restore.snapshot_id, restore.repository

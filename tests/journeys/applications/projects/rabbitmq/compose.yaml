@@ -2,7 +2,6 @@
 services:
   broker:
     image: localhost:5000/rabbitmq:3-management
-    hostname: broker
     restart: always
     ports:
       - "5672:5672"
