@@ -37,6 +37,7 @@ class Deployment:
         self._on_finding = on_finding
         self._seen = identities(())
         request.reads_findings = on_finding is not None
+        request.knows_stack_variables = True
         request.fail_on = self._limit  # the state can change after the plan
 
     async def run(self, migration_timeout_s: float) -> DeployStackResponse:

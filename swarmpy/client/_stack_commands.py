@@ -54,7 +54,8 @@ class StackCommandCalls(DependencyCalls, WaitCalls, LoadedStackCalls, CronJobCal
         """Load Compose files, build and push their images, and deploy them as the stack `name`.
 
         The arguments are the flags of `swarmpy stack deploy`. `environment` replaces `os.environ`
-        as the source of variables. Builds use the docker CLI, which writes to stderr. With
+        as the first source of variables, before `env_files` and those that the stack stores.
+        Builds use the docker CLI, which writes to stderr. With
         `dry_run`, the response is a plan: images are built, but not pushed.
 
         The response has the `changes` and all `findings`. Pass it to `wait_outcome` or `wait_done`.
@@ -68,12 +69,14 @@ class StackCommandCalls(DependencyCalls, WaitCalls, LoadedStackCalls, CronJobCal
             remedy = 'for example: deploy_stack("shop", "compose.yaml")'
             raise InvalidInput("deploy_stack needs a name and a Compose file", remedy=remedy)
         loop, limit, found = asyncio.get_running_loop(), threshold(fail_on), list[Finding]()
+        stored = {} if ignore_stored else await self._stored_values(name)
         loaded = await asyncio.to_thread(
             load_stack,
             list(map(Path, files)),
             name=name,
             environment=os.environ if environment is None else environment,
             profiles=profiles,
+            stored=lambda _name: stored,
             env_files=list(map(Path, env_files)),
             elsewhere=lambda: asyncio.run_coroutine_threadsafe(self._labels(), loop).result(),
         )

@@ -14,6 +14,7 @@ from swarmpy.pb.git_pb2 import GitSource
 from swarmpy.pb.images_pb2 import PushedImage
 from swarmpy.pb.notifications_pb2 import Receiver
 from swarmpy.pb.objects_pb2 import Service, Task
+from swarmpy.pb.stack_variables_pb2 import StackVariables
 
 TABLE_OF: dict[type[Any], str] = {
     objects_pb2.Cluster: "clusters",
@@ -41,6 +42,7 @@ TABLE_OF: dict[type[Any], str] = {
     Repository: "repositories",
     Receiver: "receivers",
     GitSource: "git_sources",
+    StackVariables: "stack_variables",
     objects_pb2.JoinToken: "join_tokens",
     objects_pb2.Event: "events",
 }

@@ -7,7 +7,7 @@ from contextlib import suppress
 from copy import deepcopy
 from typing import TYPE_CHECKING, Protocol
 
-from swarmpy.client.git_sources import GitSourceCalls
+from swarmpy.client._stack_variables import StackVariableCalls
 from swarmpy.client.images import ImageCalls
 from swarmpy.client.stacks import MIGRATION_TIMEOUT_S, StackCalls
 from swarmpy.core.findings.policy import refuse, threshold, unsilenced
@@ -45,7 +45,7 @@ class _LoadedStack(Protocol):
     def implicit_paths(self) -> frozenset[str]: ...
 
 
-class LoadedStackCalls(GitSourceCalls, ImageCalls, StackCalls):
+class LoadedStackCalls(StackVariableCalls, ImageCalls, StackCalls):
     async def deploy_loaded(  # noqa: PLR0913  the flags of `stack deploy`
         self,
         loaded: _LoadedStack,
@@ -170,11 +170,16 @@ class LoadedStackCalls(GitSourceCalls, ImageCalls, StackCalls):
             )
 
     async def _refuse_stored(self, loaded: _LoadedStack) -> None:
-        from swarmpy.core.stack.stored_inputs import refuse_stored  # noqa: PLC0415
+        from swarmpy.core.stack.stored_inputs import refuse_stored, used_stored_files  # noqa: PLC0415
 
+        stack = loaded.spec.name
+        stored = {one.name for one in await self._listed_variables(stack)}
+        files: list[str] = []
         with suppress(WrongState):  # a leader before 0.4 lacks the call
-            sources = (x for x in await self.git_sources() if x.name == loaded.spec.name)
-            refuse_stored(sources, loaded.implicit_variables, loaded.implicit_paths)
+            for source in await self.git_sources():
+                if source.name == stack:
+                    files += used_stored_files(source, loaded.implicit_paths)
+        refuse_stored(stack, stored & loaded.implicit_variables, files)
 
     async def _plan_unbuilt(
         self,

@@ -8,13 +8,14 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, suppress
 from contextvars import copy_context
 from copy import deepcopy
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 from typing import Final, Protocol, TypeVar
 
 from swarmpy.core.container.images import always_pulled, images_of, replace_image, stack_tasks
 from swarmpy.core.findings.catalogue.git import OVERRIDE_NOT_READ
+from swarmpy.core.findings.catalogue.manifest import UNUSED_VARIABLE
 from swarmpy.core.model.volumes import mount_sources
 from swarmpy.core.stack.builds import BuiltImages, apply_lookups, lookup_request
 from swarmpy.core.stack.git_source import content_hash, short_id, title
@@ -28,6 +29,7 @@ from swarmpy.manager.git.interface import BuildInputs, ControlCalls, LoadedCommi
 from swarmpy.manifest import DEFAULT_FILES
 from swarmpy.manifest.checkout import CHECKOUT, Checkout
 from swarmpy.manifest.compose.sources import is_file
+from swarmpy.manifest.compose.stored_variables import RecordedLookups, unused_variables
 from swarmpy.manifest.dotenv import load_dotenv, merge_dotenv, variable_names
 from swarmpy.manifest.limits import ExpansionBudget
 from swarmpy.manifest.load import LoadedStack, load_stack
@@ -45,6 +47,7 @@ from swarmpy.pb.control_pb2 import (
 from swarmpy.pb.findings_pb2 import Finding
 from swarmpy.pb.git_pb2 import GitCommit, GitSource
 from swarmpy.pb.specs_pb2 import StackSpec
+from swarmpy.pb.stack_variables_pb2 import ListStackVariablesRequest, ReadStackVariablesRequest
 
 T = TypeVar("T")
 
@@ -99,25 +102,29 @@ class GitDeployer:
             )
             confined = partial(self._confined, checkout)
             paths = await confined(partial(_prepare, source, checkout))
-            variables = await confined(partial(_variables, source, commit))
+            readable = await _readable_values(calls, source.name)
+            fixed = RecordedLookups(_commit_variables(commit))
+            stored = await confined(partial(_stored_values, source, readable, fixed))
             if not await confined(partial(is_file, paths[0])):
                 kinds = await fetch_kinds(LeaderObjects(calls))
-                return await confined(
+                variables = stored | fixed.data
+                manifests = await confined(
                     partial(load_manifests, calls, source, commit, paths[0], variables, kinds)
                 )
+                unused = unused_variables(source.name, stored, fixed.names | manifests.variables)
+                return replace(manifests, findings=[*manifests.findings, *unused])
             stacks = (await calls.call("ListStacks", ListStacksRequest())).stacks
             services = (await calls.call("ListServices", ListServicesRequest())).services
             labels = partial(deployed_labels, services, [row.stack for row in stacks])
             loaded = await confined(
                 partial(
-                    load_stack, paths, name=source.name, environment=variables,
-                    profiles=source.spec.profiles, elsewhere=labels,
+                    load_stack, paths, name=source.name, environment=fixed.data,
+                    profiles=source.spec.profiles, elsewhere=labels, stored=lambda _name: stored,
                 )
             )  # fmt: skip
             ignored = await confined(lambda: list(_ignored_overrides(paths)))
-            stored = [variables[x] for x in variables.keys() - _commit_variables(commit).keys()]
             unbuilt = await confined(
-                partial(resolve_builds, source, checkout, loaded, stored, built or {})
+                partial(resolve_builds, source, checkout, loaded, stored.values(), built or {})
             )
         spec, inputs = loaded.spec, deepcopy(loaded.spec)
         for image in {image for task in stack_tasks(spec) for image in images_of(task)}:
@@ -127,7 +134,7 @@ class GitDeployer:
         commit.images.update({image: "" for one in spec.services for image in always_pulled(one)})
         for image in (*_placeholders(unbuilt), *(built or {}).values()):
             commit.images.pop(image, None)
-        findings = [*ignored, *loaded.findings]
+        findings = [*ignored, *_without_referenced(loaded.findings, fixed.names)]
         return _ComposeCommit(calls, loaded, inputs, commit, findings, spec.silence[:], unbuilt)
 
     async def _confined(self, checkout: Checkout, work: Callable[[], T]) -> T:
@@ -175,14 +182,32 @@ def _commit_variables(commit: GitCommit) -> dict[str, str]:
     }
 
 
-def _variables(source: GitSource, commit: GitCommit) -> dict[str, str]:
-    """Return the stored variables and those of the commit. None comes from this host."""
-    fixed = _commit_variables(commit)
-    values: dict[str, str] = {}
+async def _readable_values(calls: ControlCalls, stack: str) -> dict[str, str]:
+    """The owner needs the right to read secrets only if the stack has such values."""
+    with suppress(NotFound):
+        listed = await calls.call("ListStackVariables", ListStackVariablesRequest(stack=stack))
+        if any(one.readable for one in listed.variables):
+            read = await calls.call("ReadStackVariables", ReadStackVariablesRequest(stack=stack))
+            return dict(read.values)
+    return {}
+
+
+def _stored_values(
+    source: GitSource, readable: Mapping[str, str], fixed: Mapping[str, str]
+) -> dict[str, str]:
+    """Return all stored variables. Write-only ones may refer to the others, and to `fixed`."""
+    values = dict(readable)
     text, problems = source.secrets.variables, Problems(is_strict=True)
     load_dotenv(text, "--env-file", values, fixed, problems=problems, budget=ExpansionBudget())
     problems.raise_if_any()
-    return values | fixed
+    return values
+
+
+def _without_referenced(findings: Sequence[Finding], referenced: set[str]) -> Iterator[Finding]:
+    """A variable is not unused if another stored variable refers to it."""
+    for one in findings:
+        if one.code != UNUSED_VARIABLE.code or referenced.isdisjoint(one.objects):
+            yield one
 
 
 def _hash(spec: StackSpec, loaded: LoadedStack) -> bytes:
@@ -253,6 +278,7 @@ class _ComposeCommit:
             rollback_on_failure=self.loaded.rollback_on_failure,
             reads_findings=True,
             ignore_stored=True,
+            knows_stack_variables=True,
         )
         apply_lookups(request.spec, found, BuiltImages(), mode="changed", dry_run=dry_run)
         response: DeployStackResponse = await self.calls.call("DeployStack", request)

@@ -75,7 +75,7 @@ def load_manifests(
     findings = [*loaded.findings, *unset, *empty]
     objects = (json.dumps(one.object, sort_keys=True).encode() for one in loaded.documents)
     commit.content_hash = content_hash(*sorted(objects))
-    return KubernetesCommit(calls, source.name, commit, loaded.documents, findings)
+    return KubernetesCommit(calls, source.name, commit, loaded.documents, findings, values.used)
 
 
 def reject_kustomization(paths: Iterable[Path]) -> None:
@@ -95,6 +95,7 @@ class _Variables:
     def __init__(self, values: Mapping[str, str]) -> None:
         self._values = values
         self._budget = ExpansionBudget()
+        self.used: set[str] = set()
         self.unset: set[tuple[str, str]] = set()
         """Each name that is left as it is, with its file. It may belong to a shell script."""
 
@@ -109,6 +110,7 @@ class _Variables:
             )
 
         def value_of(match: re.Match[str]) -> str:
+            self.used.add(match[1])
             if match[1] not in self._values:
                 self.unset.add((match[1], tree.place.file))
             self._budget.charge(tree.place, characters=len(self._values.get(match[1], "")))
@@ -144,6 +146,8 @@ class KubernetesCommit:
     commit: GitCommit
     documents: Sequence[Document]
     findings: Sequence[Finding]
+    variables: set[str]
+    """The names that its manifests refer to."""
     silence: Sequence[str] = ()
 
     unbuilt = None

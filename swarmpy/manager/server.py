@@ -51,7 +51,9 @@ class Method:
     @property
     def is_read_only(self) -> bool:
         """Whether the RPC has no side effects, so that it is safe to retry."""
-        prefixes = ("Get", "List", "Explain", "Watch", "Logs", "Check", "Resolve", "NodeWhatIf")
+        prefixes = (
+            "Get", "List", "Explain", "Watch", "Logs", "Check", "Resolve", "NodeWhatIf", "Read",
+        )  # fmt: skip
         return self.name.startswith(prefixes)
 
 

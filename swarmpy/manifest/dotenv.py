@@ -50,7 +50,7 @@ class _Assignment:
 def load_dotenv(
     text: str,
     file: str,
-    values: dict[str, str],
+    values: MutableMapping[str, str],
     outer: Mapping[str, str],
     *,
     problems: Problems,

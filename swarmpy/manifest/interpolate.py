@@ -100,6 +100,12 @@ class Expander:
         return value
 
 
+def referenced_names(text: str) -> set[str]:
+    """Return the variables that a string refers to, also in defaults."""
+    names = (match["bare"] or match["braced"] for match in _REFERENCE.finditer(text))
+    return set(filter(None, names))
+
+
 def _parse_reference(match: re.Match[str]) -> tuple[str, str]:
     """Return the variable's name and the operator, which is "" for $NAME and ${NAME}."""
     text = match.string

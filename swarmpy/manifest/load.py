@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
+import os
 import posixpath
 import re
-from collections import UserDict
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -24,6 +24,12 @@ from swarmpy.manifest.compose.project import read_project
 from swarmpy.manifest.compose.project_files import describe_sources
 from swarmpy.manifest.compose.service.build import link_bases
 from swarmpy.manifest.compose.sources import Scope, Sources
+from swarmpy.manifest.compose.stored_variables import (
+    RecordedLookups,
+    StoredVariables,
+    readable,
+    unused_variables,
+)
 from swarmpy.manifest.dotenv import layered, load_dotenv
 from swarmpy.manifest.interpolate import interpolate
 from swarmpy.manifest.limits import gc_paused
@@ -77,19 +83,6 @@ class LoadedStack:
         return [warning for warning in self.warnings if warning not in self.harmless]
 
 
-class _Environment(UserDict[str, str]):
-    """Records the names that it was asked for and does not have."""
-
-    def __init__(self, values: Mapping[str, str]) -> None:
-        super().__init__({key: from_system(value) for key, value in values.items()})
-        self.missed: set[str] = set()
-
-    def __contains__(self, name: object) -> bool:
-        if name not in self.data:
-            self.missed.add(str(name))
-        return name in self.data
-
-
 @contextmanager
 def _naming_characters(sources: Sources) -> Iterator[None]:
     """Add the invisible and look-alike characters of the project's files to its errors."""
@@ -100,7 +93,7 @@ def _naming_characters(sources: Sources) -> Iterator[None]:
         raise InvalidManifest(message, remedy=error.remedy, fields=error.fields) from None
 
 
-def load_stack(
+def load_stack(  # noqa: PLR0913  keyword options
     paths: Sequence[Path],
     *,
     name: str | None,
@@ -108,11 +101,15 @@ def load_stack(
     profiles: Collection[str] = (),
     elsewhere: DeployedLabels = tuple,
     env_files: Sequence[Path] = (),
+    stored: Callable[[str], Mapping[str, str | None]] | None = None,
 ) -> LoadedStack:
     """Return the stack that one or more Compose files describe.
 
-    Later files override earlier ones. Variables come from `environment`, then from `env_files` or
-    the `.env` next to the first file. `name` overrides `stack_name`. A service with profiles
+    Later files override earlier ones. Variables come from `environment`, `env_files`, `stored`,
+    and without `env_files` from the `.env` next to the first file, in this order. `stored` returns
+    the variables of the named stack, with None for a value that cannot be read.
+
+    `name` overrides `stack_name`. A service with profiles
     is included only if one of them is in `profiles` or, by default, in COMPOSE_PROFILES.
     `elsewhere` returns the labels of deployed services, whose Traefik middlewares a file may use.
     Env files and secrets that are encrypted with sops are decrypted with the `sops` program.
@@ -124,14 +121,30 @@ def load_stack(
     if not paths:
         raise InvalidInput("no Compose file was given", remedy="-c FILE")
     sources = Sources(Problems())
-    with gc_paused(), _naming_characters(sources):
-        outer = _Environment(environment)
-        variables = _variables(paths, outer, env_files, sources)
-        declared = name or _declared_name(paths, variables, sources)
-        stack = declared or _directory_name(paths)
-        loaded = _load(paths, stack, variables, profiles, elsewhere, sources)
-    implicit = outer.missed - {NAME_VARIABLE, *(variables if env_files else ())}
     directory = paths[0].absolute().parent
+    shell = RecordedLookups(_decoded(environment))
+    with gc_paused(), _naming_characters(sources):
+        declared = name or _declared_name(paths, shell, env_files, sources)
+        stack = declared or _directory_name(paths)
+        values = stored(stack) if stored and _NAME.fullmatch(stack) else {}
+        supplied = sources.with_env_files(env_files, shell, readable(values))
+        variables = supplied if env_files else sources.with_default_env_file(directory, supplied)
+        variables = layered({NAME_VARIABLE: stack}, variables)
+        tree = read_project(paths, Scope(directory, variables), sources)
+        _check_name(stack)
+        overrides = StoredVariables(values, supplied, Path(os.path.normpath(directory / ".env")))
+        context = Context(
+            stack,
+            sources.scopes,
+            sources.budget,
+            frozenset(profiles) or _profiles(variables),
+            sources.problems,
+            elsewhere,
+            stored=overrides,
+            secret_variables=sources.secret_variables,
+        )
+        loaded = _read(tree, sources, context, shell, paths[0])
+    implicit = shell.names - {NAME_VARIABLE, *supplied}
     used = {path.absolute() for path in sources.paths}
     if not env_files and implicit - {PROFILES_VARIABLE}:
         used.add(directory / ".env")
@@ -139,7 +152,7 @@ def load_stack(
     return replace(
         loaded,
         is_named_after_directory=not declared,
-        implicit_variables=frozenset(implicit),
+        implicit_variables=frozenset(implicit | overrides.not_overridden),
         implicit_paths=frozenset(
             posixpath.relpath(node_path(x), node_path(directory)) for x in used
         ),
@@ -148,20 +161,12 @@ def load_stack(
 
 def stack_name(paths: Sequence[Path], environment: Mapping[str, str]) -> str:
     """Return COMPOSE_PROJECT_NAME, or else the files' `name`, or else that of their directory."""
-    sources = Sources(Problems())
-    variables = _variables(paths, _Environment(environment), (), sources)
-    return _declared_name(paths, variables, sources) or _directory_name(paths)
+    declared = _declared_name(paths, _decoded(environment), (), Sources(Problems()))
+    return declared or _directory_name(paths)
 
 
-def _variables(
-    paths: Sequence[Path],
-    environment: Mapping[str, str],
-    env_files: Sequence[Path],
-    sources: Sources,
-) -> Mapping[str, str]:
-    if env_files:
-        return sources.with_env_files(env_files, environment)
-    return sources.with_default_env_file(paths[0].absolute().parent, environment)
+def _decoded(environment: Mapping[str, str]) -> dict[str, str]:
+    return {name: from_system(value) for name, value in environment.items()}
 
 
 def load_stack_text(
@@ -170,26 +175,30 @@ def load_stack_text(
     name: str,
     deployed: Mapping[str, Collection[str]],
     variables: str = "",
+    stored: Mapping[str, str | None] | None = None,
     elsewhere: DeployedLabels = tuple,
 ) -> LoadedStack:
     """Return the stack that a text from a remote user describes. Raises as `load_stack`.
 
     No file or environment variable of this host is read, and nothing is built. Keys that need
-    that are errors. `variables` is the text of a `.env` file; a variable that is not in it needs a
-    default. `deployed` maps "configs" and "secrets" to the names that the stack already has: these
+    that are errors. `variables` is the text of a `.env` file, which overrides the `stored` ones;
+    any other variable needs a default.
+
+    `deployed` maps "configs" and "secrets" to the names that the stack already has: these
     may name a `file` or an unset variable, and then keep their content.
     """
     _check_name(name)
     problems = Problems(is_strict=True)
     sources = Sources(problems, text)
-    fixed: dict[str, str] = {NAME_VARIABLE: name}
-    values: dict[str, str] = {}
+    fixed = RecordedLookups({NAME_VARIABLE: name})
+    values = readable(stored or {})
+    supplied = layered(fixed, values)
     reject_encrypted(variables.encode(errors="replace"), VARIABLES_NAME)
     with _naming_characters(sources):
         load_dotenv(
             variables, VARIABLES_NAME, values, fixed, problems=problems, budget=sources.budget
         )
-        tree = read_project([Path(TEXT_NAME)], Scope(Path(), layered(fixed, values)), sources)
+        tree = read_project([Path(TEXT_NAME)], Scope(Path(), supplied), sources)
         context = Context(
             name,
             sources.scopes,
@@ -198,10 +207,14 @@ def load_stack_text(
             problems,
             elsewhere,
             deployed=deployed,
+            stored=StoredVariables(stored or (), supplied),
+            secret_variables=sources.secret_variables,
         )
+        loaded = _read(tree, sources, context, fixed)
         # Any other variable that is not set is an error, or keeps a secret's content.
         optional = frozenset(re.findall(r"\$\{(\w+):?[-+]", text.replace("$$", "")))
-        return replace(_read(tree, sources, context), implicit_variables=optional - {*values})
+        implicit = optional.difference(values) | context.stored.not_overridden
+        return replace(loaded, implicit_variables=implicit)
 
 
 def _check_name(stack: str) -> None:
@@ -212,30 +225,17 @@ def _check_name(stack: str) -> None:
         )
 
 
-def _load(
-    paths: Sequence[Path],
-    stack: str,
-    variables: Mapping[str, str],
-    profiles: Collection[str],
-    elsewhere: DeployedLabels,
-    sources: Sources,
-) -> LoadedStack:
-    directory, problems = paths[0].absolute().parent, sources.problems
-    variables = layered({NAME_VARIABLE: stack}, variables)
-    tree = read_project(paths, Scope(directory, variables), sources)
-    _check_name(stack)
-    active = frozenset(profiles) or _profiles(variables)
-    context = Context(stack, sources.scopes, sources.budget, active, problems, elsewhere)
-    return _read(tree, sources, context, paths[0])
-
-
 def _profiles(variables: Mapping[str, str]) -> frozenset[str]:
     """As in Compose, the profile with the empty name is active if the variable is not set."""
     return frozenset(map(str.strip, variables.get(PROFILES_VARIABLE, "").split(",")))
 
 
 def _read(
-    tree: Value, sources: Sources, context: Context, compose_file: Path | None = None
+    tree: Value,
+    sources: Sources,
+    context: Context,
+    lookups: RecordedLookups,
+    compose_file: Path | None = None,
 ) -> LoadedStack:
     problems = context.problems
     file = Reader(tree, "", problems)
@@ -259,6 +259,9 @@ def _read(
     mounted = {one.source for item in workloads_of(spec).values() for one in bind_mounts(item.task)}
     binds = describe_sources((bind for bind in context.binds if bind.path in mounted), compose_file)
     sources.paths |= context.paths | {client_path(one.path) for one in binds if one.name}
+    available = set(context.stored.names).intersection(context.stored.supplied)
+    used = {NAME_VARIABLE, PROFILES_VARIABLE, *lookups.names}
+    problems.findings += unused_variables(spec.name, available, used)
     warnings = problems.warnings
     shown = as_lines(one for one in unsilenced(problems.findings, spec.silence) if not one.verbose)
     return LoadedStack(
@@ -274,8 +277,20 @@ def _read(
     )
 
 
-def _declared_name(paths: Sequence[Path], variables: Mapping[str, str], sources: Sources) -> str:
-    """Return the variable, or else the last top-level `name`."""
+def _declared_name(
+    paths: Sequence[Path], shell: Mapping[str, str], env_files: Sequence[Path], sources: Sources
+) -> str:
+    """Return the variable, or else the last top-level `name`.
+
+    The stored variables depend on the name, and env files may refer to them. The findings of the
+    env files are therefore left to a second pass.
+    """
+    first_pass = Sources(Problems())
+    first_pass.env_texts = sources.env_texts
+    if env_files:
+        variables = first_pass.with_env_files(env_files, shell)
+    else:
+        variables = first_pass.with_default_env_file(paths[0].absolute().parent, shell)
     if name := variables.get(NAME_VARIABLE, ""):
         return name
     for path in paths:

@@ -16,6 +16,7 @@ from swarmpy.pb import notifications_pb2 as swarmpy_dot_pb_dot_notifications__pb
 from swarmpy.pb import objects_pb2 as swarmpy_dot_pb_dot_objects__pb2
 from swarmpy.pb import reboot_pb2 as swarmpy_dot_pb_dot_reboot__pb2
 from swarmpy.pb import sso_pb2 as swarmpy_dot_pb_dot_sso__pb2
+from swarmpy.pb import stack_variables_pb2 as swarmpy_dot_pb_dot_stack__variables__pb2
 from swarmpy.pb import standby_pb2 as swarmpy_dot_pb_dot_standby__pb2
 from swarmpy.pb import storage_pb2 as swarmpy_dot_pb_dot_storage__pb2
 from swarmpy.pb import users_pb2 as swarmpy_dot_pb_dot_users__pb2
@@ -511,6 +512,21 @@ class ControlStub:
                 '/swarmpy.v1.Control/ListGitSources',
                 request_serializer=swarmpy_dot_pb_dot_git__pb2.ListGitSourcesRequest.SerializeToString,
                 response_deserializer=swarmpy_dot_pb_dot_git__pb2.ListGitSourcesResponse.FromString,
+                _registered_method=True)
+        self.ListStackVariables = channel.unary_unary(
+                '/swarmpy.v1.Control/ListStackVariables',
+                request_serializer=swarmpy_dot_pb_dot_stack__variables__pb2.ListStackVariablesRequest.SerializeToString,
+                response_deserializer=swarmpy_dot_pb_dot_stack__variables__pb2.ListStackVariablesResponse.FromString,
+                _registered_method=True)
+        self.ReadStackVariables = channel.unary_unary(
+                '/swarmpy.v1.Control/ReadStackVariables',
+                request_serializer=swarmpy_dot_pb_dot_stack__variables__pb2.ReadStackVariablesRequest.SerializeToString,
+                response_deserializer=swarmpy_dot_pb_dot_stack__variables__pb2.ReadStackVariablesResponse.FromString,
+                _registered_method=True)
+        self.UpdateStackVariables = channel.unary_unary(
+                '/swarmpy.v1.Control/UpdateStackVariables',
+                request_serializer=swarmpy_dot_pb_dot_stack__variables__pb2.UpdateStackVariablesRequest.SerializeToString,
+                response_deserializer=swarmpy_dot_pb_dot_stack__variables__pb2.UpdateStackVariablesResponse.FromString,
                 _registered_method=True)
         self.AddReceiver = channel.unary_unary(
                 '/swarmpy.v1.Control/AddReceiver',
@@ -1335,6 +1351,25 @@ class ControlServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def ListStackVariables(self, request, context):
+        """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ReadStackVariables(self, request, context):
+        """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def UpdateStackVariables(self, request, context):
+        """Changes the variables of a stack's next deployments. It deploys nothing.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def AddReceiver(self, request, context):
         """Stores a receiver of notifications. Nothing is sent to check it.
         """
@@ -2118,6 +2153,21 @@ def add_ControlServicer_to_server(servicer, server):
                     servicer.ListGitSources,
                     request_deserializer=swarmpy_dot_pb_dot_git__pb2.ListGitSourcesRequest.FromString,
                     response_serializer=swarmpy_dot_pb_dot_git__pb2.ListGitSourcesResponse.SerializeToString,
+            ),
+            'ListStackVariables': grpc.unary_unary_rpc_method_handler(
+                    servicer.ListStackVariables,
+                    request_deserializer=swarmpy_dot_pb_dot_stack__variables__pb2.ListStackVariablesRequest.FromString,
+                    response_serializer=swarmpy_dot_pb_dot_stack__variables__pb2.ListStackVariablesResponse.SerializeToString,
+            ),
+            'ReadStackVariables': grpc.unary_unary_rpc_method_handler(
+                    servicer.ReadStackVariables,
+                    request_deserializer=swarmpy_dot_pb_dot_stack__variables__pb2.ReadStackVariablesRequest.FromString,
+                    response_serializer=swarmpy_dot_pb_dot_stack__variables__pb2.ReadStackVariablesResponse.SerializeToString,
+            ),
+            'UpdateStackVariables': grpc.unary_unary_rpc_method_handler(
+                    servicer.UpdateStackVariables,
+                    request_deserializer=swarmpy_dot_pb_dot_stack__variables__pb2.UpdateStackVariablesRequest.FromString,
+                    response_serializer=swarmpy_dot_pb_dot_stack__variables__pb2.UpdateStackVariablesResponse.SerializeToString,
             ),
             'AddReceiver': grpc.unary_unary_rpc_method_handler(
                     servicer.AddReceiver,
@@ -4844,6 +4894,87 @@ class Control:
             '/swarmpy.v1.Control/ListGitSources',
             swarmpy_dot_pb_dot_git__pb2.ListGitSourcesRequest.SerializeToString,
             swarmpy_dot_pb_dot_git__pb2.ListGitSourcesResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ListStackVariables(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarmpy.v1.Control/ListStackVariables',
+            swarmpy_dot_pb_dot_stack__variables__pb2.ListStackVariablesRequest.SerializeToString,
+            swarmpy_dot_pb_dot_stack__variables__pb2.ListStackVariablesResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ReadStackVariables(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarmpy.v1.Control/ReadStackVariables',
+            swarmpy_dot_pb_dot_stack__variables__pb2.ReadStackVariablesRequest.SerializeToString,
+            swarmpy_dot_pb_dot_stack__variables__pb2.ReadStackVariablesResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def UpdateStackVariables(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarmpy.v1.Control/UpdateStackVariables',
+            swarmpy_dot_pb_dot_stack__variables__pb2.UpdateStackVariablesRequest.SerializeToString,
+            swarmpy_dot_pb_dot_stack__variables__pb2.UpdateStackVariablesResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -20,6 +20,7 @@ from swarmpy.pb import notifications_pb2 as _notifications_pb2
 from swarmpy.pb import objects_pb2 as _objects_pb2
 from swarmpy.pb import reboot_pb2 as _reboot_pb2
 from swarmpy.pb import sso_pb2 as _sso_pb2
+from swarmpy.pb import stack_variables_pb2 as _stack_variables_pb2
 from swarmpy.pb import standby_pb2 as _standby_pb2
 from swarmpy.pb import storage_pb2 as _storage_pb2
 from swarmpy.pb import users_pb2 as _users_pb2
@@ -169,6 +170,10 @@ class ControlStub:
     FollowStack: _grpc.UnaryUnaryMultiCallable[_control_pb2.FollowStackRequest, _control_pb2.FollowStackResponse]
     """Lets a stack follow a Git repository, or controls that. It does not wait for a rollout."""
     ListGitSources: _grpc.UnaryUnaryMultiCallable[_git_pb2.ListGitSourcesRequest, _git_pb2.ListGitSourcesResponse]
+    ListStackVariables: _grpc.UnaryUnaryMultiCallable[_stack_variables_pb2.ListStackVariablesRequest, _stack_variables_pb2.ListStackVariablesResponse]
+    ReadStackVariables: _grpc.UnaryUnaryMultiCallable[_stack_variables_pb2.ReadStackVariablesRequest, _stack_variables_pb2.ReadStackVariablesResponse]
+    UpdateStackVariables: _grpc.UnaryUnaryMultiCallable[_stack_variables_pb2.UpdateStackVariablesRequest, _stack_variables_pb2.UpdateStackVariablesResponse]
+    """Changes the variables of a stack's next deployments. It deploys nothing."""
     AddReceiver: _grpc.UnaryUnaryMultiCallable[_notifications_pb2.AddReceiverRequest, _notifications_pb2.AddReceiverResponse]
     """Stores a receiver of notifications. Nothing is sent to check it."""
     ListReceivers: _grpc.UnaryUnaryMultiCallable[_notifications_pb2.ListReceiversRequest, _notifications_pb2.ListReceiversResponse]
@@ -374,6 +379,10 @@ class ControlAsyncStub(ControlStub):
     FollowStack: _aio.UnaryUnaryMultiCallable[_control_pb2.FollowStackRequest, _control_pb2.FollowStackResponse]  # type: ignore[assignment]
     """Lets a stack follow a Git repository, or controls that. It does not wait for a rollout."""
     ListGitSources: _aio.UnaryUnaryMultiCallable[_git_pb2.ListGitSourcesRequest, _git_pb2.ListGitSourcesResponse]  # type: ignore[assignment]
+    ListStackVariables: _aio.UnaryUnaryMultiCallable[_stack_variables_pb2.ListStackVariablesRequest, _stack_variables_pb2.ListStackVariablesResponse]  # type: ignore[assignment]
+    ReadStackVariables: _aio.UnaryUnaryMultiCallable[_stack_variables_pb2.ReadStackVariablesRequest, _stack_variables_pb2.ReadStackVariablesResponse]  # type: ignore[assignment]
+    UpdateStackVariables: _aio.UnaryUnaryMultiCallable[_stack_variables_pb2.UpdateStackVariablesRequest, _stack_variables_pb2.UpdateStackVariablesResponse]  # type: ignore[assignment]
+    """Changes the variables of a stack's next deployments. It deploys nothing."""
     AddReceiver: _aio.UnaryUnaryMultiCallable[_notifications_pb2.AddReceiverRequest, _notifications_pb2.AddReceiverResponse]  # type: ignore[assignment]
     """Stores a receiver of notifications. Nothing is sent to check it."""
     ListReceivers: _aio.UnaryUnaryMultiCallable[_notifications_pb2.ListReceiversRequest, _notifications_pb2.ListReceiversResponse]  # type: ignore[assignment]
@@ -1128,6 +1137,28 @@ class ControlServicer(metaclass=_abc_1.ABCMeta):
         request: _git_pb2.ListGitSourcesRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_git_pb2.ListGitSourcesResponse, _abc.Awaitable[_git_pb2.ListGitSourcesResponse]]: ...
+
+    @_abc_1.abstractmethod
+    def ListStackVariables(
+        self,
+        request: _stack_variables_pb2.ListStackVariablesRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_stack_variables_pb2.ListStackVariablesResponse, _abc.Awaitable[_stack_variables_pb2.ListStackVariablesResponse]]: ...
+
+    @_abc_1.abstractmethod
+    def ReadStackVariables(
+        self,
+        request: _stack_variables_pb2.ReadStackVariablesRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_stack_variables_pb2.ReadStackVariablesResponse, _abc.Awaitable[_stack_variables_pb2.ReadStackVariablesResponse]]: ...
+
+    @_abc_1.abstractmethod
+    def UpdateStackVariables(
+        self,
+        request: _stack_variables_pb2.UpdateStackVariablesRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_stack_variables_pb2.UpdateStackVariablesResponse, _abc.Awaitable[_stack_variables_pb2.UpdateStackVariablesResponse]]:
+        """Changes the variables of a stack's next deployments. It deploys nothing."""
 
     @_abc_1.abstractmethod
     def AddReceiver(

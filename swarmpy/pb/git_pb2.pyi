@@ -168,7 +168,7 @@ class GitSecrets(_message.Message):
     host_keys: _builtins.str
     """the SSH server's public keys, as ssh-keyscan prints them"""
     variables: _builtins.str
-    """the text of an env file; a request adds to the stored ones"""
+    """the write-only ones, as an env file; a request adds to them"""
     sops_key: _builtins.str
     """age identities"""
     @_builtins.property
@@ -524,7 +524,7 @@ class GitSource(_message.Message):
 
     @_builtins.property
     def stored_variables(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """in listings only: the names in secrets.variables"""
+        """in listings only: the names of all of the stack's variables"""
 
     @_builtins.property
     def stored_files(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:

@@ -12,6 +12,7 @@ from swarmpy.pb import git_pb2 as _git_pb2
 from swarmpy.pb import images_pb2 as _images_pb2
 from swarmpy.pb import notifications_pb2 as _notifications_pb2
 from swarmpy.pb import objects_pb2 as _objects_pb2
+from swarmpy.pb import stack_variables_pb2 as _stack_variables_pb2
 import builtins as _builtins
 import sys
 import typing as _typing
@@ -86,6 +87,7 @@ class Changes(_message.Message):
     REPOSITORY_FIELD_NUMBER: _builtins.int
     RECEIVER_FIELD_NUMBER: _builtins.int
     GIT_SOURCE_FIELD_NUMBER: _builtins.int
+    STACK_VARIABLES_FIELD_NUMBER: _builtins.int
     REMOVED_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def cluster(self) -> _containers.RepeatedCompositeFieldContainer[_objects_pb2.Cluster]: ...
@@ -142,6 +144,8 @@ class Changes(_message.Message):
     @_builtins.property
     def git_source(self) -> _containers.RepeatedCompositeFieldContainer[_git_pb2.GitSource]: ...
     @_builtins.property
+    def stack_variables(self) -> _containers.RepeatedCompositeFieldContainer[_stack_variables_pb2.StackVariables]: ...
+    @_builtins.property
     def removed(self) -> _containers.RepeatedCompositeFieldContainer[Global___RowVersion]: ...
     def __init__(
         self,
@@ -173,11 +177,12 @@ class Changes(_message.Message):
         repository: _abc.Iterable[_backups_pb2.Repository] | None = ...,
         receiver: _abc.Iterable[_notifications_pb2.Receiver] | None = ...,
         git_source: _abc.Iterable[_git_pb2.GitSource] | None = ...,
+        stack_variables: _abc.Iterable[_stack_variables_pb2.StackVariables] | None = ...,
         removed: _abc.Iterable[Global___RowVersion] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["account", b"account", "certificate", b"certificate", "cluster", b"cluster", "config", b"config", "cron_job", b"cron_job", "event", b"event", "git_source", b"git_source", "join_token", b"join_token", "kubernetes_object", b"kubernetes_object", "load_balancer", b"load_balancer", "network", b"network", "network_policy", b"network_policy", "node", b"node", "pushed_image", b"pushed_image", "receiver", b"receiver", "registry_credential", b"registry_credential", "removed", b"removed", "repository", b"repository", "revision", b"revision", "role", b"role", "role_binding", b"role_binding", "route", b"route", "secret", b"secret", "service", b"service", "stack", b"stack", "stack_revision", b"stack_revision", "task", b"task", "volume", b"volume"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["account", b"account", "certificate", b"certificate", "cluster", b"cluster", "config", b"config", "cron_job", b"cron_job", "event", b"event", "git_source", b"git_source", "join_token", b"join_token", "kubernetes_object", b"kubernetes_object", "load_balancer", b"load_balancer", "network", b"network", "network_policy", b"network_policy", "node", b"node", "pushed_image", b"pushed_image", "receiver", b"receiver", "registry_credential", b"registry_credential", "removed", b"removed", "repository", b"repository", "revision", b"revision", "role", b"role", "role_binding", b"role_binding", "route", b"route", "secret", b"secret", "service", b"service", "stack", b"stack", "stack_revision", b"stack_revision", "stack_variables", b"stack_variables", "task", b"task", "volume", b"volume"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

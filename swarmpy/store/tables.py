@@ -57,6 +57,7 @@ from swarmpy.pb.objects_pb2 import (
     Task,
     Volume,
 )
+from swarmpy.pb.stack_variables_pb2 import StackVariables
 from swarmpy.pb.transaction_pb2 import Changes
 from swarmpy.pb.types_pb2 import TASK_STATE_NEW
 
@@ -88,6 +89,7 @@ Row: TypeAlias = (
     | Repository
     | Receiver
     | GitSource
+    | StackVariables
 )
 
 ValuesOf: TypeAlias = Callable[[Any], Collection[str]]
@@ -333,6 +335,7 @@ SCHEMAS: tuple[Schema, ...] = (
     Schema("repositories", "repository", Repository, {"name": lambda row: (row.name,)}),
     Schema("receivers", "receiver", Receiver, {"name": lambda row: (row.name,)}),
     Schema("git_sources", "git_source", GitSource, {"name": lambda row: (row.name,)}),
+    Schema("stack_variables", "stack_variables", StackVariables, {"name": lambda row: (row.name,)}),
     Schema("join_tokens", "join_token", JoinToken, {}),
     Schema("events", "event", Event, {"object_id": lambda event: (event.object_id,)}),
 )

@@ -14,6 +14,7 @@ from swarmpy.pb.backups_pb2 import Repository
 from swarmpy.pb.git_pb2 import GitSource
 from swarmpy.pb.images_pb2 import PushedImage
 from swarmpy.pb.notifications_pb2 import Receiver
+from swarmpy.pb.stack_variables_pb2 import StackVariables
 from swarmpy.pb.transaction_pb2 import RowVersion
 from swarmpy.pb.transaction_pb2 import Transaction as TransactionEntry
 from swarmpy.store.read_write_sets import WriteSet
@@ -170,6 +171,7 @@ class Transaction:
     repositories: TableWriter[Repository]
     receivers: TableWriter[Receiver]
     git_sources: TableWriter[GitSource]
+    stack_variables: TableWriter[StackVariables]
     kubernetes_objects: TableWriter[pb.KubernetesObject]
     join_tokens: TableWriter[pb.JoinToken]
     events: TableWriter[pb.Event]

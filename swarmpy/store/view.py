@@ -34,6 +34,7 @@ from swarmpy.pb.objects_pb2 import (
     Task,
     Volume,
 )
+from swarmpy.pb.stack_variables_pb2 import StackVariables
 from swarmpy.store.read_write_sets import TrackedTable, WriteSet
 from swarmpy.store.table import Table
 from swarmpy.store.tables import BY_NAME
@@ -69,6 +70,7 @@ class View:
         self.repositories = Table[Repository](BY_NAME["repositories"])
         self.receivers = Table[Receiver](BY_NAME["receivers"])
         self.git_sources = Table[GitSource](BY_NAME["git_sources"])
+        self.stack_variables = Table[StackVariables](BY_NAME["stack_variables"])
         self.kubernetes_objects = Table[KubernetesObject](BY_NAME["kubernetes_objects"])
         self.join_tokens = Table[JoinToken](BY_NAME["join_tokens"])
         self.events = Table[Event](BY_NAME["events"])

@@ -120,6 +120,9 @@ EXPECTED = {
     **rows("view", "GetRoute", lambda ns: {"route": compose(ns).routes[0].name}),
     **rows("edit", "DeployStack", lambda ns: {"spec": compose(ns)}),
     **rows("edit", "FollowStack", lambda ns: {"stack": ns, "spec": {"url": "git://a.example/x"}}),
+    **rows("view", "ListStackVariables", lambda ns: {"stack": ns}),
+    **rows("edit", "ReadStackVariables", lambda ns: {"stack": ns}),
+    **rows("edit", "UpdateStackVariables", lambda ns: {"stack": ns, "values": {"A": "b"}}),
     **rows("edit", "SetStopped", lambda ns: {"stack": ns, "stopped": True}),
     **rows("edit", "RemoveStack", lambda ns: {"stack": ns, "volumes": True}),
     **rows(

@@ -318,6 +318,14 @@ async def test_load_balancers(client: Client) -> None:
     assert await client.load_balancers() == []
 
 
+@calls("ListStackVariables ReadStackVariables UpdateStackVariables")
+async def test_stack_variables(client: Client, swarm: ServedSwarm) -> None:
+    assert (await client.update_stack_variables("shop", {"A": "$1", "B": ""})).created_stack
+    assert [one.name for one in await client.stack_variables("shop")] == ["A", "B"]
+    assert not (await client.update_stack_variables("shop", remove=["B"])).created_stack
+    assert await client.read_stack_variables("shop") == {"A": "$1"}
+
+
 @calls("FollowStack ListGitSources")
 async def test_git_sources(client: Client, swarm: ServedSwarm) -> None:
     url = "https://git.example/shop.git"

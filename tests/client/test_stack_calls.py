@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from swarmpy import Client, SyncClient
+from swarmpy.dashboard.pages import editor
 from swarmpy.errors import InvalidInput, NotFound, StateConflict
 from tests.client.served import served, with_docker
 from tests.gitops.team import URL, simulated
@@ -137,3 +138,14 @@ async def test_the_example_reports_a_held_commit_and_keeps_other_settings(team):
     assert await client.wait_outcome(await client.follow_stack("shop", approve=held))
     [source] = await client.git_sources("shop")
     assert (source.spec.paths, source.spec.interval_s) == (["prod.yaml"], 30)
+
+
+async def test_the_sdk_and_the_dashboard_use_stored_variables(client, tmp_path):
+    file = tmp_path / "compose.yaml"
+    file.write_text("services: {web: {image: 'web:${TAG:-local}'}}")
+    await client.update_stack_variables("shop", {"TAG": "stored"})
+    [service] = (await client.deploy_stack("shop", file, environment={})).services
+    assert service.spec.task.containers[0].image == "web:stored"
+    for variables, image in (("", "web:stored"), ("TAG=typed", "web:typed")):
+        loaded = await editor._load(client, "shop", file.read_text(), variables)
+        assert loaded.spec.services[0].task.containers[0].image == image

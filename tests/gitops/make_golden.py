@@ -1,8 +1,9 @@
-"""Write the golden file of format 1 for the rows of Git sources. Never regenerate it."""
+"""Write the golden files of format 1 for Git sources and stack variables. Never regenerate them."""
 
 from pathlib import Path
 
 from swarmpy.pb.git_pb2 import CommitState, GitSource
+from swarmpy.pb.stack_variables_pb2 import StackVariables
 from swarmpy.pb.transaction_pb2 import Changes
 
 GOLDEN = Path(__file__).parent / "golden" / "git-source-1.pb"
@@ -27,7 +28,15 @@ SOURCE = GitSource(
     error="e", remedy="r", failing_since_ms=3, accepted_risks=["risk"],
     objects={"apps/Deployment/shop/web": 2}, dropped_objects=["/Service/shop/old"],
 )  # fmt: skip
+GOLDEN_VARIABLES = GOLDEN.with_name("stack-variables-1.pb")
+VARIABLES = StackVariables(
+    id="v1", version=7, format=1, name="shop", values={"EMPTY": "", "KEY": "$é\n'"}
+)
 
-if __name__ == "__main__" and not GOLDEN.exists():
-    GOLDEN.parent.mkdir(exist_ok=True)
-    GOLDEN.write_bytes(Changes(git_source=[SOURCE]).SerializeToString(deterministic=True))
+if __name__ == "__main__":
+    for path, changes in (
+        (GOLDEN, Changes(git_source=[SOURCE])),
+        (GOLDEN_VARIABLES, Changes(stack_variables=[VARIABLES])),
+    ):
+        if not path.exists():
+            path.write_bytes(changes.SerializeToString(deterministic=True))

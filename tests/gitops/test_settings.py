@@ -5,7 +5,7 @@ import re
 
 import pytest
 
-from swarmpy.core.stack.stored_inputs import refuse_stored
+from swarmpy.core.stack.stored_inputs import refuse_stored, used_stored_files
 from swarmpy.dashboard.pages.commits import live_commit
 from swarmpy.errors import InvalidInput
 from swarmpy.manifest.dotenv import load_dotenv, merge_dotenv
@@ -147,6 +147,7 @@ async def test_the_remedies_for_missing_values_and_a_pause_work(team):
         ("hostname: $A", "", "variable A"),
         ("hostname: '${UNSET:-x}'", "", "variable UNSET"),
         ("environment: [A]", "", "variable A"),
+        ("env_file: .env", "", "variable A"),
         ("env_file: refers.env", "", "variable A"),
         ("build: {context: app, args: [A]}", "", "variable A"),
         ("secrets: [s]", "secrets: {s: {environment: A}}", "variable A"),
@@ -173,7 +174,8 @@ def test_each_use_of_a_stored_value_is_named(tmp_path, path, service, rest, name
     )
     message = ""
     try:
-        refuse_stored([source], loaded.implicit_variables, loaded.implicit_paths)
+        variables = loaded.implicit_variables.intersection(source.stored_variables)
+        refuse_stored("shop", variables, used_stored_files(source, loaded.implicit_paths))
     except InvalidInput as error:
         message = error.message
     assert message.partition("stored ")[2] == named

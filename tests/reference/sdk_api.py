@@ -22,7 +22,7 @@ These are the methods of `swarmpy.Client`, which you `await` or iterate with `as
 Start with the [guide](sdk.md)."""
 SECTIONS = {
     "Connections": "client sync",
-    "Stacks": "_stack_commands stacks loaded_stacks git_sources",
+    "Stacks": "_stack_commands stacks loaded_stacks git_sources _stack_variables",
     "Waits and streams": "wait streams",
     "Services and tasks": "services cron_jobs tasks",
     "Configs, secrets and networks": "dependencies routes load_balancers",

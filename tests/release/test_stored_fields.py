@@ -32,6 +32,7 @@ RELEASED = {
 SAFE_TO_IGNORE: dict[str, str] = {
     "BackupStatus.paused_s": "it does not report long pauses",
     "ClosedPort.conflict": "it chooses the remedy from the text, as in that release",
+    "DeployStackRequest.knows_stack_variables": "only a followed stack has variables there",
     "Event.problem": "it records no problems, and the message has the reason too",
     "Event.stack_id": "it finds the namespace through the object, or treats it as cluster-wide",
     "ResponseCounts.spec_version": "the problem ends when the requests do, as in that release",

@@ -57,6 +57,7 @@ app = group_app(
     more=(
         "swarmpy.cli.commands.stack_deploy",
         "swarmpy.cli.commands.stack_follow",
+        "swarmpy.cli.commands.stack_env",
     ),
 )
 _COLUMNS: Columns[StackSummary] = {
@@ -172,8 +173,8 @@ def rm(
 ) -> None:
     """Remove one or more stacks.
 
-    Volume data is kept by default. Unless --detach is given, the stacks can be deployed again when
-    the command returns.
+    Stored variables are kept, and by default so is volume data. Unless --detach is given, the
+    stacks can be deployed again when the command returns.
     """
     with SyncClient.connect() as client:
         for stack in stacks:
@@ -183,7 +184,9 @@ def rm(
             for note in (*response.volume_notes, *response.bind_notes):
                 render.note(note)
             if response.namespace_kept:
-                render.note(f"namespace {stack} stays, with its members and standalone objects")
+                render.note(
+                    f"namespace {stack} stays, with its members, variables and standalone objects"
+                )
             kept = {row.id for row in (listed_volumes(client) if rows else ()) if not row.removing}
             report_removed(client, (row for row in rows if row.id not in kept))
             if names := sorted(row.spec.name for row in rows if row.id in kept):

@@ -10,7 +10,7 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Self
 
 import typer
 
@@ -52,6 +52,7 @@ from swarmpy.core.model.service import (
 from swarmpy.errors import (
     CannotBePlaced,
     InvalidInput,
+    InvalidManifest,
     SwarmPyError,
     Unhealthy,
 )
@@ -170,17 +171,55 @@ def _load(
     check_mode(flags.resolve_image)
     printer = FindingPrinter(verbose=flags.verbose)
     builder = _inspect_builder() if not flags.no_build and may_have_builds(files) else None
-    loaded = load_compose_files(files, name, profiles, flags.env_files, printer=printer)
-    from swarmpy.client._builds import with_builds_of  # noqa: PLC0415  slow to import
+    with _Swarm() as swarm:
+        stored = None if flags.ignore_stored else swarm.stored_values
+        loaded = load_compose_files(
+            files, name, profiles, flags.env_files, printer=printer, stored=stored
+        )
+        from swarmpy.client._builds import with_builds_of  # noqa: PLC0415  slow to import
 
-    loaded = with_builds_of(loaded, flags.services or ())
-    if flags.no_build or not loaded.builds:
-        builder = None
-    elif builder is None:
-        builder = _inspect_builder()
-    questions = Questions(assume_yes=flags.yes or flags.dry_run)
-    with call_warnings.reported_to(printer), SyncClient.connect() as client:
-        yield Command(client, flags, loaded, name is not None, builder, printer, questions)
+        loaded = with_builds_of(loaded, flags.services or ())
+        if flags.no_build or not loaded.builds:
+            builder = None
+        elif builder is None:
+            builder = _inspect_builder()
+        questions = Questions(assume_yes=flags.yes or flags.dry_run)
+        with call_warnings.reported_to(printer):
+            yield Command(
+                swarm.client(), flags, loaded, name is not None, builder, printer, questions
+            )
+
+
+class _Swarm:
+    """Connects at most once. A failure is raised only after the errors in the Compose files."""
+
+    def __init__(self) -> None:
+        self._client: SyncClient | None = None
+        self._error: SwarmPyError | None = None
+
+    def client(self) -> SyncClient:
+        if self._error is not None:
+            raise self._error
+        if self._client is None:
+            self._client = SyncClient.connect()
+        return self._client
+
+    def stored_values(self, stack: str) -> dict[str, str | None]:
+        try:
+            client = self.client()
+            return client.run(client.client._stored_values(stack))
+        except SwarmPyError as error:
+            self._error = error
+            return {}
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, _kind: object, error: BaseException | None, _traceback: object) -> None:
+        if self._client is not None:
+            self._client.close()
+        if self._error is not None and isinstance(error, InvalidManifest):
+            error.remedy += f"; stored variables could not be read: {self._error.message}"
 
 
 def _inspect_builder() -> Future[Builder]:

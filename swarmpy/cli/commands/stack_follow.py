@@ -116,7 +116,7 @@ class FollowFlags(WaitFlags):
     env_files: Annotated[
         list[Path] | None,
         _option(
-            "Store these variables with the stack, and keep the others. Can be repeated.",
+            "Store variables that only commits can use; see also stack env set. Can be repeated.",
             "--env-file",
         ),
     ] = None
@@ -133,7 +133,8 @@ class FollowFlags(WaitFlags):
         None
     )
     env_rm: Annotated[
-        list[str] | None, _option("Remove a stored variable. Can be repeated.", metavar="KEY")
+        list[str] | None,
+        _option("Remove a variable of --env-file. Can be repeated.", metavar="KEY"),
     ] = None
     unset: Annotated[
         list[str] | None, _option(f"Remove a setting: {', '.join(UNSETTABLE)}.", metavar="NAME")

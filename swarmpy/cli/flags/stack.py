@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import re
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import asdict, dataclass
 from pathlib import Path
@@ -88,7 +89,7 @@ ServiceOption = Annotated[
 ]
 IgnoreStoredOption = Annotated[
     bool,
-    typer.Option("--ignore-stored", help="Use local values for what stack follow has stored."),
+    typer.Option("--ignore-stored", help="Do not use the stack's stored variables and files."),
 ]
 NoBuildOption = Annotated[
     bool, typer.Option("--no-build", help="Do not build images; use the existing ones.")
@@ -178,6 +179,7 @@ def load_compose_files(
     env_files: list[Path] | None = None,
     *,
     printer: FindingPrinter,
+    stored: Callable[[str], Mapping[str, str | None]] | None = None,
 ) -> LoadedStack:
     """Load the Compose files and print their warnings. The notes are left to the caller."""
     from swarmpy.manifest.load import load_stack  # noqa: PLC0415
@@ -189,6 +191,7 @@ def load_compose_files(
         profiles=profiles or [],
         elsewhere=_labels_of_services,
         env_files=env_files or (),
+        stored=stored,
     )
     if not name:
         render.note(f"stack: {loaded.spec.name}")

@@ -52,10 +52,12 @@ RESPONSE_MAX_BYTES: Final = 3 << 20
 
 READ_PREFIXES: Final = (
     "Get", "List", "Explain", "Check", "Logs", "Watch", "Measure", "Resolve", "Convert",
-    "NodeWhatIf",
+    "NodeWhatIf", "Read",
 )  # fmt: skip
 """Any other call counts as mutating, so a new one is audited unless it is listed here."""
-SECRET_READS: Final = frozenset({"GetSecret", "ListSecrets", "GetUnlockKey", "GetBackup"})
+SECRET_READS: Final = frozenset(
+    {"GetSecret", "ListSecrets", "GetUnlockKey", "GetBackup", "ReadStackVariables"}
+)
 NAME_FIELDS: Final = frozenset({
     "service", "stack", "node", "task", "cron_job", "config", "secret", "network", "volume",
     "load_balancer", "receiver", "registry", "repository", "route", "account", "role", "target",

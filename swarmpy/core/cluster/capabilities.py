@@ -351,6 +351,12 @@ STACK_DIRECTORIES: Final = _register(
         "cron_jobs": lambda row: needs_link_check(row.spec.job.task, row.pod_security),
     },
 )
+STACK_VARIABLES: Final = _register(
+    "stack-variables",
+    "change the variables of a stack",
+    tables=("stack_variables",),
+    fields=("UpdateStackVariablesRequest.stack",),
+)
 STOPPED_SERVICES: Final = _register(
     "stopped-services",
     "stop or start a service",

@@ -53,6 +53,7 @@ _URGENT_FIELDS: Final = {
     "nodes": ("spec", "manager"),
     "volumes": ("node_ids", "identity", "removing"),
     "secrets": (),
+    "stack_variables": ("values",),
 }
 
 

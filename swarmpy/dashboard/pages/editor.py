@@ -50,9 +50,16 @@ async def _load(client: Client, name: str, text: str, variables: str = "") -> Lo
         for kind, rows in (("configs", await client.configs()), ("secrets", await client.secrets()))
     }
     services = (await client.services()).services
+    stored = await client._stored_values(name)  # noqa: SLF001  not a part of the released SDK
     labels = partial(deployed_labels, services, stacks)
     return await asyncio.to_thread(
-        load_stack_text, text, name=name, variables=variables, deployed=deployed, elsewhere=labels
+        load_stack_text,
+        text,
+        name=name,
+        variables=variables,
+        stored=stored,
+        deployed=deployed,
+        elsewhere=labels,
     )
 
 

@@ -20,6 +20,7 @@ from swarmpy.manager.api.nodes import Nodes, Rebalance
 from swarmpy.manager.api.objects import Objects
 from swarmpy.manager.api.registries import Registries
 from swarmpy.manager.api.stack.stacks import Stacks
+from swarmpy.manager.api.stack.variables import Variables
 from swarmpy.manager.api.storage import Storage
 from swarmpy.manager.api.streams import Exec, Logs, PortForward
 from swarmpy.manager.api.volume_moves import VolumeMoves
@@ -68,6 +69,7 @@ def control_handlers(
         Users(ctx),
         Receivers(ctx),
         GitSources(ctx, lambda: leader_state().git),
+        Variables(ctx),
         Dashboard(ctx),
         SingleSignOn(ctx),
         VolumeMoves(ctx),

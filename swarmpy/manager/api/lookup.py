@@ -17,6 +17,7 @@ from swarmpy.errors import Ambiguous, Conflict, InUse, NotFound
 from swarmpy.manager.auth.admission import CALLER, NAME_LABEL
 from swarmpy.manager.auth.namespaces import Namespaces
 from swarmpy.manager.queries.git_sources import stop_following
+from swarmpy.manager.queries.stack_variables import delete_variables, readable_values
 from swarmpy.pb.access_pb2 import AccessQuestion
 from swarmpy.pb.objects_pb2 import (
     ROLLOUT_STATE_PAUSED,
@@ -77,11 +78,13 @@ def prune_stack(tx: Transaction, stack_id: str) -> None:
     """Mark a stack for removal if the transaction leaves it empty.
 
     Volumes outlive their stack, and routes from a service's labels go with it. A stack is kept if
-    it has labels or Kubernetes objects, or if the caller is an account.
+    it has labels, variables or Kubernetes objects, or if the caller is an account.
     """
     view = tx.view
     stack = view.stacks.find(stack_id)
     if stack is None or CALLER.get() is not None or set(stack.labels) - {NAME_LABEL}:
+        return
+    if readable_values(view, stack.name):
         return
     for table in ("services", "cron_jobs", "networks", "configs", "secrets", *KINDS):
         for stored in view.table(table).by("stack_id", stack_id):
@@ -95,6 +98,7 @@ def prune_stack(tx: Transaction, stack_id: str) -> None:
         with tx.stacks.edit(stack_id) as edited:
             edited.removing = True
         stop_following(tx, stack)
+        delete_variables(tx, stack.name)
 
 
 def reject_if_file_used(view: View, kind: str, versions: Iterable[Config | Secret]) -> None:

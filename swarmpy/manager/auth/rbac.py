@@ -394,6 +394,11 @@ def _stack_name(view: View, reference: str) -> str:
         return reference
 
 
+def _for_deployment_inputs(view: View, request: Any) -> Iterator[AccessQuestion]:
+    """Changing what later deployments of a stack read needs the right to deploy it."""
+    return _for_deploy(view, DeployStackRequest(spec=StackSpec(name=request.stack)))
+
+
 def _in_stack(*resources: str) -> PermissionRule:
     """Reading one stack needs `list` in it. A listing of all stacks is only filtered."""
     return lambda view, request: [
@@ -582,9 +587,14 @@ REQUIRED_PERMISSIONS: Mapping[str, PermissionRule] = {
     "DeleteObjects": _for_delete,
     "DeployStack": _for_deploy,
     "RemoveStack": _for_remove_stack,
-    "FollowStack": lambda view, request: _for_deploy(
-        view, DeployStackRequest(spec=StackSpec(name=request.stack))
-    ),
+    "FollowStack": _for_deployment_inputs,
+    "UpdateStackVariables": _for_deployment_inputs,
+    "ListStackVariables": lambda _view, request: [
+        AccessQuestion(verb="get", resource="deployments", namespace=request.stack)
+    ],
+    "ReadStackVariables": lambda _view, request: [
+        AccessQuestion(verb="get", resource="secrets", namespace=request.stack)
+    ],
     "ListGitSources": _in_stack(*STACK_HISTORY_RESOURCES),  # the handler omits the others
     "GetStack": _in_stack("deployments", "pods"),
     "ListStackRevisions": _in_stack(*STACK_HISTORY_RESOURCES),

@@ -51,6 +51,7 @@ from swarmpy.manager.git.status import (
     with_outcomes,
     withdrawal,
 )
+from swarmpy.manager.queries.stack_variables import remove_readable
 from swarmpy.pb.control_pb2 import (
     DeployStackRequest,
     DeployStackResponse,
@@ -105,6 +106,8 @@ def save(ctx: ManagerContext, tx: Transaction, source: GitSource) -> None:
         raise SourceChanged(
             f"the settings of {source.name} were changed meanwhile", remedy="repeat the command"
         )
+    if source.secrets.variables != stored.secrets.variables:
+        remove_readable(tx, source.name, ctx.git_backend().variable_names(source.secrets.variables))
     if not source.version:
         source.stack_id = StackChanges(ctx, tx).ensure_stack(source.name).id
         tx.git_sources.create(deepcopy(source))

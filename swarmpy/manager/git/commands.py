@@ -77,7 +77,7 @@ def _pause_or_stop(ctx: ManagerContext, tx: Transaction, request: FollowStackReq
         raise _not_followed(request.stack)
     if request.action == FOLLOW_ACTION_STOP:
         if OwnerCalls(ctx, rows[0]).exceeds_caller():
-            require_no_escalation(rows[0], rows[0], request)
+            require_no_escalation(tx.view, rows[0], rows[0], request)
         tx.git_sources.delete(rows[0].id)
         return
     with tx.git_sources.edit(rows[0].id) as edited:
@@ -119,7 +119,8 @@ async def _poll(
         )
     is_setting = has_settings(request)
     is_watched = source.spec.watch_images and (known.images or not known.content_hash)
-    is_up_to_date = known.deployed_at_ms and not is_watched
+    may_have_new_variables = bool(ctx.store.view.stack_variables.by("name", source.name))
+    is_up_to_date = known.deployed_at_ms and not (is_watched or may_have_new_variables)
     only_stores_settings = source.paused and is_setting
     if not is_forced and (is_up_to_date or only_stores_settings):
         await ctx.write(lambda tx: save(ctx, tx, source))

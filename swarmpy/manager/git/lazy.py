@@ -13,6 +13,7 @@ from swarmpy.manager.api.lookup import caller_may
 from swarmpy.manager.brokers.transfer import TransferBroker
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.keyed_jobs import KeyedJob, run_keyed_jobs
+from swarmpy.manager.queries.stack_variables import variable_names
 from swarmpy.pb.access_pb2 import AccessQuestion
 from swarmpy.pb.control_pb2 import FollowStackRequest, FollowStackResponse
 from swarmpy.pb.git_pb2 import ListGitSourcesRequest, ListGitSourcesResponse
@@ -68,7 +69,6 @@ class GitSources:
             ):
                 source = for_response(view, row, self._ctx.now_ms)
                 source.stored_files[:] = sorted(row.secrets.files)
-                if text := row.secrets.variables:
-                    source.stored_variables[:] = self._ctx.git_backend().variable_names(text)
+                source.stored_variables[:] = variable_names(view, row.name, self._ctx.git_backend)
                 response.sources.append(source)
         return response

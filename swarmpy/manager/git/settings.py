@@ -12,10 +12,13 @@ from swarmpy.errors import InvalidInput, PermissionDenied
 from swarmpy.manager.api.lookup import caller_may
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.git.owner import OwnerCalls, calling_user
+from swarmpy.manager.queries.stack_variables import readable_values
 from swarmpy.manager.version_gate import managers_lacking
 from swarmpy.pb.control_pb2 import FOLLOW_ACTION_STOP, FollowStackRequest
 from swarmpy.pb.git_pb2 import COMMIT_STATE_REJECTED, GitCommit, GitSource, GitSourceSpec
 from swarmpy.rpc.call_warnings import warn
+from swarmpy.store.transaction import Transaction
+from swarmpy.store.view import View
 
 
 def has_settings(request: FollowStackRequest) -> bool:
@@ -36,7 +39,7 @@ def with_settings(ctx: ManagerContext, stored: GitSource, request: FollowStackRe
     if request.HasField("spec"):
         _merge_spec(source, request)
     if stored.version and OwnerCalls(ctx, stored).exceeds_caller():
-        require_no_escalation(stored, source, request)
+        require_no_escalation(view, stored, source, request)
     elif request.approve and any(x.startswith(request.approve) for x in stored.rejected_ids):
         del source.rejected_ids[:]
     if (request.take_over or not stored.version) and (owner := calling_user()) != stored.owner:
@@ -79,6 +82,13 @@ def _merge_secrets(
     for path in [path for path, data in source.secrets.files.items() if not data]:
         del source.secrets.files[path]
     validate(source.spec, source.secrets)  # before a text of any size is parsed
+    if names := set(request.unset_variables).intersection(
+        readable_values(ctx.store.view, source.name)
+    ):
+        raise InvalidInput(
+            f"variable {min(names)} was not stored by stack follow",
+            remedy=f"swarmpy stack env rm {source.name} {min(names)}",
+        )
     if request.secrets.HasField("variables") or request.unset_variables:
         source.secrets.variables = ctx.git_backend().merge_variables(
             stored.secrets.variables, request.secrets.variables, request.unset_variables
@@ -86,6 +96,24 @@ def _merge_secrets(
         validate(source.spec, source.secrets)
     if request.secrets.token and parse_url(source.spec.url).scheme == "http":
         warn("the token is sent without encryption; use an https:// URL")
+
+
+def replace_variables(
+    ctx: ManagerContext, tx: Transaction, source: GitSource, names: set[str]
+) -> None:
+    """Delete the write-only values of the variables that a caller sets or removes.
+
+    Raises:
+        PermissionDenied: the caller has fewer rights than the owner.
+    """
+    if OwnerCalls(ctx, source).exceeds_caller():
+        raise _needs_owners_rights(source, "changing its variables")
+    backend = ctx.git_backend()
+    text = source.secrets.variables
+    with tx.git_sources.edit(source.id) as edited:
+        if replaced := names.intersection(backend.variable_names(text)):
+            edited.secrets.variables = backend.merge_variables(text, "", replaced)
+        edited.generation += 1  # a commit that is being loaded has the previous values
 
 
 def keep_rejected(source: GitSource, commit: GitCommit) -> None:
@@ -106,7 +134,7 @@ def warn_of_new_rights(old: GitSource, new: GitSource) -> None:
 
 
 def require_no_escalation(
-    stored: GitSource, source: GitSource, request: FollowStackRequest
+    view: View, stored: GitSource, source: GitSource, request: FollowStackRequest
 ) -> None:
     """A caller with fewer rights than the owner may change only the interval and the login."""
     spec, given = deepcopy(source.spec), {x.name for x, _ in request.secrets.ListFields()}
@@ -114,15 +142,21 @@ def require_no_escalation(
     given -= {"host_keys"} if request.secrets.host_keys == stored.secrets.host_keys else set()
     changes_input = spec != stored.spec or given - {"token", "username", "ssh_key"}
     has_secrets = any(value for _, value in stored.secrets.ListFields())
-    is_stop = request.action == FOLLOW_ACTION_STOP
-    if has_secrets if request.take_over or is_stop else changes_input or request.unset_variables:
-        what = "taking over its stored values" if request.take_over else "changing what it reads"
-        what = "deleting its stored values" if is_stop else what
-        raise PermissionDenied(
-            f"{stored.name} is deployed as {stored.owner.name}, and {what} needs all of that "
-            "user's permissions",
-            remedy="ask that user" + ("" if has_secrets else ", or add --take-over"),
-        )
+    has_values = has_secrets or bool(readable_values(view, stored.name))
+    if request.take_over or request.action == FOLLOW_ACTION_STOP:
+        if has_values:
+            raise _needs_owners_rights(stored, "taking over or deleting its stored values")
+    elif changes_input or request.unset_variables:
+        alternative = "" if has_values else ", or add --take-over"
+        raise _needs_owners_rights(stored, "changing what it reads", alternative)
+
+
+def _needs_owners_rights(source: GitSource, action: str, alternative: str = "") -> PermissionDenied:
+    return PermissionDenied(
+        f"{source.name} is deployed as {source.owner.name}, and {action} needs all of that "
+        "user's permissions",
+        remedy=f"ask that user{alternative}",
+    )
 
 
 def _shares_credentials(stored: GitSource, source: GitSource, *, any_path: bool) -> bool:

@@ -2,12 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-
-from swarmpy.core.findings.catalogue.git import STORED_VALUES_UNUSED
 from swarmpy.core.findings.catalogue.rollout import FOLLOWING_ENDED
-from swarmpy.core.stack.git_source import short_id
-from swarmpy.manager.git.interface import GitBackend
 from swarmpy.pb.objects_pb2 import Stack
 from swarmpy.rpc.call_warnings import warn
 from swarmpy.store.transaction import Transaction
@@ -20,14 +15,6 @@ def stop_following(tx: Transaction, stack: Stack) -> None:
         if tx.git_sources.find(row.id):
             tx.git_sources.delete(row.id)
             warn(FOLLOWING_ENDED(stack.name, url=row.spec.url))
-
-
-def warn_of_stored_values(view: View, stack: str, backend: Callable[[], GitBackend]) -> None:
-    """Name all of them, because only the client knows which ones its project uses."""
-    for row in view.git_sources.by("name", stack):
-        if names := [*backend().variable_names(row.secrets.variables), *sorted(row.secrets.files)]:
-            commit = "".join(map(short_id, row.commits[-1:]))
-            warn(STORED_VALUES_UNUSED(stack, names=", ".join(names), commit=commit))
 
 
 def git_state(view: View, stack: Stack) -> str:

@@ -13,6 +13,7 @@ from swarmpy.errors import InvalidManifest
 from swarmpy.manifest.checkout import CHECKOUT
 from swarmpy.manifest.compose.project_files import WrittenBind
 from swarmpy.manifest.compose.sources import NO_FILES, NO_FILES_REMEDY, Scope
+from swarmpy.manifest.compose.stored_variables import StoredVariables
 from swarmpy.manifest.limits import ExpansionBudget
 from swarmpy.manifest.node_paths import node_path
 from swarmpy.manifest.problems import Problems
@@ -65,6 +66,9 @@ class Context:
     """The files and directories that the project refers to."""
     env_texts: dict[Path, str] = field(default_factory=dict)
     """The env files that were read, so that one that many services use is decrypted once."""
+    stored: StoredVariables = field(default_factory=StoredVariables)
+    secret_variables: Collection[str] = ()
+    """The variables from which secrets get their content."""
 
     @property
     def is_text_only(self) -> bool:

@@ -11,6 +11,7 @@ from pathlib import Path
 from swarmpy.core.findings.catalogue.manifest import INVALID_ENV_FILE
 from swarmpy.errors import InvalidManifest
 from swarmpy.manifest.checkout import is_refused
+from swarmpy.manifest.compose.stored_variables import secret_variables
 from swarmpy.manifest.dotenv import layered, load_dotenv
 from swarmpy.manifest.interpolate import interpolate
 from swarmpy.manifest.limits import INPUT_MAX_BYTES, ExpansionBudget
@@ -49,6 +50,10 @@ class Sources:
         self.scopes: dict[str, Scope] = {}
         self.paths: set[Path] = set()
         """The Compose files and env files that were read."""
+        self.env_texts: dict[Path, str] = {}
+        """The env files that were read. A pipe can be read only once."""
+        self.secret_variables: set[str] = set()
+        """The variables from which secrets get their content."""
         self._parsed: dict[str, list[Value]] = {}
         self._sizes = TreeSizes()
         self._input_size = 0
@@ -94,18 +99,26 @@ class Sources:
                 interpolate(document, scope.variables, self.problems, "", substitutions)
             )
             self.charge(documents[-1].place, documents[-1])
+            self.secret_variables.update(secret_variables(document, documents[-1]))
         return documents
 
     def charge(self, place: SourcePosition, value: Value) -> None:
         """Count one more use of a tree against the project's budget."""
         self.budget.charge(place, *self._sizes.measure(value))
 
-    def with_env_files(self, paths: Sequence[Path], outer: Mapping[str, str]) -> Mapping[str, str]:
-        """Return `outer`, with the variables of env files as a fallback. Later files win."""
-        values: dict[str, str] = {}
+    def with_env_files(
+        self,
+        paths: Sequence[Path],
+        outer: Mapping[str, str],
+        defaults: Mapping[str, str] | None = None,
+    ) -> Mapping[str, str]:
+        """Return `outer`, with env files and then `defaults` as fallbacks. Later files win."""
+        values = dict(defaults or {})
         for path in paths:
             self.paths.add(path)
-            text = read_env_text(path)
+            if path not in self.env_texts:
+                self.env_texts[path] = read_env_text(path)
+            text = self.env_texts[path]
             load_dotenv(
                 text, name_of(path), values, outer, problems=self.problems, budget=self.budget
             )

@@ -44,6 +44,9 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
         "skip_pre_releases build",
         "GitSecrets": "token username ssh_key host_keys variables sops_key files",
     },
+    "Only stored; each deployment that uses them is admitted.": {
+        "UpdateStackVariablesRequest": "stack values remove",
+    },
     "Copied into the service of a one-off task, which is admitted like a direct write.": {
         "RunTaskRequest": "argv tty stdin environment user working_dir entrypoint",
     },
@@ -295,7 +298,7 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
         "DeleteObjectsRequest": "dry_run",
         "DeployStackRequest": "reason check_index dry_run refuse_emptied_secrets "
         "remove_now take_over waiting_since_ms services reads_outcome reads_findings fail_on "
-        "ignore_stored rollback_on_failure",
+        "ignore_stored knows_stack_variables rollback_on_failure",
         "UpdateSecretRequest": "refuse_emptied_secrets",
         "CreateServiceRequest": "dry_run",
         "UpdateCronJobRequest": "version",

@@ -19,8 +19,8 @@ SETTINGS_KEPT = warning(
 )
 STORED_VALUES_UNUSED = risk(
     "StoredValuesUnused",
-    "{object} follows Git, and this deployment does not get its stored values: {names}",
-    "set them yourself, or return to Git: swarmpy stack follow {object} --approve {commit}",
+    "this deployment of {object} does not get its stored values: {names}",
+    "set them yourself, or deploy with them: {command}",
 )
 ROLLBACK_UNDONE = risk(
     "RollbackUndone",

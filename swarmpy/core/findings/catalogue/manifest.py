@@ -5,6 +5,11 @@ from functools import partial
 from swarmpy.core.findings.finding import note, warning
 
 UNSET_VARIABLE = warning("UnsetVariable", "{key}: variable {object} is not set")
+UNUSED_VARIABLE = warning(
+    "UnusedVariable",
+    "stack {stack} stores variables that its files do not use: {objects}",
+    "list each under `environment`, or remove it: swarmpy stack env rm {stack} NAME",
+)
 INVALID_ENV_FILE = warning(
     "InvalidEnvFile", "{detail} (the file is ignored)", meaning="`.env` is invalid and is ignored."
 )

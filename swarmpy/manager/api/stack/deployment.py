@@ -52,13 +52,13 @@ from swarmpy.manager.controllers.apply_actions import apply_actions
 from swarmpy.manager.history import stack_revisions
 from swarmpy.manager.history.route_versions import route_changes
 from swarmpy.manager.history.service_revisions import verdict_of
-from swarmpy.manager.queries.git_sources import warn_of_stored_values
 from swarmpy.manager.queries.stack_ownership import (
     declared_objects,
     from_kubernetes,
     listed_in,
 )
 from swarmpy.manager.queries.stack_state import Pruning, deployment_pruning
+from swarmpy.manager.queries.stack_variables import warn_of_stored_values
 from swarmpy.manager.storage.backups.expiry import expiring_snapshots
 from swarmpy.manager.storage.backups.stack_policy import (
     copy_setting,
@@ -174,8 +174,8 @@ def plan(ctx: ManagerContext, intent: Intent, tx: Transaction) -> DeployStackRes
     _check_index(spec.name, index, intent.check_index)
     planned = _apply(changes, stack, spec, digests, intent)
     is_changed = any(one.action != "unchanged" for one in planned.changes)
-    if is_changed and intent.kind.may_lack_stored_values:
-        warn_of_stored_values(tx.view, spec.name, ctx.git_backend)
+    if is_changed:
+        warn_of_stored_values(tx.view, request, ctx.git_backend)
     recorded = spec if binds is None else without_node_ids(spec)
     number = stack_revisions.record(ctx, tx, stack, recorded, planned, request)
     apply_actions(tx, route_changes(tx, stack.id), ctx.ids, ctx.now_ms)

@@ -29,7 +29,6 @@ class WholeFile:
         """Without what belongs only to services that it does not deploy."""
         self.file: StackSpec | None = None
         """The whole file, if `request` has only a part of it."""
-        self.may_lack_stored_values = not request.ignore_stored
 
     def refreshed(self, view: View, spec: StackSpec) -> StackSpec:
         """Bring a spec up to date that was resolved before the transaction."""
@@ -123,10 +122,6 @@ class SomeServices(WholeFile):
 class StoredRevision(WholeFile):
     sets_backups = False
     starts_stopped_services = False
-
-    def __init__(self, request: DeployStackRequest) -> None:
-        super().__init__(request)
-        self.may_lack_stored_values = False
 
     def has_run_migrations(self, view: View, stack_id: str) -> bool:
         return stack_revisions.has_succeeded(view, stack_id, self.request.revision)

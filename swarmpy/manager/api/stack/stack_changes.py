@@ -52,6 +52,7 @@ from swarmpy.manager.queries.stack_state import (
     current_state,
     deployment_pruning,
 )
+from swarmpy.manager.queries.stack_variables import delete_variables
 from swarmpy.manager.version_gate import may_use
 from swarmpy.pb.objects_pb2 import Network, Service, Stack, Volume
 from swarmpy.pb.specs_pb2 import NetworkSpec, ServiceSpec, StackSpec
@@ -188,6 +189,7 @@ class StackChanges:
             edited.removing = True
         _mark_removing(self.tx, planned)
         stop_following(self.tx, stack)
+        delete_variables(self.tx, stack.name)
         if volumes:
             remove_stack_volumes(self.tx, stack.id, keep_standalone=False)
 

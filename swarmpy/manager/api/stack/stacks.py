@@ -24,6 +24,7 @@ from swarmpy.manager.queries.service_status import service_lookup
 from swarmpy.manager.queries.stack_ownership import (
     removed_undeclared,
 )
+from swarmpy.manager.queries.stack_variables import readable_values
 from swarmpy.manager.storage.anonymous import kept_notes
 from swarmpy.manager.storage.binds import (
     record_directories,
@@ -127,12 +128,13 @@ def _keeps_namespace(view: View, stack: Stack) -> bool:
     """Return whether removing a stack only empties it.
 
     That is so if the caller may not delete its namespace, or if that has users, who would all need
-    new invitations.
+    new invitations, or variables, which may be the only copy of the passwords for its data.
     """
     question = AccessQuestion(verb="delete", resource="namespaces", name=stack.name)
     accounts = view.accounts.by("stack_id", stack.id)
     has_users = not stack.removing and any(row.HasField("user") for row in accounts)
-    return has_users or not caller_may(view, question)
+    has_variables = bool(readable_values(view, stack.name))
+    return has_users or has_variables or not caller_may(view, question)
 
 
 def _summary(view: View, stack: Stack, lookup: ServiceLookup) -> StackSummary:

@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Mapping
+from collections import ChainMap
+from collections.abc import Mapping, MutableMapping
+from dataclasses import dataclass
+from pathlib import Path
 
 from swarmpy.core.container.template import is_foreign_template
 from swarmpy.core.findings.catalogue.manifest import POSSIBLE_TYPO
@@ -16,7 +19,14 @@ from swarmpy.manifest.dotenv import layered, load_dotenv, read_raw
 from swarmpy.manifest.reader import Reader, as_text
 from swarmpy.manifest.sops import read_env_text
 from swarmpy.manifest.text_file import is_unicode
-from swarmpy.manifest.tree import MappingNode, Scalar, SequenceNode, Value, child_text
+from swarmpy.manifest.tree import (
+    MappingNode,
+    Scalar,
+    SequenceNode,
+    SourcePosition,
+    Value,
+    child_text,
+)
 
 
 def read_environment(service: Reader, context: Context) -> dict[str, str]:
@@ -72,30 +82,45 @@ def _read_files(
     in the files before the current one.
     """
     value = service.value(key)
-    if value is None or context.refuses_files(value.place, service.path_of(key)):
+    if value is None:
         return {}
     items = (
         service.items(key) if isinstance(value, SequenceNode) else [(service.path_of(key), value)]
     )
+    by_file = {_file_path(item, context): (path, item) for path, item in items}
+    overridden = context.stored.env_file if key == "env_file" else None
+    needs_files = not context.stored.names or by_file.keys() != {overridden}
+    if needs_files and context.refuses_files(value.place, service.path_of(key)):
+        return {}
     values: dict[str, str] = {}
-    by_file = {context.path(_file_name(item), item.place): (path, item) for path, item in items}
-    for path, item in by_file.values():
+    for file, (path, item) in by_file.items():
+        entry = _read_entry(item, path, context)
+        read = _read_default_env_file if file == overridden else _read_file
         try:
-            _read_file(item, path, values, dict(values) if outer is None else outer, context)
+            read(entry, values, dict(values) if outer is None else outer, context)
         except InvalidManifest as error:
             context.budget.charge(item.place)  # stops loading if this is what was exceeded
             service.problems.add(item.place, path, error.message, remedy=error.remedy)
     return values
 
 
-def _file_name(item: Value) -> str:
-    return item.text if isinstance(item, Scalar) else child_text(item, "path")
+@dataclass(frozen=True, slots=True)
+class _FileEntry:
+    """An item of `env_file` or `label_file`."""
+
+    name: str
+    file: Path
+    place: SourcePosition
+    is_required: bool
+    is_raw: bool
 
 
-def _read_file(
-    item: Value, path: str, values: dict[str, str], outer: Mapping[str, str], context: Context
-) -> None:
-    """Add the variables of one file to `values`. Raises InvalidManifest."""
+def _file_path(item: Value, context: Context) -> Path:
+    name = item.text if isinstance(item, Scalar) else child_text(item, "path")
+    return Path(name) if context.is_text_only else context.path(name, item.place)
+
+
+def _read_entry(item: Value, path: str, context: Context) -> _FileEntry:
     is_required, is_raw = True, False
     if isinstance(item, MappingNode):
         section = Reader(item, path, context.problems)
@@ -104,17 +129,45 @@ def _read_file(
         section.done()
     else:
         name = as_text(item, path, context.problems) or ""
-    file = context.path(name, item.place)
-    if not name or not (is_required or is_refused(file) or os.path.exists(file)):  # noqa: PTH110  # it never raises
+    return _FileEntry(name, _file_path(item, context), item.place, is_required, is_raw)
+
+
+def _exists(file: Path) -> bool:
+    """A path that a checkout refuses counts, so that reading it gives the reason."""
+    return is_refused(file) or os.path.exists(file)  # noqa: PTH110  it never raises
+
+
+def _read_default_env_file(
+    entry: _FileEntry, values: MutableMapping[str, str], outer: Mapping[str, str], context: Context
+) -> None:
+    """Stored variables override the keys of the project's `.env`, or stand in for a missing one."""
+    stored = context.stored
+    if stored.names and (context.is_text_only or not _exists(entry.file)):
+        overrides = stored.overrides(set(stored.names).difference(context.secret_variables))
+    else:
+        listed: dict[str, str] = {}
+        _read_file(entry, ChainMap(listed, values), outer, context)
+        values.update(listed)
+        overrides = stored.overrides(listed)
+    context.budget.charge(entry.place, len(overrides), sum(map(len, overrides.values())))
+    values.update(overrides)
+
+
+def _read_file(
+    entry: _FileEntry, values: MutableMapping[str, str], outer: Mapping[str, str], context: Context
+) -> None:
+    """Add the variables of one file to `values`. Raises InvalidManifest."""
+    name, file = entry.name, entry.file
+    if not name or not (entry.is_required or _exists(file)):
         return
     if file not in context.env_texts:
         context.env_texts[file] = read_env_text(file, name)
     text = context.env_texts[file]
-    context.budget.charge(item.place, characters=len(text))
-    if not is_raw:
+    context.budget.charge(entry.place, characters=len(text))
+    if not entry.is_raw:
         load_dotenv(text, name, values, outer, problems=context.problems, budget=context.budget)
         return
-    context.budget.charge(item.place, values=2 * text.count("\n"))
+    context.budget.charge(entry.place, values=2 * text.count("\n"))
     for variable, value in read_raw(text, name).items():
         if value is not None or variable in outer:
             values[variable] = outer[variable] if value is None else value

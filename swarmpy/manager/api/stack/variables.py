@@ -1,0 +1,98 @@
+"""Handlers for the variables that a stack stores. None of them deploys anything."""
+
+from __future__ import annotations
+
+from functools import partial
+
+from swarmpy.core.stack.stored_inputs import VARIABLES_FORMAT, validate_variables
+from swarmpy.core.validation.stack import validate_stack
+from swarmpy.errors import InvalidInput, NotFound
+from swarmpy.manager.api.stack.stack_changes import StackChanges
+from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.queries.stack_variables import readable_values, variable_names
+from swarmpy.pb.specs_pb2 import StackSpec
+from swarmpy.pb.stack_variables_pb2 import (
+    ListStackVariablesRequest,
+    ListStackVariablesResponse,
+    ReadStackVariablesRequest,
+    ReadStackVariablesResponse,
+    StackVariables,
+    UpdateStackVariablesRequest,
+    UpdateStackVariablesResponse,
+)
+from swarmpy.store.transaction import Transaction
+from swarmpy.store.view import View
+
+
+class Variables:
+    def __init__(self, ctx: ManagerContext) -> None:
+        self._ctx = ctx
+
+    async def list_stack_variables(
+        self, request: ListStackVariablesRequest
+    ) -> ListStackVariablesResponse:
+        view = await self._ctx.read()
+        _require_stack(view, request.stack)
+        readable = readable_values(view, request.stack)
+        response = ListStackVariablesResponse()
+        for name in variable_names(view, request.stack, self._ctx.git_backend):
+            response.variables.add(name=name, readable=name in readable)
+        return response
+
+    async def read_stack_variables(
+        self, request: ReadStackVariablesRequest
+    ) -> ReadStackVariablesResponse:
+        view = await self._ctx.read()
+        _require_stack(view, request.stack)
+        return ReadStackVariablesResponse(values=readable_values(view, request.stack))
+
+    async def update_stack_variables(
+        self, request: UpdateStackVariablesRequest
+    ) -> UpdateStackVariablesResponse:
+        """Raises as `Client.update_stack_variables`."""
+        validate_stack(StackSpec(name=request.stack))
+        if not (request.values or request.remove):
+            raise InvalidInput("no variable was given", remedy="name at least one")
+        if both := set(request.remove).intersection(request.values):
+            raise InvalidInput(
+                f"variable {min(both)!r} is both set and removed", remedy="name it only once"
+            )
+        return await self._ctx.write(partial(self._update, request))
+
+    def _update(
+        self, request: UpdateStackVariablesRequest, tx: Transaction
+    ) -> UpdateStackVariablesResponse:
+        ctx, view, stack = self._ctx, tx.view, request.stack
+        removed = set(request.remove)
+        if unknown := removed.difference(variable_names(view, stack, ctx.git_backend)):
+            _require_stack(view, stack)
+            raise NotFound(
+                f"stack {stack!r} has no variable {min(unknown)!r}",
+                remedy=f"list them: swarmpy stack env ls {stack}",
+            )
+        values = {**readable_values(view, stack), **request.values}
+        values = {name: value for name, value in values.items() if name not in removed}
+        validate_variables(values)
+        sources = view.git_sources.by("name", stack)
+        for source in sources:
+            from swarmpy.manager.git.settings import replace_variables  # noqa: PLC0415  rarely needed
+
+            replace_variables(ctx, tx, source, removed.union(request.values))
+        StackChanges(ctx, tx).ensure_stack(stack)
+        if rows := view.stack_variables.by("name", stack):
+            with tx.stack_variables.edit(rows[0].id) as edited:
+                edited.values.clear()
+                edited.values.update(values)
+        else:
+            row = StackVariables(
+                id=ctx.ids.new_id(), format=VARIABLES_FORMAT, name=stack, values=values
+            )
+            tx.stack_variables.create(row)
+        return UpdateStackVariablesResponse(
+            created_stack=not view.stacks.by("name", stack), follows_git=bool(sources)
+        )
+
+
+def _require_stack(view: View, name: str) -> None:
+    if not view.stacks.by("name", name):
+        raise NotFound(f"stack {name!r} does not exist", remedy="list them: swarmpy stack ls")

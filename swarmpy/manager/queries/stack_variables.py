@@ -1,0 +1,64 @@
+"""Reads the variables that a stack stores, and deletes them with its namespace."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping
+
+from swarmpy.core.findings.catalogue.git import STORED_VALUES_UNUSED
+from swarmpy.core.stack.git_source import approval, short_id
+from swarmpy.manager.git.interface import GitBackend
+from swarmpy.pb.control_pb2 import DeployStackRequest
+from swarmpy.rpc.call_warnings import warn
+from swarmpy.store.transaction import Transaction
+from swarmpy.store.view import View
+
+
+def readable_values(view: View, stack: str) -> Mapping[str, str]:
+    for row in view.stack_variables.by("name", stack):
+        return row.values
+    return {}
+
+
+def variable_names(view: View, stack: str, backend: Callable[[], GitBackend]) -> list[str]:
+    """Return the sorted names of the readable and the write-only variables."""
+    names = set(readable_values(view, stack))
+    for source in view.git_sources.by("name", stack):
+        if source.secrets.variables:
+            names.update(backend().variable_names(source.secrets.variables))
+    return sorted(names)
+
+
+def remove_readable(tx: Transaction, stack: str, names: Iterable[str]) -> None:
+    for row in tx.view.stack_variables.by("name", stack):
+        with tx.stack_variables.edit(row.id) as edited:
+            for name in set(names).intersection(row.values):
+                del edited.values[name]
+
+
+def delete_variables(tx: Transaction, stack: str) -> None:
+    """A later namespace with the same name may belong to other people."""
+    for row in tx.view.stack_variables.by("name", stack):
+        if tx.stack_variables.find(row.id):
+            tx.stack_variables.delete(row.id)
+
+
+def warn_of_stored_values(
+    view: View, request: DeployStackRequest, backend: Callable[[], GitBackend]
+) -> None:
+    """Name all stored values unless the client has checked which ones its project uses."""
+    stack = request.spec.name
+    sources = view.git_sources.by("name", stack)
+    # A 0.5 client finds the names only in the listing of a Git source.
+    has_checked = request.ignore_stored and (request.knows_stack_variables or sources)
+    if has_checked or request.revision:
+        return
+    names = variable_names(view, stack, backend)
+    command = f"swarmpy stack deploy {stack}, with a client of 0.6 or later"
+    commit = ""
+    for source in sources:
+        names += sorted(source.secrets.files)
+        if source.commits:
+            command = approval(source)
+            commit = short_id(source.commits[-1])
+    if names:
+        warn(STORED_VALUES_UNUSED(stack, names=", ".join(names), command=command, commit=commit))
