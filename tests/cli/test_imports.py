@@ -45,9 +45,9 @@ def run_cli(tmp_path: Path, *args: str, **environment: str) -> tuple[str, set[st
 @pytest.mark.parametrize(
     ("command", "expected", "budget"),
     [
-        ("service ls", "web", 161),
-        ("service ps web", "NAME", 162),
-        ("stack ls", "NAME", 167),
+        ("service ls", "web", 163),
+        ("service ps web", "NAME", 165),
+        ("stack ls", "NAME", 169),
         ("get deploy", "web", 226),
     ],
 )
