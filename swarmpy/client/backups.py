@@ -21,6 +21,7 @@ from swarmpy.pb.backups_pb2 import (
     SnapshotVolumeRequest,
     VerifyRepositoryRequest,
 )
+from swarmpy.pb.restore_points_pb2 import BackupStackRequest, ListRestorePointsRequest, RestorePoint
 
 STORAGE_S = 600.0
 """How much longer a call may take that waits for a repository's storage."""
@@ -125,3 +126,24 @@ class BackupCalls(Calls):
         return await self._connection.read(
             lambda c: c.ListVolumeSnapshots, request, extra_s=STORAGE_S
         )
+
+    async def backup_stack(self, stack: str) -> RestorePoint:
+        """Make a restore point: a backup of a stack's data from one instant. No task is restarted.
+
+        If that fails, each volume is backed up separately, and the error names those that were.
+
+        Raises:
+            InUse: one of its volumes is being moved, restored or removed.
+            TimedOut: the containers would have to be paused for longer than their limit.
+            WrongState: the stack has no such data, or a node or the repository is unavailable.
+        """
+        request = BackupStackRequest(stack=stack)
+        return await self._connection.write(lambda c: c.BackupStack, request, extra_s=CHECK_S)
+
+    async def restore_points(self, stack: str) -> list[RestorePoint]:
+        """List a stack's restore points, oldest first, with those of earlier stacks of its name."""
+        request = ListRestorePointsRequest(stack=stack)
+        response = await self._connection.read(
+            lambda c: c.ListRestorePoints, request, extra_s=STORAGE_S
+        )
+        return list(response.points)

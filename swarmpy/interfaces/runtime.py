@@ -3,7 +3,15 @@
 from __future__ import annotations
 
 import socket
-from collections.abc import AsyncGenerator, AsyncIterator, Collection, Mapping, Sequence
+from collections.abc import (
+    AsyncGenerator,
+    AsyncIterator,
+    Awaitable,
+    Callable,
+    Collection,
+    Mapping,
+    Sequence,
+)
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass, field
 from typing import Protocol
@@ -275,13 +283,17 @@ class Runtime(Protocol):
         """Send the stop signal, kill after the grace period, and wait for the exit."""
 
     def paused(
-        self, volumes: Sequence[Volume], limit_s: float
+        self,
+        volumes: Sequence[Volume],
+        limit_s: float,
+        on_ready: Callable[[], Awaitable[None]] | None = None,
     ) -> AbstractAsyncContextManager[None]:
         """Pause, for the duration of the block, every running task that mounts one of the volumes.
 
         The pause ends after `limit_s`, even if the daemon is killed or frozen. Entering the block
         waits for another pause of these volumes and for the starts and stops of their tasks, and
         those wait for this pause. After an error, discard whatever the block has read.
+        `on_ready` is awaited after these waits, right before the tasks are paused.
 
         Raises:
             TimedOut: the limit has passed. The block is cancelled, and the tasks run again.

@@ -15,6 +15,7 @@ from swarmpy.pb import monitoring_pb2 as swarmpy_dot_pb_dot_monitoring__pb2
 from swarmpy.pb import notifications_pb2 as swarmpy_dot_pb_dot_notifications__pb2
 from swarmpy.pb import objects_pb2 as swarmpy_dot_pb_dot_objects__pb2
 from swarmpy.pb import reboot_pb2 as swarmpy_dot_pb_dot_reboot__pb2
+from swarmpy.pb import restore_points_pb2 as swarmpy_dot_pb_dot_restore__points__pb2
 from swarmpy.pb import sso_pb2 as swarmpy_dot_pb_dot_sso__pb2
 from swarmpy.pb import stack_variables_pb2 as swarmpy_dot_pb_dot_stack__variables__pb2
 from swarmpy.pb import standby_pb2 as swarmpy_dot_pb_dot_standby__pb2
@@ -477,6 +478,16 @@ class ControlStub:
                 '/swarmpy.v1.Control/ListVolumeSnapshots',
                 request_serializer=swarmpy_dot_pb_dot_backups__pb2.ListVolumeSnapshotsRequest.SerializeToString,
                 response_deserializer=swarmpy_dot_pb_dot_backups__pb2.ListVolumeSnapshotsResponse.FromString,
+                _registered_method=True)
+        self.BackupStack = channel.unary_unary(
+                '/swarmpy.v1.Control/BackupStack',
+                request_serializer=swarmpy_dot_pb_dot_restore__points__pb2.BackupStackRequest.SerializeToString,
+                response_deserializer=swarmpy_dot_pb_dot_restore__points__pb2.RestorePoint.FromString,
+                _registered_method=True)
+        self.ListRestorePoints = channel.unary_unary(
+                '/swarmpy.v1.Control/ListRestorePoints',
+                request_serializer=swarmpy_dot_pb_dot_restore__points__pb2.ListRestorePointsRequest.SerializeToString,
+                response_deserializer=swarmpy_dot_pb_dot_restore__points__pb2.ListRestorePointsResponse.FromString,
                 _registered_method=True)
         self.DownloadBackupOutput = channel.unary_stream(
                 '/swarmpy.v1.Control/DownloadBackupOutput',
@@ -1304,6 +1315,18 @@ class ControlServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def BackupStack(self, request, context):
+        """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ListRestorePoints(self, request, context):
+        """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def DownloadBackupOutput(self, request, context):
         """Streams what a volume's backup command has printed.
         """
@@ -2118,6 +2141,16 @@ def add_ControlServicer_to_server(servicer, server):
                     servicer.ListVolumeSnapshots,
                     request_deserializer=swarmpy_dot_pb_dot_backups__pb2.ListVolumeSnapshotsRequest.FromString,
                     response_serializer=swarmpy_dot_pb_dot_backups__pb2.ListVolumeSnapshotsResponse.SerializeToString,
+            ),
+            'BackupStack': grpc.unary_unary_rpc_method_handler(
+                    servicer.BackupStack,
+                    request_deserializer=swarmpy_dot_pb_dot_restore__points__pb2.BackupStackRequest.FromString,
+                    response_serializer=swarmpy_dot_pb_dot_restore__points__pb2.RestorePoint.SerializeToString,
+            ),
+            'ListRestorePoints': grpc.unary_unary_rpc_method_handler(
+                    servicer.ListRestorePoints,
+                    request_deserializer=swarmpy_dot_pb_dot_restore__points__pb2.ListRestorePointsRequest.FromString,
+                    response_serializer=swarmpy_dot_pb_dot_restore__points__pb2.ListRestorePointsResponse.SerializeToString,
             ),
             'DownloadBackupOutput': grpc.unary_stream_rpc_method_handler(
                     servicer.DownloadBackupOutput,
@@ -4705,6 +4738,60 @@ class Control:
             '/swarmpy.v1.Control/ListVolumeSnapshots',
             swarmpy_dot_pb_dot_backups__pb2.ListVolumeSnapshotsRequest.SerializeToString,
             swarmpy_dot_pb_dot_backups__pb2.ListVolumeSnapshotsResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def BackupStack(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarmpy.v1.Control/BackupStack',
+            swarmpy_dot_pb_dot_restore__points__pb2.BackupStackRequest.SerializeToString,
+            swarmpy_dot_pb_dot_restore__points__pb2.RestorePoint.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ListRestorePoints(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarmpy.v1.Control/ListRestorePoints',
+            swarmpy_dot_pb_dot_restore__points__pb2.ListRestorePointsRequest.SerializeToString,
+            swarmpy_dot_pb_dot_restore__points__pb2.ListRestorePointsResponse.FromString,
             options,
             channel_credentials,
             insecure,

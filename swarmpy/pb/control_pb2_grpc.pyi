@@ -19,6 +19,7 @@ from swarmpy.pb import monitoring_pb2 as _monitoring_pb2
 from swarmpy.pb import notifications_pb2 as _notifications_pb2
 from swarmpy.pb import objects_pb2 as _objects_pb2
 from swarmpy.pb import reboot_pb2 as _reboot_pb2
+from swarmpy.pb import restore_points_pb2 as _restore_points_pb2
 from swarmpy.pb import sso_pb2 as _sso_pb2
 from swarmpy.pb import stack_variables_pb2 as _stack_variables_pb2
 from swarmpy.pb import standby_pb2 as _standby_pb2
@@ -158,6 +159,8 @@ class ControlStub:
     SnapshotVolume: _grpc.UnaryStreamMultiCallable[_backups_pb2.SnapshotVolumeRequest, _backups_pb2.BackupProgress]
     """Backs up a volume to a repository now. No task is restarted."""
     ListVolumeSnapshots: _grpc.UnaryUnaryMultiCallable[_backups_pb2.ListVolumeSnapshotsRequest, _backups_pb2.ListVolumeSnapshotsResponse]
+    BackupStack: _grpc.UnaryUnaryMultiCallable[_restore_points_pb2.BackupStackRequest, _restore_points_pb2.RestorePoint]
+    ListRestorePoints: _grpc.UnaryUnaryMultiCallable[_restore_points_pb2.ListRestorePointsRequest, _restore_points_pb2.ListRestorePointsResponse]
     DownloadBackupOutput: _grpc.UnaryStreamMultiCallable[_backups_pb2.DownloadBackupOutputRequest, _backups_pb2.BackupOutputChunk]
     """Streams what a volume's backup command has printed."""
     AddRepository: _grpc.UnaryUnaryMultiCallable[_backups_pb2.AddRepositoryRequest, _backups_pb2.AddRepositoryResponse]
@@ -367,6 +370,8 @@ class ControlAsyncStub(ControlStub):
     SnapshotVolume: _aio.UnaryStreamMultiCallable[_backups_pb2.SnapshotVolumeRequest, _backups_pb2.BackupProgress]  # type: ignore[assignment]
     """Backs up a volume to a repository now. No task is restarted."""
     ListVolumeSnapshots: _aio.UnaryUnaryMultiCallable[_backups_pb2.ListVolumeSnapshotsRequest, _backups_pb2.ListVolumeSnapshotsResponse]  # type: ignore[assignment]
+    BackupStack: _aio.UnaryUnaryMultiCallable[_restore_points_pb2.BackupStackRequest, _restore_points_pb2.RestorePoint]  # type: ignore[assignment]
+    ListRestorePoints: _aio.UnaryUnaryMultiCallable[_restore_points_pb2.ListRestorePointsRequest, _restore_points_pb2.ListRestorePointsResponse]  # type: ignore[assignment]
     DownloadBackupOutput: _aio.UnaryStreamMultiCallable[_backups_pb2.DownloadBackupOutputRequest, _backups_pb2.BackupOutputChunk]  # type: ignore[assignment]
     """Streams what a volume's backup command has printed."""
     AddRepository: _aio.UnaryUnaryMultiCallable[_backups_pb2.AddRepositoryRequest, _backups_pb2.AddRepositoryResponse]  # type: ignore[assignment]
@@ -1083,6 +1088,20 @@ class ControlServicer(metaclass=_abc_1.ABCMeta):
         request: _backups_pb2.ListVolumeSnapshotsRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_backups_pb2.ListVolumeSnapshotsResponse, _abc.Awaitable[_backups_pb2.ListVolumeSnapshotsResponse]]: ...
+
+    @_abc_1.abstractmethod
+    def BackupStack(
+        self,
+        request: _restore_points_pb2.BackupStackRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_restore_points_pb2.RestorePoint, _abc.Awaitable[_restore_points_pb2.RestorePoint]]: ...
+
+    @_abc_1.abstractmethod
+    def ListRestorePoints(
+        self,
+        request: _restore_points_pb2.ListRestorePointsRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_restore_points_pb2.ListRestorePointsResponse, _abc.Awaitable[_restore_points_pb2.ListRestorePointsResponse]]: ...
 
     @_abc_1.abstractmethod
     def DownloadBackupOutput(

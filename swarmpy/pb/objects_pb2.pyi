@@ -19,6 +19,7 @@ from swarmpy.pb import health_pb2 as _health_pb2
 from swarmpy.pb import http_pb2 as _http_pb2
 from swarmpy.pb import images_pb2 as _images_pb2
 from swarmpy.pb import reboot_pb2 as _reboot_pb2
+from swarmpy.pb import restore_points_pb2 as _restore_points_pb2
 from swarmpy.pb import specs_pb2 as _specs_pb2
 from swarmpy.pb import sso_pb2 as _sso_pb2
 from swarmpy.pb import standby_pb2 as _standby_pb2
@@ -3771,6 +3772,8 @@ class Stack(_message.Message):
     DATA_NODE_IDS_FIELD_NUMBER: _builtins.int
     BACKUP_FIELD_NUMBER: _builtins.int
     BACKUP_DIRECTORIES_FIELD_NUMBER: _builtins.int
+    BACKUP_STATUS_FIELD_NUMBER: _builtins.int
+    REVISION_PINS_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     version: _builtins.int
     created_at_ms: _builtins.int
@@ -3800,6 +3803,14 @@ class Stack(_message.Message):
     def backup_directories(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """the host paths that `backup` covers"""
 
+    @_builtins.property
+    def backup_status(self) -> _backups_pb2.BackupStatus:
+        """Of its restore points; `snapshot_id` is the last one's id. After a pause that has reached its
+        limit, `paused_s` is that limit.
+        """
+
+    @_builtins.property
+    def revision_pins(self) -> _containers.RepeatedCompositeFieldContainer[_restore_points_pb2.RevisionPin]: ...
     def __init__(
         self,
         *,
@@ -3817,10 +3828,12 @@ class Stack(_message.Message):
         data_node_ids: _abc.Iterable[_builtins.str] | None = ...,
         backup: _backups_pb2.StackBackup | None = ...,
         backup_directories: _abc.Iterable[_builtins.str] | None = ...,
+        backup_status: _backups_pb2.BackupStatus | None = ...,
+        revision_pins: _abc.Iterable[_restore_points_pb2.RevisionPin] | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["backup", b"backup", "dropped", b"dropped"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["backup", b"backup", "backup_status", b"backup_status", "dropped", b"dropped"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup", b"backup", "backup_directories", b"backup_directories", "colocate", b"colocate", "colocate_by_default", b"colocate_by_default", "created_at_ms", b"created_at_ms", "data_node_ids", b"data_node_ids", "dropped", b"dropped", "id", b"id", "labels", b"labels", "name", b"name", "removing", b"removing", "source", b"source", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup", b"backup", "backup_directories", b"backup_directories", "backup_status", b"backup_status", "colocate", b"colocate", "colocate_by_default", b"colocate_by_default", "created_at_ms", b"created_at_ms", "data_node_ids", b"data_node_ids", "dropped", b"dropped", "id", b"id", "labels", b"labels", "name", b"name", "removing", b"removing", "revision_pins", b"revision_pins", "source", b"source", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -111,9 +111,7 @@ class RestorePointMember(_message.Message):
     volume: _builtins.str
     """its name in the swarm"""
     key: _builtins.str
-    """Its name in the file: a volume's key, a path, or SERVICE:TARGET with the slot for an
-    anonymous volume.
-    """
+    """Its name in the file: a volume's key, a path, or SERVICE.SLOT:TARGET for an anonymous volume."""
     @_builtins.property
     def snapshot(self) -> _backups_pb2.VolumeSnapshot: ...
     def __init__(
@@ -130,6 +128,35 @@ class RestorePointMember(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___RestorePointMember: _TypeAlias = RestorePointMember  # noqa: Y015
+
+@_typing.final
+class RevisionPin(_message.Message):
+    """Keeps a revision in its stack's history while a repository may have a restore point of it."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    REVISION_ID_FIELD_NUMBER: _builtins.int
+    REPOSITORY_FIELD_NUMBER: _builtins.int
+    AT_MS_FIELD_NUMBER: _builtins.int
+    revision_id: _builtins.str
+    repository: _builtins.str
+    """its name"""
+    at_ms: _builtins.int
+    """the time of the newest set with this revision"""
+    def __init__(
+        self,
+        *,
+        revision_id: _builtins.str = ...,
+        repository: _builtins.str = ...,
+        at_ms: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["at_ms", b"at_ms", "repository", b"repository", "revision_id", b"revision_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RevisionPin: _TypeAlias = RevisionPin  # noqa: Y015
 
 @_typing.final
 class BackupStackRequest(_message.Message):

@@ -26,7 +26,7 @@ from swarmpy.pb import backups_pb2 as swarmpy_dot_pb_dot_backups__pb2
 from swarmpy.pb import objects_pb2 as swarmpy_dot_pb_dot_objects__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1fswarmpy/pb/volume_archive.proto\x12\nswarmpy.v1\x1a\x18swarmpy/pb/backups.proto\x1a\x18swarmpy/pb/objects.proto\"A\n\x13\x42\x61\x63kupVolumeRequest\x12\x0e\n\x06volume\x18\x01 \x01(\t\x12\x0c\n\x04node\x18\x02 \x01(\t\x12\x0c\n\x04live\x18\x03 \x01(\x08\"l\n\x12RestoreVolumeFrame\x12\x0e\n\x06volume\x18\x01 \x01(\t\x12\x0c\n\x04node\x18\x02 \x01(\t\x12\r\n\x05\x66orce\x18\x03 \x01(\x08\x12\x0c\n\x04\x64\x61ta\x18\x04 \x01(\x0c\x12\x0b\n\x03\x65nd\x18\x05 \x01(\x08\x12\x0e\n\x06\x63\x61ncel\x18\x06 \x01(\x08\"\x93\x01\n\x12VolumeArchiveEvent\x12-\n\x05phase\x18\x01 \x01(\x0e\x32\x1e.swarmpy.v1.VolumeArchivePhase\x12\x0c\n\x04\x64\x61ta\x18\x02 \x01(\x0c\x12\r\n\x05tasks\x18\x03 \x03(\t\x12\x31\n\x07summary\x18\x04 \x01(\x0b\x32 .swarmpy.v1.VolumeArchiveSummary\"\xae\x01\n\x14VolumeArchiveSummary\x12\x0e\n\x06volume\x18\x01 \x01(\t\x12\x0f\n\x07node_id\x18\x02 \x01(\t\x12\x10\n\x08hostname\x18\x03 \x01(\t\x12\x0f\n\x07\x65ntries\x18\x04 \x01(\x04\x12\x12\n\ndata_bytes\x18\x05 \x01(\x04\x12\x15\n\rarchive_bytes\x18\x06 \x01(\x04\x12\x15\n\rstopped_tasks\x18\x07 \x03(\t\x12\x10\n\x08warnings\x18\x08 \x03(\t\"\x96\x01\n\x12VolumeArchiveStart\x12\"\n\x06volume\x18\x01 \x01(\x0b\x32\x12.swarmpy.v1.Volume\x12\x0c\n\x04live\x18\x02 \x01(\x08\x12\r\n\x05\x66orce\x18\x03 \x01(\x08\x12\x12\n\nstaging_id\x18\x04 \x01(\t\x12+\n\x06source\x18\xae\x03 \x01(\x0b\x32\x1a.swarmpy.v1.SnapshotSource\"\xed\x01\n\tBackupJob\x12\"\n\x06volume\x18\x01 \x01(\x0b\x32\x12.swarmpy.v1.Volume\x12,\n\x06\x61\x63\x63\x65ss\x18\x02 \x01(\x0b\x32\x1c.swarmpy.v1.RepositoryAccess\x12-\n\x04tags\x18\x03 \x03(\x0b\x32\x1f.swarmpy.v1.BackupJob.TagsEntry\x12\x0e\n\x06now_ms\x18\x04 \x01(\x03\x12\x0f\n\x07task_id\x18\x05 \x01(\t\x12\x11\n\tcontainer\x18\x06 \x01(\t\x1a+\n\tTagsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01*\x99\x01\n\x12VolumeArchivePhase\x12 \n\x1cVOLUME_ARCHIVE_PHASE_COPYING\x10\x00\x12!\n\x1dVOLUME_ARCHIVE_PHASE_STOPPING\x10\x01\x12\x1d\n\x19VOLUME_ARCHIVE_PHASE_DONE\x10\x02\x12\x1f\n\x1bVOLUME_ARCHIVE_PHASE_FAILED\x10\x03\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1fswarmpy/pb/volume_archive.proto\x12\nswarmpy.v1\x1a\x18swarmpy/pb/backups.proto\x1a\x18swarmpy/pb/objects.proto\"A\n\x13\x42\x61\x63kupVolumeRequest\x12\x0e\n\x06volume\x18\x01 \x01(\t\x12\x0c\n\x04node\x18\x02 \x01(\t\x12\x0c\n\x04live\x18\x03 \x01(\x08\"l\n\x12RestoreVolumeFrame\x12\x0e\n\x06volume\x18\x01 \x01(\t\x12\x0c\n\x04node\x18\x02 \x01(\t\x12\r\n\x05\x66orce\x18\x03 \x01(\x08\x12\x0c\n\x04\x64\x61ta\x18\x04 \x01(\x0c\x12\x0b\n\x03\x65nd\x18\x05 \x01(\x08\x12\x0e\n\x06\x63\x61ncel\x18\x06 \x01(\x08\"\x93\x01\n\x12VolumeArchiveEvent\x12-\n\x05phase\x18\x01 \x01(\x0e\x32\x1e.swarmpy.v1.VolumeArchivePhase\x12\x0c\n\x04\x64\x61ta\x18\x02 \x01(\x0c\x12\r\n\x05tasks\x18\x03 \x03(\t\x12\x31\n\x07summary\x18\x04 \x01(\x0b\x32 .swarmpy.v1.VolumeArchiveSummary\"\xae\x01\n\x14VolumeArchiveSummary\x12\x0e\n\x06volume\x18\x01 \x01(\t\x12\x0f\n\x07node_id\x18\x02 \x01(\t\x12\x10\n\x08hostname\x18\x03 \x01(\t\x12\x0f\n\x07\x65ntries\x18\x04 \x01(\x04\x12\x12\n\ndata_bytes\x18\x05 \x01(\x04\x12\x15\n\rarchive_bytes\x18\x06 \x01(\x04\x12\x15\n\rstopped_tasks\x18\x07 \x03(\t\x12\x10\n\x08warnings\x18\x08 \x03(\t\"\x96\x01\n\x12VolumeArchiveStart\x12\"\n\x06volume\x18\x01 \x01(\x0b\x32\x12.swarmpy.v1.Volume\x12\x0c\n\x04live\x18\x02 \x01(\x08\x12\r\n\x05\x66orce\x18\x03 \x01(\x08\x12\x12\n\nstaging_id\x18\x04 \x01(\t\x12+\n\x06source\x18\xae\x03 \x01(\x0b\x32\x1a.swarmpy.v1.SnapshotSource\"\x82\x02\n\tBackupJob\x12\"\n\x06volume\x18\x01 \x01(\x0b\x32\x12.swarmpy.v1.Volume\x12,\n\x06\x61\x63\x63\x65ss\x18\x02 \x01(\x0b\x32\x1c.swarmpy.v1.RepositoryAccess\x12-\n\x04tags\x18\x03 \x03(\x0b\x32\x1f.swarmpy.v1.BackupJob.TagsEntry\x12\x0e\n\x06now_ms\x18\x04 \x01(\x03\x12\x0f\n\x07task_id\x18\x05 \x01(\t\x12\x11\n\tcontainer\x18\x06 \x01(\t\x12\x13\n\ncapture_id\x18\xdc\x0b \x01(\t\x1a+\n\tTagsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\x94\x01\n\nCaptureJob\x12\n\n\x02id\x18\x01 \x01(\t\x12#\n\x07volumes\x18\x02 \x03(\x0b\x32\x12.swarmpy.v1.Volume\x12,\n\x06\x61\x63\x63\x65ss\x18\x03 \x01(\x0b\x32\x1c.swarmpy.v1.RepositoryAccess\x12\x10\n\x08set_size\x18\x04 \x01(\r\x12\x15\n\rpause_limit_s\x18\x05 \x01(\x01\"J\n\x0f\x43\x61ptureProgress\x12%\n\x04step\x18\x01 \x01(\x0e\x32\x17.swarmpy.v1.CaptureStep\x12\x10\n\x08paused_s\x18\x02 \x01(\x01*\x99\x01\n\x12VolumeArchivePhase\x12 \n\x1cVOLUME_ARCHIVE_PHASE_COPYING\x10\x00\x12!\n\x1dVOLUME_ARCHIVE_PHASE_STOPPING\x10\x01\x12\x1d\n\x19VOLUME_ARCHIVE_PHASE_DONE\x10\x02\x12\x1f\n\x1bVOLUME_ARCHIVE_PHASE_FAILED\x10\x03*\x90\x01\n\x0b\x43\x61ptureStep\x12\x1c\n\x18\x43\x41PTURE_STEP_UNSPECIFIED\x10\x00\x12\x19\n\x15\x43\x41PTURE_STEP_PREPARED\x10\x01\x12\x16\n\x12\x43\x41PTURE_STEP_READY\x10\x02\x12\x17\n\x13\x43\x41PTURE_STEP_PAUSED\x10\x03\x12\x17\n\x13\x43\x41PTURE_STEP_COPIED\x10\x04\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -35,8 +35,10 @@ if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_BACKUPJOB_TAGSENTRY']._loaded_options = None
   _globals['_BACKUPJOB_TAGSENTRY']._serialized_options = b'8\001'
-  _globals['_VOLUMEARCHIVEPHASE']._serialized_start=997
-  _globals['_VOLUMEARCHIVEPHASE']._serialized_end=1150
+  _globals['_VOLUMEARCHIVEPHASE']._serialized_start=1245
+  _globals['_VOLUMEARCHIVEPHASE']._serialized_end=1398
+  _globals['_CAPTURESTEP']._serialized_start=1401
+  _globals['_CAPTURESTEP']._serialized_end=1545
   _globals['_BACKUPVOLUMEREQUEST']._serialized_start=99
   _globals['_BACKUPVOLUMEREQUEST']._serialized_end=164
   _globals['_RESTOREVOLUMEFRAME']._serialized_start=166
@@ -48,7 +50,11 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_VOLUMEARCHIVESTART']._serialized_start=604
   _globals['_VOLUMEARCHIVESTART']._serialized_end=754
   _globals['_BACKUPJOB']._serialized_start=757
-  _globals['_BACKUPJOB']._serialized_end=994
-  _globals['_BACKUPJOB_TAGSENTRY']._serialized_start=951
-  _globals['_BACKUPJOB_TAGSENTRY']._serialized_end=994
+  _globals['_BACKUPJOB']._serialized_end=1015
+  _globals['_BACKUPJOB_TAGSENTRY']._serialized_start=972
+  _globals['_BACKUPJOB_TAGSENTRY']._serialized_end=1015
+  _globals['_CAPTUREJOB']._serialized_start=1018
+  _globals['_CAPTUREJOB']._serialized_end=1166
+  _globals['_CAPTUREPROGRESS']._serialized_start=1168
+  _globals['_CAPTUREPROGRESS']._serialized_end=1242
 # @@protoc_insertion_point(module_scope)

@@ -44,6 +44,33 @@ VOLUME_ARCHIVE_PHASE_FAILED: VolumeArchivePhase.ValueType  # 3
 """restore only: the call ends with the error once the upload stops"""
 Global___VolumeArchivePhase: _TypeAlias = VolumeArchivePhase  # noqa: Y015
 
+class _CaptureStep:
+    ValueType = _typing.NewType("ValueType", _builtins.int)
+    V: _TypeAlias = ValueType  # noqa: Y015
+
+class _CaptureStepEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_CaptureStep.ValueType], _builtins.type):
+    DESCRIPTOR: _descriptor.EnumDescriptor
+    CAPTURE_STEP_UNSPECIFIED: _CaptureStep.ValueType  # 0
+    CAPTURE_STEP_PREPARED: _CaptureStep.ValueType  # 1
+    """the volumes were copied while their tasks ran"""
+    CAPTURE_STEP_READY: _CaptureStep.ValueType  # 2
+    """nothing delays the pause"""
+    CAPTURE_STEP_PAUSED: _CaptureStep.ValueType  # 3
+    CAPTURE_STEP_COPIED: _CaptureStep.ValueType  # 4
+    """the copies are complete, and the tasks run again"""
+
+class CaptureStep(_CaptureStep, metaclass=_CaptureStepEnumTypeWrapper): ...
+
+CAPTURE_STEP_UNSPECIFIED: CaptureStep.ValueType  # 0
+CAPTURE_STEP_PREPARED: CaptureStep.ValueType  # 1
+"""the volumes were copied while their tasks ran"""
+CAPTURE_STEP_READY: CaptureStep.ValueType  # 2
+"""nothing delays the pause"""
+CAPTURE_STEP_PAUSED: CaptureStep.ValueType  # 3
+CAPTURE_STEP_COPIED: CaptureStep.ValueType  # 4
+"""the copies are complete, and the tasks run again"""
+Global___CaptureStep: _TypeAlias = CaptureStep  # noqa: Y015
+
 @_typing.final
 class BackupVolumeRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
@@ -265,11 +292,14 @@ class BackupJob(_message.Message):
     NOW_MS_FIELD_NUMBER: _builtins.int
     TASK_ID_FIELD_NUMBER: _builtins.int
     CONTAINER_FIELD_NUMBER: _builtins.int
+    CAPTURE_ID_FIELD_NUMBER: _builtins.int
     now_ms: _builtins.int
     """the leader's time, so that a node's wrong clock cannot mislead retention"""
     task_id: _builtins.str
     """where the volume's backup command runs"""
     container: _builtins.str
+    capture_id: _builtins.str
+    """upload the copy that this CaptureJob has made, with the time now_ms"""
     @_builtins.property
     def volume(self) -> _objects_pb2.Volume: ...
     @_builtins.property
@@ -285,11 +315,73 @@ class BackupJob(_message.Message):
         now_ms: _builtins.int = ...,
         task_id: _builtins.str = ...,
         container: _builtins.str = ...,
+        capture_id: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["access", b"access", "volume", b"volume"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["access", b"access", "container", b"container", "now_ms", b"now_ms", "tags", b"tags", "task_id", b"task_id", "volume", b"volume"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["access", b"access", "capture_id", b"capture_id", "container", b"container", "now_ms", b"now_ms", "tags", b"tags", "task_id", b"task_id", "volume", b"volume"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___BackupJob: _TypeAlias = BackupJob  # noqa: Y015
+
+@_typing.final
+class CaptureJob(_message.Message):
+    """Has a node copy its members of a set, within one pause."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ID_FIELD_NUMBER: _builtins.int
+    VOLUMES_FIELD_NUMBER: _builtins.int
+    ACCESS_FIELD_NUMBER: _builtins.int
+    SET_SIZE_FIELD_NUMBER: _builtins.int
+    PAUSE_LIMIT_S_FIELD_NUMBER: _builtins.int
+    id: _builtins.str
+    set_size: _builtins.int
+    """the number of volumes on all nodes"""
+    pause_limit_s: _builtins.float
+    @_builtins.property
+    def volumes(self) -> _containers.RepeatedCompositeFieldContainer[_objects_pb2.Volume]: ...
+    @_builtins.property
+    def access(self) -> _backups_pb2.RepositoryAccess: ...
+    def __init__(
+        self,
+        *,
+        id: _builtins.str = ...,
+        volumes: _abc.Iterable[_objects_pb2.Volume] | None = ...,
+        access: _backups_pb2.RepositoryAccess | None = ...,
+        set_size: _builtins.int = ...,
+        pause_limit_s: _builtins.float = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["access", b"access"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["access", b"access", "id", b"id", "pause_limit_s", b"pause_limit_s", "set_size", b"set_size", "volumes", b"volumes"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___CaptureJob: _TypeAlias = CaptureJob  # noqa: Y015
+
+@_typing.final
+class CaptureProgress(_message.Message):
+    """From a node: it has reached the step. From the leader: all nodes have."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    STEP_FIELD_NUMBER: _builtins.int
+    PAUSED_S_FIELD_NUMBER: _builtins.int
+    step: Global___CaptureStep.ValueType
+    paused_s: _builtins.float
+    """with CAPTURE_STEP_COPIED"""
+    def __init__(
+        self,
+        *,
+        step: Global___CaptureStep.ValueType = ...,
+        paused_s: _builtins.float = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["paused_s", b"paused_s", "step", b"step"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___CaptureProgress: _TypeAlias = CaptureProgress  # noqa: Y015

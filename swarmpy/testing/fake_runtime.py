@@ -11,6 +11,7 @@ from collections import Counter
 from collections.abc import (
     AsyncGenerator,
     AsyncIterator,
+    Awaitable,
     Callable,
     Collection,
     Iterator,
@@ -378,9 +379,12 @@ class FakeRuntime:
             await self.wait(task_id, fake.name)
 
     def paused(
-        self, volumes: Sequence[Volume], limit_s: float
+        self,
+        volumes: Sequence[Volume],
+        limit_s: float,
+        on_ready: Callable[[], Awaitable[None]] | None = None,
     ) -> AbstractAsyncContextManager[None]:
-        return self._pauses.paused(volumes, limit_s)
+        return self._pauses.paused(volumes, limit_s, on_ready)
 
     async def resumed(self, task_id: str) -> int:
         return await self._pauses.resumed(task_id)

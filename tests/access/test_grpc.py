@@ -123,6 +123,8 @@ EXPECTED = {
     **rows("view", "ListStackVariables", lambda ns: {"stack": ns}),
     **rows("edit", "ReadStackVariables", lambda ns: {"stack": ns}),
     **rows("edit", "UpdateStackVariables", lambda ns: {"stack": ns, "values": {"A": "b"}}),
+    **rows("view", "ListRestorePoints", lambda ns: {"stack": ns}),
+    **rows("edit", "BackupStack", lambda ns: {"stack": ns}),
     **rows("edit", "SetStopped", lambda ns: {"stack": ns, "stopped": True}),
     **rows("edit", "RemoveStack", lambda ns: {"stack": ns, "volumes": True}),
     **rows(

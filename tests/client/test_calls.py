@@ -454,6 +454,19 @@ async def test_repositories(client: Client, swarm: ServedSwarm) -> None:
     assert await client.repositories() == []
 
 
+@calls("BackupStack ListRestorePoints")
+async def test_restore_points(client: Client) -> None:
+    await client.add_repository("offsite", "/backups", "hush")
+    spec = StackSpec(name="shop", services=[web("shop_web")])
+    spec.volumes.add(name="shop_data", scope="VOLUME_SCOPE_PINNED")
+    mounts = spec.services[0].task.containers[0].mounts
+    mounts.add(type="MOUNT_TYPE_VOLUME", source="shop_data", target="/data")
+    await client.deploy(spec)
+    point = await client.backup_stack("shop")
+    assert [member.key for member in point.members] == ["data"]
+    assert [listed.id for listed in await client.restore_points("shop")] == [point.id]
+
+
 @calls("DeployStack ListStacks ListStackRevisions GetStack RemoveStack")
 async def test_stacks(client: Client) -> None:
     response = await client.deploy(StackSpec(name="shop", services=[web("shop_web")]))

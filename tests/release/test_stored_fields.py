@@ -37,6 +37,8 @@ SAFE_TO_IGNORE: dict[str, str] = {
     "Event.stack_id": "it finds the namespace through the object, or treats it as cluster-wide",
     "ResponseCounts.spec_version": "the problem ends when the requests do, as in that release",
     "ServiceSpec.replace_unhealthy": "new tasks are replaced at once, as in that release",
+    "Stack.backup_status": "it backs up each volume separately, as in that release",
+    "Stack.revision_pins": "it deletes old revisions; their restore points still have the data",
     "StackRevision.had_succeeded": "it restores only the removed services that it has recorded",
     "StackRollback.restored": "it leaves the routes as they are",
     "StackRollback.excluded": "it restores only the removed services that it has recorded",

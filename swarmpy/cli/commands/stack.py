@@ -58,6 +58,7 @@ app = group_app(
         "swarmpy.cli.commands.stack_deploy",
         "swarmpy.cli.commands.stack_follow",
         "swarmpy.cli.commands.stack_env",
+        "swarmpy.cli.commands.stack_backup",
     ),
 )
 _COLUMNS: Columns[StackSummary] = {

@@ -310,6 +310,11 @@ PUSHED_IMAGES: Final = _register(
 RESERVED_PORTS: Final = _register(
     "reserved-ports", "reserve a port", fields=("ClusterSpec.reserved_ports",)
 )
+RESTORE_POINTS: Final = _register(
+    "restore-points",
+    "make or list restore points",
+    fields=("BackupStackRequest.stack", "ListRestorePointsRequest.stack"),
+)
 ROUTE_CLAIMS: Final = _register(
     "route-claims",
     "keep the precedence of a changed route",

@@ -16,6 +16,7 @@ from swarmpy.pb.objects_pb2 import (
     Node,
     Route,
     Service,
+    Stack,
     Task,
     TaskStatus,
     Volume,
@@ -77,6 +78,13 @@ def volume_event(
 ) -> RecordEvent:
     """Return an event about a volume. `reason` is one CamelCase word."""
     return _record_event("volume", volume.id, volume.spec.name, reason, message, warning=warning)
+
+
+def stack_event(stack: Stack, reason: str, message: str, *, warning: bool = False) -> RecordEvent:
+    """Return an event about a stack. `reason` is one CamelCase word."""
+    action = _record_event("stack", stack.id, stack.name, reason, message, warning=warning)
+    action.event.stack_id = stack.id
+    return action
 
 
 def event_matches(event: Event, reference: str) -> bool:

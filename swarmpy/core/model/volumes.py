@@ -24,7 +24,7 @@ from dataclasses import dataclass
 from typing import Final, Literal, NamedTuple, TypeAlias
 
 from swarmpy.core.findings.causes import cause_of, coded
-from swarmpy.core.model.binds import bind_mounts, sources_only_on
+from swarmpy.core.model.binds import bind_mounts, sources_only_on, stack_of
 from swarmpy.core.model.events import RecordEvent, node_event
 from swarmpy.core.model.pod import follows_kubernetes_rules
 from swarmpy.core.model.service import desired_replicas, is_one_off, phase
@@ -606,8 +606,14 @@ def backup_obstacle(volume: Volume) -> str:
     """Return why a row's data cannot be backed up or restored, or ""."""
     if not data_kind(volume).is_host_path:
         return nonlocal_data_reason(volume.spec)
-    is_covered = volume.spec.HasField("backup") or volume.backup.snapshot_id
-    return "" if is_covered else "it is a host path that no stack's x-swarmpy.backup covers"
+    if is_backed_up(volume) or stack_of(volume.host_path.path):
+        return ""
+    return "it is a host path that no stack's x-swarmpy.backup covers"
+
+
+def is_backed_up(volume: Volume) -> bool:
+    """Return whether a volume has a snapshot in a repository, or a schedule that makes one."""
+    return volume.spec.HasField("backup") or bool(volume.backup.snapshot_id)
 
 
 def awaits_restore(volume: Volume) -> bool:

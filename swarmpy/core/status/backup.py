@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from typing import Final
 
 from swarmpy.core.model.clock_steps import is_in_future
@@ -11,7 +11,7 @@ from swarmpy.core.orchestrator.cron import parse
 from swarmpy.core.status.problem import Problem
 from swarmpy.pb.backups_pb2 import BackupPolicy, BackupStatus, Repository
 from swarmpy.pb.monitoring_pb2 import SEVERITY_CRITICAL, SEVERITY_WARNING
-from swarmpy.pb.objects_pb2 import Volume
+from swarmpy.pb.objects_pb2 import Stack, Volume
 
 MIN_GRACE_MS: Final = 600_000
 MAX_GRACE_MS: Final = 6 * 3_600_000
@@ -27,6 +27,15 @@ def volume_backup_problems(volume: Volume, now_ms: int) -> Iterator[Problem]:
     if volume.spec.HasField("backup") and volume.node_ids and not volume.HasField("restore"):
         command = f"swarmpy volume backup {volume.spec.name} --repository NAME"
         yield from backup_problems(volume.spec.backup, volume.backup, command, now_ms)
+
+
+def restore_point_problems(stack: Stack, members: Collection[Volume]) -> Iterator[Problem]:
+    """Yield a problem if the first retry has failed too, unless a member reports its own."""
+    status = stack.backup_status
+    if status.failures > 1 and members and not any(row.backup.error for row in members):
+        cause = f"its volumes are backed up separately, and not at one instant: {status.error}"
+        retry = f"try it now: swarmpy stack backup {stack.name}"
+        yield Problem(SEVERITY_WARNING, "RestorePointFailed", cause, status.remedy or retry)
 
 
 def state_backup_problems(row: Repository, now_ms: int) -> Iterator[Problem]:

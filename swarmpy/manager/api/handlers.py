@@ -40,6 +40,7 @@ from swarmpy.manager.leader import LeaderState
 from swarmpy.manager.notifications.api import Receivers
 from swarmpy.manager.storage.backups.api import Repositories, VolumeSnapshots
 from swarmpy.manager.storage.recovery.api import VolumeRestores
+from swarmpy.manager.storage.restore_points.api import StackBackups
 from swarmpy.manager.storage.volumes.archives import VolumeArchives
 
 
@@ -64,6 +65,7 @@ def control_handlers(
         VolumeArchives(ctx, leader_state),
         Repositories(ctx, leader_state),
         VolumeSnapshots(ctx, leader_state),
+        StackBackups(ctx, leader_state),
         HealthSummary(ctx, leader_state),
         Metrics(ctx, leader_state),
         Users(ctx),

@@ -407,6 +407,12 @@ def _in_stack(*resources: str) -> PermissionRule:
     ]
 
 
+def _on_stack_volumes(verb: str, resource: str) -> PermissionRule:
+    return lambda view, request: [
+        AccessQuestion(verb=verb, resource=resource, namespace=_stack_name(view, request.stack))
+    ]
+
+
 def _for_list_tasks(view: View, request: ListTasksRequest) -> Iterator[AccessQuestion]:
     yield from _in_stack("pods")(view, request)
     if request.service:
@@ -663,6 +669,8 @@ REQUIRED_PERMISSIONS: Mapping[str, PermissionRule] = {
     "DownloadBackupOutput": _to_read_snapshot,
     "SnapshotVolume": _on_volume_data("backup"),
     "ListVolumeSnapshots": _for_list_snapshots,
+    "BackupStack": _on_stack_volumes("create", "persistentvolumeclaims/backup"),
+    "ListRestorePoints": _on_stack_volumes("list", "persistentvolumeclaims"),
     "RestoreVolume": _on_volume_data("restore"),
     "GetDiskUsage": lambda _view, _request: [AccessQuestion(verb="list", resource="nodes")],
     "ResolveImages": _for_resolve_images,

@@ -21,7 +21,11 @@ from swarmpy.core.network.paths.broken import broken_paths, unobserved_paths
 from swarmpy.core.network.reserved_ports import CONTAINER_DNS
 from swarmpy.core.notifications.receivers import failure_of
 from swarmpy.core.notifications.tracker import Key, key_of
-from swarmpy.core.status.backup import repository_problems, state_backup_problems
+from swarmpy.core.status.backup import (
+    repository_problems,
+    restore_point_problems,
+    state_backup_problems,
+)
 from swarmpy.core.status.cron_job import cron_job_status
 from swarmpy.core.status.migrations import migrated_database_problems, migration_problems
 from swarmpy.core.status.node import node_problems
@@ -145,6 +149,7 @@ class _Summary:
         self.add_paths()
         self.add_services(services)
         self.add_volumes(services)
+        self.add_restore_points()
         self.add_repositories()
         self.add_receivers()
         self.add_git_sources()
@@ -318,6 +323,18 @@ class _Summary:
             yield HealthProblem(
                 reason="NoBackup", kind="cluster", name="swarm", cause=cause, remedy=BACKUP_REMEDY
             )
+
+    def add_restore_points(self) -> None:
+        for stack in (row for row in self._view.stacks if row.backup_status.error):
+            from swarmpy.manager.storage.restore_points.members import stack_data  # noqa: PLC0415
+
+            read = AccessQuestion(
+                verb="list", resource="persistentvolumeclaims", namespace=stack.name
+            )
+            if self._allows([read]):
+                members = stack_data(self._view, stack).members.values()
+                problems = restore_point_problems(stack, members)
+                self._add(problems, "stack", stack.id, stack.name, stack.name)
 
     def add_repositories(self) -> None:
         for row in self._view.repositories if self._allows([EVERYTHING]) else ():

@@ -137,7 +137,7 @@ def record(
     revision.requested_at_ms = request.waiting_since_ms
     revision.outcome, revision.deployed_by = REVISION_OUTCOME_IN_PROGRESS, ACTOR.get()
     tx.stack_revisions.create(revision)
-    deleted = {row.id for row in expired([*before, revision])}
+    deleted = {row.id for row in expired([*before, revision])} - _pinned_ids(tx.view, stack)
     for row in before:
         if row.id in deleted:
             tx.stack_revisions.delete(row.id)
@@ -145,6 +145,12 @@ def record(
             with tx.stack_revisions.edit(row.id) as stored:
                 stored.CopyFrom(row)
     return revision.number
+
+
+def _pinned_ids(view: View, stack: Stack) -> set[str]:
+    """Return the ids of the revisions that have a restore point in one of the repositories."""
+    pins = stack.revision_pins
+    return {pin.revision_id for pin in pins if view.repositories.by("name", pin.repository)}
 
 
 def _record_changes(

@@ -9,7 +9,15 @@ import asyncio
 import os
 import signal
 import socket
-from collections.abc import AsyncGenerator, AsyncIterator, Collection, Mapping, Sequence
+from collections.abc import (
+    AsyncGenerator,
+    AsyncIterator,
+    Awaitable,
+    Callable,
+    Collection,
+    Mapping,
+    Sequence,
+)
 from contextlib import aclosing, asynccontextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
@@ -379,9 +387,14 @@ class DockerRuntime:
         )
 
     @asynccontextmanager
-    async def paused(self, volumes: Sequence[Volume], limit_s: float) -> AsyncIterator[None]:
+    async def paused(
+        self,
+        volumes: Sequence[Volume],
+        limit_s: float,
+        on_ready: Callable[[], Awaitable[None]] | None = None,
+    ) -> AsyncIterator[None]:
         await self._hold.wait_for_checks(volume_keys(volumes))
-        async with self._pauses.paused(volumes, limit_s):
+        async with self._pauses.paused(volumes, limit_s, on_ready):
             yield
 
     async def resumed(self, task_id: str) -> int:

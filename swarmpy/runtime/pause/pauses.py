@@ -34,6 +34,18 @@ def limit_passed(limit_s: float) -> TimedOut:
     )
 
 
+@asynccontextmanager
+async def _limited(limit_s: float) -> AsyncIterator[None]:
+    limit = asyncio.timeout(limit_s)
+    try:
+        async with limit:
+            yield
+    except TimeoutError:
+        if limit.expired():
+            raise limit_passed(limit_s) from None
+        raise
+
+
 class Pauses:
     def __init__(self, hold: Hold, volumes_of: Callable[[str], Awaitable[Collection[str]]]) -> None:
         """`volumes_of` returns the engine names of a task's volumes."""
@@ -47,7 +59,12 @@ class Pauses:
         self._counts: Counter[str] = Counter()
 
     @asynccontextmanager
-    async def paused(self, volumes: Sequence[Volume], limit_s: float) -> AsyncIterator[None]:
+    async def paused(
+        self,
+        volumes: Sequence[Volume],
+        limit_s: float,
+        on_ready: Callable[[], Awaitable[None]] | None = None,
+    ) -> AsyncIterator[None]:
         """Implements `Runtime.paused`."""
         names = volume_keys(volumes)
         await self._wait_for_pauses(names)
@@ -57,16 +74,12 @@ class Pauses:
             for done, task_id in list(self._changes.items()):
                 if not names.isdisjoint(await self._volumes_of(task_id)):
                     await done.wait()
-            async with self._holding, self._hold(names, limit_s) as task_ids:
-                self._counts.update(task_ids)
-                limit = asyncio.timeout(limit_s)
-                try:
-                    async with limit:
-                        yield
-                except TimeoutError:
-                    if limit.expired():
-                        raise limit_passed(limit_s) from None
-                    raise
+            async with self._holding:
+                if on_ready is not None:
+                    await on_ready()
+                async with self._hold(names, limit_s) as task_ids, _limited(limit_s):
+                    self._counts.update(task_ids)
+                    yield
         finally:
             del self._pauses[ended]
             ended.set()

@@ -117,3 +117,22 @@ def test_an_interrupted_download_keeps_the_previous_file(run, endpoint, tmp_path
 @pytest.mark.parametrize("flags", [("",), ("f", "--force"), ("f", "--into", "x"), ("f", "a.tar")])
 def test_a_download_does_not_mix_with_a_restore(run, flags):
     assert run("volume", "restore", "data", "--output", *flags).exit_code == 2
+
+
+@pytest.mark.usefixtures("volume_and_repository")
+def test_a_restore_point_is_made_and_listed_also_after_its_stack_is_removed(run, tmp_path):
+    (tmp_path / "compose.yaml").write_text("""
+x-swarmpy: {backup: {schedule: "@yearly"}}
+services: {db: {image: demo, volumes: ["rows:/rows", "logs:/logs"]}}
+volumes: {rows: , logs: {x-swarmpy: {backup: false}}}
+""")
+    run("stack", "deploy", "-c", str(tmp_path / "compose.yaml"), "shop")
+    assert run("stack", "backup", "shop", "--filter", "trigger=manual").exit_code == 2
+    result = run("stack", "backup", "shop")
+    [point_id] = run("stack", "backup", "shop", "--list", "-q").stdout.split()
+    assert f"{point_id} of shop in offsite: revision 1 with rows (paused" in result.stdout
+    assert "does not include logs: it is not backed up" in result.stderr
+    assert run("stack", "backup", "shop", "--list").stdout.split()[-3:] == ["manual", "1", "rows"]
+    run("stack", "rm", "shop")
+    assert "1 (not in the history)" in run("stack", "backup", "shop", "--list").stdout
+    assert "no stack is named 'other'" in run("stack", "backup", "other", "--list").stderr

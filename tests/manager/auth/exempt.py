@@ -96,6 +96,7 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
         "RestoreSnapshotRequest": "volume repository snapshot_id not_after_ms into force",
         "CancelVolumeRestoreRequest": "volume",
         "DownloadBackupOutputRequest": "volume repository snapshot_id not_after_ms",
+        "BackupStackRequest": "stack",
         "SnapshotVolumeRequest": "volume repository",
         "RestoreVolumeFrame": "volume force data end cancel",
         "ExecRequest": "task_id container",

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping
-from contextlib import suppress
-from typing import Final
+from collections.abc import AsyncIterator, Mapping
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
+from typing import TYPE_CHECKING, Final
 from weakref import WeakValueDictionary
 
 import structlog
@@ -22,8 +22,11 @@ from swarmpy.interfaces.transfer import Transfers, TransferStream
 from swarmpy.interfaces.volume_data import Staging
 from swarmpy.pb.backups_pb2 import RepositoryAccess
 from swarmpy.pb.objects_pb2 import Volume
-from swarmpy.pb.volume_archive_pb2 import BackupJob
+from swarmpy.pb.volume_archive_pb2 import BackupJob, CaptureJob
 from swarmpy.task_group import raising_first_error
+
+if TYPE_CHECKING:
+    from swarmpy.agent.storage.backups.job import Captured
 
 log = structlog.get_logger()
 
@@ -45,8 +48,11 @@ class NodeBackups:
         self._snapshots: set[str] = set()
         """The ids of the volumes that may have a staging copy, and a snapshot, with COPY_ID."""
         self._kept_until_s: dict[str, float] = {}
+        self._captured: dict[str, Captured] = {}
+        """By volume id: the copies of sets that await their upload."""
         self._cleanup_due = asyncio.Event()
         transfers.serve(kinds.BACKUP, self._back_up)
+        transfers.serve(kinds.CAPTURE, self._capture)
         transfers.serve(kinds.OPEN, self._open)
 
     async def run(self, dependencies: DependencyCache, has_assignments: asyncio.Event) -> None:
@@ -72,7 +78,8 @@ class NodeBackups:
 
     async def _clean(self, volume_id: str, assigned: Mapping[str, Volume]) -> None:
         lock = self._locks.setdefault(volume_id, asyncio.Lock())
-        if lock.locked() or self._clock.monotonic() < self._kept_until_s.get(volume_id, 0):
+        is_in_use = lock.locked() or volume_id in self._captured
+        if is_in_use or self._clock.monotonic() < self._kept_until_s.get(volume_id, 0):
             return
         try:
             async with lock:
@@ -88,7 +95,7 @@ class NodeBackups:
     async def _open(self, stream: TransferStream, _subject: str) -> None:
         await self._engine().open(RepositoryAccess.FromString(await stream.receive() or b""))
 
-    async def _back_up(self, stream: TransferStream, volume_id: str) -> None:
+    async def _back_up(self, stream: TransferStream, _volume_id: str) -> None:
         from swarmpy.agent.storage.backups.job import VolumeBackup  # noqa: PLC0415
 
         async def watch_leader() -> None:
@@ -98,19 +105,44 @@ class NodeBackups:
         if (frame := await stream.receive()) is None:
             return
         job = BackupJob.FromString(frame)
-        if data_kind(job.volume).is_host_path and _keeps_copy(job.volume):
-            self._kept_until_s[volume_id] = self._clock.monotonic() + PATH_COPY_S
         backup = VolumeBackup(job, self._runtime, self._engine(), self._clock)
+        async with raising_first_error() as group:
+            watching = group.create_task(watch_leader())
+            async with self._reading(job.volume) as captured:
+                await backup.run(lambda step: stream.send(step.SerializeToString()), captured)
+            watching.cancel()
+
+    async def _capture(self, stream: TransferStream, capture_id: str) -> None:
+        """Copy the volumes, and keep the copies for their uploads until the stream ends."""
+        from swarmpy.agent.storage.backups.capture import NodeCapture  # noqa: PLC0415
+
+        if (frame := await stream.receive()) is None:
+            return
+        job = CaptureJob.FromString(frame)
+        capture = NodeCapture(job, stream, self._runtime, self._clock)
         try:
-            async with raising_first_error() as group:
-                watching = group.create_task(watch_leader())
-                async with self._locks.setdefault(volume_id, asyncio.Lock()):
-                    if not job.task_id:
-                        (self._snapshots if is_subvolume(job.volume) else self._copies).add(
-                            volume_id
-                        )
-                    await backup.run(lambda progress: stream.send(progress.SerializeToString()))
-                watching.cancel()
+            async with AsyncExitStack() as locks:
+                for volume in sorted(job.volumes, key=lambda row: row.id):
+                    await locks.enter_async_context(self._reading(volume))
+                self._captured.update(await capture.run(self._engine()))
+            await capture.report_success()
+            await stream.receive()
+        finally:
+            for volume_id, captured in list(self._captured.items()):
+                if captured.capture_id == capture_id:
+                    del self._captured[volume_id]
+            self._cleanup_due.set()
+
+    @asynccontextmanager
+    async def _reading(self, volume: Volume) -> AsyncIterator[Captured | None]:
+        """Lock a volume's copy. Yield what a capture has left there, which the block may change."""
+        if data_kind(volume).is_host_path and _keeps_copy(volume):
+            self._kept_until_s[volume.id] = self._clock.monotonic() + PATH_COPY_S
+        try:
+            async with self._locks.setdefault(volume.id, asyncio.Lock()):
+                if not volume.spec.backup.HasField("command"):
+                    (self._snapshots if is_subvolume(volume) else self._copies).add(volume.id)
+                yield self._captured.pop(volume.id, None)
         finally:
             self._cleanup_due.set()
 

@@ -6,17 +6,17 @@ import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
 from contextlib import aclosing, asynccontextmanager, suppress
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
 from swarmpy.core.model.standby import is_subvolume
 from swarmpy.core.model.volumes import data_kind, engine_name
 from swarmpy.core.storage.backups.snapshots import OUTPUT_FILE
-from swarmpy.core.storage.backups.transfers import COPY_ID
+from swarmpy.core.storage.backups.transfers import COPY_ID, pause_limit_s
 from swarmpy.core.storage.volumes.identity import mismatch
-from swarmpy.errors import StorageFull, SwarmPyError, TaskRefused, TimedOut, WrongState
+from swarmpy.errors import StorageFull, SwarmPyError, TaskRefused, TimedOut, Unavailable, WrongState
 from swarmpy.interfaces import Clock, Runtime
 from swarmpy.interfaces.backups import BackupEngine, Saved
-from swarmpy.interfaces.volume_data import Staging
+from swarmpy.interfaces.volume_data import Pause, Staging
 from swarmpy.pb.backups_pb2 import (
     BACKUP_PHASE_COPYING,
     BACKUP_PHASE_DONE,
@@ -25,9 +25,9 @@ from swarmpy.pb.backups_pb2 import (
     VolumeSnapshot,
 )
 from swarmpy.pb.dispatcher_pb2 import ExecOutput
+from swarmpy.pb.objects_pb2 import Volume
 from swarmpy.pb.volume_archive_pb2 import BackupJob
 
-DEFAULT_PAUSE_LIMIT_S: Final = 10.0
 SILENCE_LIMIT_S: Final = 3600.0
 """How long a command may print nothing."""
 STDERR_BYTES: Final = 400
@@ -37,6 +37,66 @@ BUFFERED_BYTES: Final = 4 << 20
 within this many bytes of the end therefore fails the backup."""
 UNBLOCKED_BYTES: Final = 1 << 19
 """Shorter output fits into the engine's buffers."""
+
+
+class Captured(NamedTuple):
+    """A volume's copy from the instant of a set."""
+
+    capture_id: str
+    directory: Path
+    paused_s: float
+
+
+def is_repository_untested(volume: Volume) -> bool:
+    """Return whether to open the repository first, so that no task is paused for nothing."""
+    return bool(volume.backup.error) or not volume.backup.snapshot_id
+
+
+class VolumeReader:
+    """Provides a volume's files from one instant, as a snapshot or as a local copy."""
+
+    def __init__(self, volume: Volume, runtime: Runtime) -> None:
+        self._volume = volume
+        self._name = volume.spec.name
+        self._runtime = runtime
+
+    async def read(self, paused: Pause) -> Path:
+        """Return a directory with the files as they were inside `paused()`."""
+        await self.require_own_data()
+        read = self._snapshot if is_subvolume(self._volume) else self._copy
+        directory = await read(paused)
+        await self.require_own_data()
+        return directory
+
+    async def require_own_data(self) -> None:
+        if data_kind(self._volume).is_host_path:
+            return
+        found = await self._runtime.volume_identity(engine_name(self._volume))
+        if problem := mismatch(self._volume.identity, found):
+            raise WrongState(
+                f"the data of volume {self._name!r} on its node {problem}",
+                remedy="see swarmpy status; swarmpy volume restore brings back the last backup",
+            )
+
+    async def _snapshot(self, paused: Pause) -> Path:
+        snapshots = self._runtime.volume_snapshots
+        await snapshots.remove(self._volume.id, COPY_ID)  # that of an interrupted backup
+        async with paused():
+            await snapshots.create(self._volume, COPY_ID)
+        return await snapshots.directory(self._volume.id, COPY_ID)
+
+    async def _copy(self, paused: Pause) -> Path:
+        data = self._runtime.volume_data
+        try:
+            return await data.mirror(self._volume, COPY_ID, paused)
+        except StorageFull as error:
+            with suppress(SwarmPyError):  # the tasks need the room more
+                await data.discard(Staging(self._volume.id, COPY_ID))
+            raise StorageFull(
+                error.message,
+                remedy="free space on the node, which needs room for a second copy of the volume; "
+                "or back up the output of a command (backup.command)",
+            ) from error
 
 
 class VolumeBackup:
@@ -54,28 +114,36 @@ class VolumeBackup:
         """The time of the data, on the leader's clock."""
         self._paused_s = 0.0
 
-    async def run(self, report: Callable[[BackupProgress], Awaitable[None]]) -> None:
+    async def run(
+        self, report: Callable[[BackupProgress], Awaitable[None]], captured: Captured | None
+    ) -> None:
         """Report each phase. The caller removes the snapshot or the copy afterwards."""
-        job, status = self._job, self._volume.backup
-        if status.error or not status.snapshot_id:  # do not disturb the tasks for nothing
+        job = self._job
+        reader = VolumeReader(self._volume, self._runtime)
+        if is_repository_untested(self._volume) and not job.capture_id:
             await self._engine.open(job.access)
-        await self._require_own_data()
         if job.task_id:
+            await reader.require_own_data()
             await report(BackupProgress(phase=BACKUP_PHASE_UPLOADING))
             self._mark_time()
             saved = await self._engine.backup_stream(
                 job.access, OUTPUT_FILE, self._command_output, job.tags, self._at_ms
             )
         else:
-            if is_subvolume(self._volume):
-                directory = await self._snapshot()
+            if job.capture_id:
+                directory = self._use(captured)
             else:
                 await report(BackupProgress(phase=BACKUP_PHASE_COPYING))
-                directory = await self._copy()
-            await self._require_own_data()
+                directory = await reader.read(self._paused)
             await report(BackupProgress(phase=BACKUP_PHASE_UPLOADING))
             saved = await self._engine.backup(job.access, directory, job.tags, self._at_ms)
         await report(self._result(saved))
+
+    def _use(self, captured: Captured | None) -> Path:
+        if captured is None or captured.capture_id != self._job.capture_id:
+            raise Unavailable(f"the node no longer has the set's copy of volume {self._name!r}")
+        self._paused_s = captured.paused_s
+        return captured.directory
 
     def _result(self, saved: Saved) -> BackupProgress:
         return BackupProgress(
@@ -89,39 +157,13 @@ class VolumeBackup:
     def _mark_time(self) -> None:
         self._at_ms = self._job.now_ms + int((self._clock.monotonic() - self._received_at) * 1000)
 
-    async def _require_own_data(self) -> None:
-        if data_kind(self._volume).is_host_path:
-            return
-        found = await self._runtime.volume_identity(engine_name(self._volume))
-        if problem := mismatch(self._volume.identity, found):
-            raise WrongState(
-                f"the data of volume {self._name!r} on its node {problem}",
-                remedy="see swarmpy status; swarmpy volume restore brings back the last backup",
-            )
-
-    async def _snapshot(self) -> Path:
-        snapshots = self._runtime.volume_snapshots
-        await snapshots.remove(self._volume.id, COPY_ID)  # that of an interrupted backup
-        self._mark_time()
-        await snapshots.create(self._volume, COPY_ID)
-        return await snapshots.directory(self._volume.id, COPY_ID)
-
-    async def _copy(self) -> Path:
-        data = self._runtime.volume_data
-        try:
-            return await data.mirror(self._volume, COPY_ID, self._paused)
-        except StorageFull as error:
-            with suppress(SwarmPyError):  # the tasks need the room more
-                await data.discard(Staging(self._volume.id, COPY_ID))
-            raise StorageFull(
-                error.message,
-                remedy="free space on the node, which needs room for a second copy of the volume; "
-                "or back up the output of a command (backup.command)",
-            ) from error
-
     @asynccontextmanager
     async def _paused(self) -> AsyncIterator[None]:
-        limit_s = self._volume.spec.backup.pause_limit_s or DEFAULT_PAUSE_LIMIT_S
+        if is_subvolume(self._volume):  # its snapshot is atomic
+            self._mark_time()
+            yield
+            return
+        limit_s = pause_limit_s(self._volume.spec.backup)
         try:
             async with self._runtime.paused([self._volume], limit_s):
                 self._mark_time()

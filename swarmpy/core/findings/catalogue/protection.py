@@ -66,6 +66,12 @@ STACK_BACKUP_PLANNED = note(
     "the backups of stack {object} include its anonymous volumes; each volume and directory gets "
     "a second copy on its node, so the data needs twice the disk space",
 )
+RESTORE_POINT_OMITS_DATA = warning(
+    "RestorePointOmitsData",
+    "the restore point does not include {objects}: {reason_text}",
+    "put it under the stack's x-swarmpy.backup, or mark it as disposable in x-swarmpy.data",
+    meaning="A restore point lacks data that the stack writes to.",
+)
 BACKUP_NEEDS_SPACE = note(
     "BackupNeedsSpace", "the backups of stack {object} need at least {size_mib} MiB more on {node}"
 )

@@ -123,6 +123,8 @@ REASONS: Final = {one.code: one for one in (
         is_finished=True, needs_volume_node=True),
     Reason("BackupOverdue", "warning", "A backup is late by one period of its schedule, but at "
         "least 10 minutes and at most 6 hours.", needs_volume_node=True, is_lateness=True),
+    Reason("RestorePointFailed", "warning", "A stack's last two scheduled restore points failed, "
+        "and its volumes are backed up separately."),
     Reason("RepositoryCheckFailed", "critical", "The last `swarmpy repository check` failed."),
     Reason("RetentionFailed", "warning", "Expired snapshots could not be removed from a "
         "repository."),

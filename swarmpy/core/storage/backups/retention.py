@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import datetime
 from typing import Final
 from zoneinfo import ZoneInfo
 
-from swarmpy.core.storage.backups.snapshots import Snapshot, volume_snapshot
+from swarmpy.core.storage.backups.snapshots import POINT_TRIGGER_TAG, Snapshot, volume_snapshot
 from swarmpy.pb.backups_pb2 import BackupPolicy, BackupRetention
 
 PERIODS: Final[Mapping[str, str]] = {
@@ -40,23 +41,35 @@ def kept_ids(snapshots: Iterable[Snapshot], keep: BackupRetention, time_zone: st
     return kept
 
 
-def expired_ids(snapshots: Sequence[Snapshot], policy: BackupPolicy) -> list[str]:
-    """Return the expired snapshots of one volume. They are given oldest first.
+def kept_by_policy(snapshots: Sequence[Snapshot], policy: BackupPolicy) -> set[str]:
+    """Return the ids that a policy keeps of one series of snapshots. They are given oldest first.
 
     A manual backup, which often precedes a repair, must not displace the scheduled one from before
     the damage. Manual ones are therefore counted apart: as many stay as all rules keep together.
-    The last snapshot of data that has since been replaced or emptied also stays.
+    The same number stay of those before upgrades, and of those before restores.
     """
     if not policy.HasField("keep"):
-        return []
-    manual: list[Snapshot] = []
+        return {item.id for item in snapshots}
     scheduled: list[Snapshot] = []
+    by_trigger = defaultdict[str, list[str]](list)
+    for item in snapshots:
+        if volume_snapshot(item, "").is_manual:
+            by_trigger[item.tags.get(POINT_TRIGGER_TAG, "manual")].append(item.id)
+        else:
+            scheduled.append(item)
+    total = sum(count for _, count in policy.keep.ListFields())
+    kept = kept_ids(scheduled, policy.keep, policy.time_zone)
+    return kept.union(*(ids[-total:] for ids in by_trigger.values()))
+
+
+def expired_ids(snapshots: Sequence[Snapshot], policy: BackupPolicy) -> list[str]:
+    """Return the expired snapshots of one volume. They are given oldest first.
+
+    The last snapshot of data that has since been replaced or emptied stays.
+    """
     last_of_data: dict[tuple[str, bool, bool], str] = {}
     for item in snapshots:
         described = volume_snapshot(item, "")
-        (manual if described.is_manual else scheduled).append(item)
         last_of_data[described.identity, described.is_output, described.is_empty] = item.id
-    total = sum(count for _, count in policy.keep.ListFields())
-    kept = kept_ids(scheduled, policy.keep, policy.time_zone)
-    kept.update((item.id for item in manual[-total:]), last_of_data.values())
+    kept = kept_by_policy(snapshots, policy).union(last_of_data.values())
     return [item.id for item in snapshots if item.id not in kept]

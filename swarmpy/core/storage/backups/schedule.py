@@ -17,10 +17,15 @@ the 30 minutes for which the lock of a killed restic lasts."""
 _TIMES: Final = ("scheduled_since_ms", "attempted_at_ms", "finished_at_ms", "keep_lowered_at_ms")
 
 
-def busy_reason(volume: Volume) -> str:
-    """Return why a backup has to wait, or "". A backup never makes these operations wait."""
+def busy_reason(volume: Volume, hold_id: str = "") -> str:
+    """Return why a backup has to wait, or "". A backup never makes these operations wait.
+
+    `hold_id` identifies an operation that has asked for the backup itself.
+    """
     if volume.removing:
         return "it is being removed"
+    if hold_id and volume.hold.owner_id == hold_id:
+        return ""
     if volume.HasField("restore"):
         return "it is being restored"
     if is_moving(volume):
@@ -35,18 +40,30 @@ def planned_status(
 
     The schedule counts from when the volume has both the policy and data, and is not paused.
     """
-    status, policy = BackupStatus(), volume.spec.backup
+    status = BackupStatus()
     status.CopyFrom(volume.backup)
-    correct_times(status, now_ms)
     is_scheduled = volume.spec.HasField("backup") and bool(volume.node_ids) and not is_paused
-    schedule = f"{policy.schedule} {policy.time_zone}".strip() if is_scheduled else ""
+    set_schedule(status, volume.spec.backup if is_scheduled else None, obstacle, now_ms)
+    return status
+
+
+def schedule_text(policy: BackupPolicy) -> str:
+    return f"{policy.schedule} {policy.time_zone}".strip()
+
+
+def set_schedule(
+    status: BackupStatus, policy: BackupPolicy | None, obstacle: SwarmPyError | None, now_ms: int
+) -> None:
+    """Change a status so that it follows a policy's schedule, or none."""
+    correct_times(status, now_ms)
+    is_scheduled = policy is not None
+    schedule = "" if policy is None else schedule_text(policy)
     if status.schedule != schedule:
         status.schedule, status.scheduled_since_ms = schedule, now_ms if is_scheduled else 0
     if is_scheduled and obstacle is not None:
         status.is_blocked, status.error, status.remedy = True, obstacle.message, obstacle.remedy
     elif status.is_blocked or not is_scheduled:
         status.is_blocked, status.error, status.remedy, status.failures = False, "", "", 0
-    return status
 
 
 def has_future_time(status: BackupStatus, now_ms: int) -> bool:

@@ -15,6 +15,7 @@ The tags are a stored format. restic shows each as KEY=VALUE.
     hostname.SERVICE.SLOT=NAME    optional: one for each entry of Volume.task_hostnames
 
 The engine adds `root=UID:GID:MODE` for a directory, and `empty=true` if that has no entries.
+A member of a restore point also has the tags of core/storage/restore_points/tags.py.
 """
 
 from __future__ import annotations
@@ -31,6 +32,7 @@ from swarmpy.pb.objects_pb2 import Volume
 FORMAT_TAG: Final[Mapping[str, str]] = {"swarmpy": "1"}
 ROOT_TAG: Final = "root"
 EMPTY_TAG: Final = "empty"
+POINT_TRIGGER_TAG: Final = "point-trigger"
 OUTPUT_FILE: Final = "output"
 SHORT_ID_LENGTH: Final = 8
 

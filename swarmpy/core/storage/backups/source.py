@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
+from copy import deepcopy
 
 from swarmpy.core.model.pod import needs_sandbox
 from swarmpy.core.model.service import is_one_off
@@ -28,6 +29,14 @@ def source_node(volume: Volume, nodes: Mapping[str, Node]) -> Node:
     """Return the node that has the volume's data. Raises WrongState if it cannot back it up now."""
     check_source(volume)
     return backup_node(volume, nodes, None)
+
+
+def without_command(volume: Volume) -> Volume:
+    """Return a copy whose backup has its files, as each member of a set does."""
+    copy = deepcopy(volume)
+    if copy.spec.backup.HasField("command"):
+        copy.spec.backup.ClearField("command")
+    return copy
 
 
 def command_container(volume: Volume, tasks: Iterable[Task]) -> tuple[Task, str]:

@@ -29,10 +29,10 @@ from swarmpy.core.model.standby import has_standby_on, is_subvolume, snapshots_e
 from swarmpy.core.model.task import has_node, is_live, occupies_slot, should_run
 from swarmpy.core.model.volumes import (
     VolumeLookup,
-    backup_obstacle,
     data_kind,
     describe,
     has_external_storage,
+    is_backed_up,
     is_derived,
     is_kept,
     mount_sources,
@@ -531,7 +531,7 @@ def _check_tasks(
 def _as_relocated(task: Task, state: ClusterState) -> Task:
     """Return a copy that is not restricted by directories that a move or a restore provides."""
     task, rows = deepcopy(task), _volumes_of(task, state)
-    has_backup = any(data_kind(row).is_host_path and not backup_obstacle(row) for row in rows)
+    has_backup = any(data_kind(row).is_host_path and is_backed_up(row) for row in rows)
     movable = {(row.host_path.path, owner_id(row)) for row in rows if row.host_path.movable}
     for mount in bind_mounts(task.spec):
         if any((mount.source, key) in movable for key in mount.node_ids if key in state.nodes):

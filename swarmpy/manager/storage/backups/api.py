@@ -49,6 +49,7 @@ from swarmpy.manager.auth.namespaces import Namespaces
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.leader import LeaderState
 from swarmpy.manager.server import Send
+from swarmpy.manager.storage.backups.attempt import BackupOptions
 from swarmpy.pb.backups_pb2 import (
     BACKUP_PHASE_WAITING,
     AddRepositoryRequest,
@@ -254,9 +255,10 @@ class VolumeSnapshots:
         view = await self._ctx.read()
         volume = find_volume(view, request.volume)
         repository = repository_for(volume, view.repositories, request.repository)
+        options = BackupOptions(is_manual=True, on_progress=send)
         await send(BackupProgress(phase=BACKUP_PHASE_WAITING))
         with not_retried():
-            result = await self._leader_state().backups.attempts.run(volume, repository, send)
+            result = await self._leader_state().backups.attempts.run(volume, repository, options)
         await send(result)
 
     async def list_volume_snapshots(

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import asyncio
 from collections import defaultdict
-from collections.abc import Awaitable, Callable, Mapping
-from typing import Final, NoReturn, TypeAlias
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterable, Mapping
+from contextlib import AsyncExitStack, asynccontextmanager
+from dataclasses import dataclass, field
+from typing import Final, TypeAlias
 from weakref import WeakValueDictionary
 
 import structlog
@@ -16,7 +18,7 @@ from swarmpy.core.storage.backups import transfers as kinds
 from swarmpy.core.storage.backups.repositories import is_scheduled_to
 from swarmpy.core.storage.backups.schedule import busy_reason, record_attempt
 from swarmpy.core.storage.backups.snapshots import Snapshot, volume_snapshot, volume_tags
-from swarmpy.core.storage.backups.source import command_container, source_node
+from swarmpy.core.storage.backups.source import command_container, source_node, without_command
 from swarmpy.core.storage.hostnames import hostname_tags
 from swarmpy.errors import InUse, SwarmPyError, Unavailable
 from swarmpy.manager.auth.namespaces import Namespaces
@@ -38,6 +40,18 @@ BACKUPS_PER_NODE: Final = 2
 OnProgress: TypeAlias = Callable[[BackupProgress], Awaitable[None]]
 
 
+@dataclass(frozen=True, slots=True)
+class BackupOptions:
+    is_manual: bool = False
+    on_progress: OnProgress | None = None
+    hold_id: str = ""
+    """A hold that does not prevent the backup."""
+    capture_id: str = ""
+    """For a member of a set: the capture whose copy is uploaded. Its time and tags follow."""
+    captured_at_ms: int = 0
+    tags: Mapping[str, str] = field(default_factory=dict)
+
+
 class BackupAttempts:
     """Runs one backup per volume at a time. It takes no hold, so it delays no other operation."""
 
@@ -53,55 +67,98 @@ class BackupAttempts:
         )
 
     async def run(
-        self, volume: Volume, repository: Repository, on_progress: OnProgress | None = None
+        self, volume: Volume, repository: Repository, options: BackupOptions
     ) -> BackupProgress:
-        """Back up a volume. A backup with `on_progress` counts as manual.
+        """Back up a volume.
 
         Raises:
             InUse: a move, a restore or a removal has priority. This is not stored as a failure.
             SwarmPyError: why the backup failed.
         """
-        async with raising_first_error() as group:
-            watching = group.create_task(self._raise_when_overtaken(volume, repository))
-            async with self._volume_locks.setdefault(volume.id, asyncio.Lock()):
-                started_ms = self._ctx.now_ms
-                try:
-                    outcome = await self._back_up(volume, repository, on_progress)
-                except SwarmPyError as error:
-                    _require_unchanged(self._ctx.store.view, volume, repository)
-                    await self._record(volume, repository, error, started_ms)
-                    raise
-                watching.cancel()
-                await self._record(volume, repository, outcome, started_ms)
+        async with self.volume_lock(volume):
+            return await self.run_locked(volume, repository, options)
+
+    async def run_locked(
+        self, volume: Volume, repository: Repository, options: BackupOptions
+    ) -> BackupProgress:
+        """Like `run`, for a caller that holds the `volume_lock`."""
+        started_ms = options.captured_at_ms or self._ctx.now_ms
+        async with self.unless_overtaken([volume], repository, options.hold_id):
+            try:
+                outcome = await self._back_up(volume, repository, options)
+            except SwarmPyError as error:
+                _require_unchanged(self._ctx.store.view, volume, repository, options.hold_id)
+                await self._record(volume, repository, error, started_ms)
+                raise
+        await self._record(volume, repository, outcome, started_ms)
         return outcome
 
-    async def _raise_when_overtaken(self, volume: Volume, repository: Repository) -> NoReturn:
-        async for _ in self._ctx.store.watch(("volumes", "repositories")):
-            _require_unchanged(self._ctx.store.view, volume, repository)
-        raise AssertionError("a watch does not end")
+    def volume_lock(self, volume: Volume) -> asyncio.Lock:
+        """Take several in the order of their ids, and before any `node_slots`."""
+        return self._volume_locks.setdefault(volume.id, asyncio.Lock())
+
+    @asynccontextmanager
+    async def node_slots(self, node_ids: Iterable[str]) -> AsyncIterator[None]:
+        """Count the block as one backup on each of the nodes."""
+        async with AsyncExitStack() as slots:
+            for node_id in sorted(node_ids):
+                await slots.enter_async_context(self._node_slots[node_id])
+            yield
+
+    @asynccontextmanager
+    async def unless_overtaken(
+        self, volumes: Collection[Volume], repository: Repository, hold_id: str
+    ) -> AsyncIterator[None]:
+        """Abort the block with InUse when a move, a restore or a removal needs a volume."""
+
+        def check() -> None:
+            for volume in volumes:
+                _require_unchanged(self._ctx.store.view, volume, repository, hold_id)
+
+        async def watch() -> None:
+            async for _ in self._ctx.store.watch(("volumes", "repositories")):
+                check()
+
+        check()
+        async with raising_first_error() as group:
+            watching = group.create_task(watch())
+            yield
+            watching.cancel()
 
     async def _back_up(
-        self, volume: Volume, repository: Repository, on_progress: OnProgress | None
+        self, volume: Volume, repository: Repository, options: BackupOptions
     ) -> BackupProgress:
         store = self._ctx.store
         node = source_node(volume, nodes_of(store.view, volume))
         async with self._node_slots[node.id], self._repository_locks[repository.id].shared():
-            _require_unchanged(store.view, volume, repository)
-            job = self._job(volume.id, repository.id, node, is_manual=on_progress is not None)
-            result = await self._transfer(node, job, on_progress)
+            _require_unchanged(store.view, volume, repository, options.hold_id)
+            job = self._job(volume.id, repository.id, node, options)
+            result = await self._transfer(node, job, options.on_progress)
         hostname, saved = node_display_name(node), result.snapshot
         snapshot = Snapshot(saved.id, saved.at_ms, job.tags, hostname)
         result.snapshot.CopyFrom(volume_snapshot(snapshot, repository.name))
         return result
 
-    def _job(self, volume_id: str, repository_id: str, node: Node, *, is_manual: bool) -> BackupJob:
+    def _job(
+        self, volume_id: str, repository_id: str, node: Node, options: BackupOptions
+    ) -> BackupJob:
         view = self._ctx.store.view
         volume, repository = view.volumes.get(volume_id), view.repositories.get(repository_id)
+        if options.capture_id:
+            volume = without_command(volume)
         namespaces = Namespaces(view)
         namespace = namespaces.of_object(volume)
-        tags = volume_tags(view.cluster.id, repository, namespace, volume, is_manual=is_manual)
+        tags = volume_tags(
+            view.cluster.id, repository, namespace, volume, is_manual=options.is_manual
+        )
         tags |= hostname_tags(Hostnames(view).of_volume(volume))
-        job = BackupJob(volume=volume, access=repository.access, tags=tags, now_ms=self._ctx.now_ms)
+        job = BackupJob(
+            volume=volume,
+            access=repository.access,
+            tags={**tags, **options.tags},
+            now_ms=options.captured_at_ms or self._ctx.now_ms,
+            capture_id=options.capture_id,
+        )
         if volume.spec.backup.HasField("command"):
             tasks = (
                 task
@@ -169,10 +226,10 @@ def nodes_of(view: View, volume: Volume) -> dict[str, Node]:
     return {node.id: node for node in map(view.nodes.find, volume.node_ids) if node is not None}
 
 
-def _require_unchanged(view: View, volume: Volume, repository: Repository) -> None:
+def _require_unchanged(view: View, volume: Volume, repository: Repository, hold_id: str) -> None:
     """Raise InUse if the data that a backup has set out to read may no longer be the volume's."""
     row = view.volumes.find(volume.id)
-    reason = "it was removed" if row is None else busy_reason(row)
+    reason = "it was removed" if row is None else busy_reason(row, hold_id)
     if row is not None and (row.node_ids, engine_name(row)) != (
         volume.node_ids,
         engine_name(volume),

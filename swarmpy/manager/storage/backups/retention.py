@@ -1,5 +1,7 @@
 """Removes the expired snapshots of one repository. Only the leader does this."""
 
+# ruff: noqa: PLC0415
+
 from __future__ import annotations
 
 from collections import defaultdict
@@ -13,7 +15,7 @@ from swarmpy.core.container.pushed_images import subject_of
 from swarmpy.core.model.clock_steps import is_in_future
 from swarmpy.core.storage.backups.repositories import is_scheduled_to
 from swarmpy.core.storage.backups.retention import expired_ids
-from swarmpy.core.storage.backups.snapshots import Snapshot, owner_tags, volume_snapshot
+from swarmpy.core.storage.backups.snapshots import FORMAT_TAG, Snapshot, owner_tags, volume_snapshot
 from swarmpy.core.storage.recovery.state_snapshots import expired_state_ids
 from swarmpy.errors import InUse, SwarmPyError
 from swarmpy.manager.context import ManagerContext
@@ -73,10 +75,16 @@ class Retention:
         row, started_at = view.repositories.get(self._id), ctx.clock.monotonic()
         if not _backup_ends_ms(view, row):
             return False
-        snapshots = await engine.snapshots(row.access, owner_tags(view.cluster.id, row))
+        listed = await engine.snapshots(row.access, {**FORMAT_TAG, "swarm": view.cluster.id})
         self._listing_s = ctx.clock.monotonic() - started_at
+        await self._release_pins(row, listed)
+        own_tags = owner_tags(view.cluster.id, row).items()
         # A snapshot from a clock that was ahead stays, and does not displace later ones.
-        snapshots = [one for one in snapshots if not is_in_future(one.at_ms, ctx.now_ms)]
+        snapshots = [
+            one
+            for one in listed
+            if own_tags <= one.tags.items() and not is_in_future(one.at_ms, ctx.now_ms)
+        ]
         if not _expired(ctx.store.view, row, snapshots):
             return False
         try:
@@ -98,6 +106,23 @@ class Retention:
             ) from None
         log.info("snapshots_removed", repository=row.name, count=len(expired), pruned=prune)
         return prune
+
+    async def _release_pins(self, row: Repository, listed: Sequence[Snapshot]) -> None:
+        """Let the next deployment delete the old revisions whose restore points are gone."""
+        from swarmpy.core.storage.restore_points.retention import unneeded_pins
+
+        ctx = self._ctx
+        unneeded = list(unneeded_pins(ctx.store.view.stacks, row.name, listed, ctx.now_ms))
+
+        def decide(tx: Transaction) -> None:
+            for stack, pin in unneeded:
+                current = tx.view.stacks.find(stack.id)
+                if current is not None and pin in current.revision_pins:
+                    with tx.stacks.edit(stack.id) as edited:
+                        edited.revision_pins.remove(pin)
+
+        if unneeded:
+            await ctx.write(decide)
 
     async def _record(self, outcome: RepositoryOutcome, *, has_pruned: bool) -> None:
         def decide(tx: Transaction) -> None:
@@ -136,6 +161,8 @@ def _volumes_with_retention(view: View, repository: Repository) -> Iterator[Volu
 
 def _expired(view: View, repository: Repository, snapshots: Sequence[Snapshot]) -> list[str]:
     """Return the ids to remove. Those of a volume that no longer exists or has no policy stay."""
+    from swarmpy.core.storage.restore_points.retention import kept_member_ids
+
     by_volume = defaultdict[str, list[Snapshot]](list)
     for snapshot in snapshots:
         by_volume[volume_snapshot(snapshot, "").volume_id].append(snapshot)
@@ -145,10 +172,15 @@ def _expired(view: View, repository: Repository, snapshots: Sequence[Snapshot]) 
         for snapshot_id in (volume.backup.snapshot_id, volume.restore.snapshot_id)
     }
     prefixes = tuple(needed - {""})
-    return expired_state_ids(snapshots, map(subject_of, view.pushed_images)) + [
-        snapshot_id
-        for volume in _volumes_with_retention(view, repository)
-        if volume.backup.finished_at_ms >= volume.backup.keep_lowered_at_ms
-        for snapshot_id in expired_ids(by_volume[volume.id], volume.spec.backup)
-        if not snapshot_id.startswith(prefixes)
-    ]
+    kept = {snapshot.id for snapshot in snapshots if snapshot.id.startswith(prefixes)}
+    expired: list[str] = []
+    for volume in _volumes_with_retention(view, repository):
+        own = by_volume[volume.id]
+        is_postponed = volume.backup.finished_at_ms < volume.backup.keep_lowered_at_ms
+        own_expired = [] if is_postponed else expired_ids(own, volume.spec.backup)
+        kept |= {snapshot.id for snapshot in own}.difference(own_expired)
+        expired += own_expired
+    policies = {stack.name: stack.backup.policy for stack in view.stacks}
+    kept |= kept_member_ids(snapshots, policies, kept)
+    states = expired_state_ids(snapshots, map(subject_of, view.pushed_images))
+    return states + [snapshot_id for snapshot_id in expired if snapshot_id not in kept]

@@ -163,6 +163,7 @@ def state_digest(view: View, repository: Repository) -> bytes:
         *((row.id, row.generation) for row in view.kubernetes_objects),
         *((row.id, int(bool(row.node_ids))) for row in view.volumes),
         *((row.id, 0) for row in (*view.stacks, *view.pushed_images)),
+        *((pin.revision_id, 0) for row in view.stacks for pin in row.revision_pins),
     ]
     digest.update(repr(sorted(marks)).encode())
     return digest.digest()

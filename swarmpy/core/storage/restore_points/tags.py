@@ -1,0 +1,101 @@
+"""The tags that join snapshots of volumes into a set. A complete set is a restore point.
+
+The tags are a stored format. They extend those of core/storage/backups/snapshots.py.
+
+    point-format=1          the version of this format
+    point=ID
+    point-stack=NAME
+    point-size=N            the number of members
+    point-at-ms=N           the time of the data; restic records only seconds
+    point-paused-ms=N
+    point-trigger=schedule  or `manual`, `upgrade` or `restore`
+    point-revision=N
+    point-revision-id=ID
+    point-key=TEXT          the member's name in the file, percent-encoded
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Sequence
+from contextlib import suppress
+from typing import Final
+from urllib.parse import quote, unquote
+
+from swarmpy.core.storage.backups.snapshots import (
+    FORMAT_TAG,
+    POINT_TRIGGER_TAG,
+    Snapshot,
+    volume_snapshot,
+)
+from swarmpy.pb.restore_points_pb2 import RestorePoint, RestorePointTrigger
+
+_FORMAT: Final = {**FORMAT_TAG, "point-format": "1"}
+_TRIGGER_PREFIX: Final = "RESTORE_POINT_TRIGGER_"
+
+
+def trigger_name(point: RestorePoint) -> str:
+    return RestorePointTrigger.Name(point.trigger).removeprefix(_TRIGGER_PREFIX).lower()
+
+
+def point_selector(stack: str) -> dict[str, str]:
+    """Return the tags of the sets of all stacks that have had this name."""
+    return {**_FORMAT, "point-stack": quote(stack)}
+
+
+def member_tags(point: RestorePoint, key: str) -> dict[str, str]:
+    """Return the tags that a member has in addition to those of its volume."""
+    return {
+        **point_selector(point.stack),
+        "point": point.id,
+        "point-size": str(len(point.members)),
+        "point-at-ms": str(point.at_ms),
+        "point-paused-ms": str(round(point.paused_s * 1000)),
+        POINT_TRIGGER_TAG: trigger_name(point),
+        "point-revision": str(point.revision),
+        "point-revision-id": point.revision_id,
+        "point-key": quote(key, safe=":/"),
+    }
+
+
+def restore_points(snapshots: Iterable[Snapshot], repository: str) -> list[RestorePoint]:
+    """Return the complete sets among the snapshots of the named repository, oldest first."""
+    return [point for point, is_complete in snapshot_sets(snapshots, repository) if is_complete]
+
+
+def snapshot_sets(
+    snapshots: Iterable[Snapshot], repository: str
+) -> list[tuple[RestorePoint, bool]]:
+    """Return each set with the members that exist, and whether it is complete. Oldest first."""
+    by_id = defaultdict[str, list[Snapshot]](list)
+    for snapshot in snapshots:
+        if _FORMAT.items() <= snapshot.tags.items():
+            by_id[snapshot.tags.get("point", "")].append(snapshot)
+    found = []
+    for members in by_id.values():
+        with suppress(KeyError, ValueError):  # `restic tag` can change the tags
+            point = _parse(members, repository)
+            found.append((point, len(point.members) == int(members[0].tags["point-size"])))
+    return sorted(found, key=lambda item: (item[0].at_ms, item[0].id))
+
+
+def _parse(members: Sequence[Snapshot], repository: str) -> RestorePoint:
+    tags = members[0].tags
+    point = RestorePoint(
+        id=tags["point"],
+        stack=unquote(tags["point-stack"]),
+        at_ms=int(tags["point-at-ms"]),
+        repository=repository,
+        revision=int(tags["point-revision"]),
+        revision_id=tags["point-revision-id"],
+        trigger=RestorePointTrigger.Value(_TRIGGER_PREFIX + tags[POINT_TRIGGER_TAG].upper()),
+        paused_s=int(tags["point-paused-ms"]) / 1000,
+    )
+    by_key = {unquote(snapshot.tags["point-key"]): snapshot for snapshot in members}
+    for key, snapshot in sorted(by_key.items()):
+        point.members.add(
+            volume=snapshot.tags["volume"].replace("%2C", ","),
+            key=key,
+            snapshot=volume_snapshot(snapshot, repository),
+        )
+    return point

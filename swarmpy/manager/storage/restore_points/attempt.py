@@ -1,0 +1,183 @@
+"""Makes one restore point: captures the members, pins the revision, and uploads the copies."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Mapping
+from contextlib import AsyncExitStack
+
+from swarmpy.core.cluster.capabilities import RESTORE_POINTS, require_capability
+from swarmpy.core.storage.backups.repositories import find_repository
+from swarmpy.core.storage.backups.source import source_node, without_command
+from swarmpy.core.storage.backups.transfers import pause_limit_s
+from swarmpy.core.storage.restore_points.decisions import revision_that_ran
+from swarmpy.core.storage.restore_points.tags import member_tags
+from swarmpy.errors import InUse, SwarmPyError, WrongState
+from swarmpy.manager.brokers.transfer import TransferBroker
+from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.history.stack_revisions import revisions_of
+from swarmpy.manager.storage.backups.attempt import BackupAttempts, BackupOptions, nodes_of
+from swarmpy.manager.storage.restore_points.capture import Capture
+from swarmpy.manager.storage.restore_points.members import stack_data
+from swarmpy.pb.objects_pb2 import Stack
+from swarmpy.pb.restore_points_pb2 import (
+    RESTORE_POINT_TRIGGER_SCHEDULE,
+    RestorePoint,
+    RestorePointMember,
+    RestorePointTrigger,
+)
+from swarmpy.pb.volume_archive_pb2 import CaptureJob
+from swarmpy.store.transaction import Transaction
+from swarmpy.task_group import raising_first_error
+
+
+class SetAttempt:
+    def __init__(
+        self,
+        ctx: ManagerContext,
+        attempts: BackupAttempts,
+        stack: Stack,
+        trigger: RestorePointTrigger.ValueType,
+        hold_id: str,
+    ) -> None:
+        """Raises NotFound without a repository, and WrongState if the set would be empty."""
+        view = ctx.store.view
+        self._ctx = ctx
+        self._attempts = attempts
+        self._stack = stack
+        self._hold_id = hold_id
+        self._repository = find_repository(view.repositories, stack.backup.policy.repository)
+        data = stack_data(view, stack, hold_id)
+        if not data.members:
+            reasons = "".join(f"; {key}: {reason}" for key, reason in data.outside.items())
+            raise WrongState(
+                f"stack {stack.name} has no data for a restore point{reasons}",
+                remedy="a restore point has the data under the file's top-level x-swarmpy.backup",
+            )
+        self._members = data.members
+        self._is_captured = False
+        self._point = RestorePoint(
+            id=ctx.ids.new_id(), stack=stack.name, repository=self._repository.name, trigger=trigger
+        )
+        for key, volume in data.members.items():
+            self._point.members.add(key=key, volume=volume.spec.name)
+
+    async def run(
+        self,
+        transfers: TransferBroker,
+        pause_locks: Mapping[str, asyncio.Lock],
+        on_captured: Callable[[RestorePoint], None] | None,
+    ) -> RestorePoint:
+        """Return the point. If one upload fails, the others finish before its error is raised."""
+        capture = Capture(self._ctx, pause_locks)
+        volumes = self._members.values()
+        async with AsyncExitStack() as resources:
+            async with self._attempts.unless_overtaken(volumes, self._repository, self._hold_id):
+                locks = await self._lock_members(resources)
+                jobs = self._jobs()
+                async with self._attempts.node_slots(jobs):
+                    await capture.start(transfers, jobs, resources)
+                    await capture.run()
+            self._describe(capture)
+            await self._ctx.write(self._pin_revision)
+            self._is_captured = True
+            if on_captured is not None:
+                on_captured(self._point)
+            async with raising_first_error() as group:
+                uploads = [
+                    group.create_task(self._upload(member, locks[member.key]))
+                    for member in self._point.members
+                ]
+        for upload in uploads:
+            if error := upload.result():
+                raise error
+        return self._point
+
+    async def save_separately(self) -> list[str]:
+        """After a failure, back up each member alone. Return the keys of those that are saved."""
+        saved = [member.key for member in self._point.members if member.HasField("snapshot")]
+        if self._is_captured:
+            return saved  # each member has had its attempt
+        for key, volume in self._members.items():
+            try:
+                await self._attempts.run(volume, self._repository, BackupOptions(is_manual=True))
+            except SwarmPyError:
+                continue  # the volume's status and events have the reason
+            saved.append(key)
+        return saved
+
+    async def _lock_members(self, resources: AsyncExitStack) -> dict[str, AsyncExitStack]:
+        """Return each member's lock by key, so that it can be released after its own upload."""
+        locks = {}
+        for key, volume in sorted(self._members.items(), key=lambda item: item[1].id):
+            locks[key] = await resources.enter_async_context(AsyncExitStack())
+            await locks[key].enter_async_context(self._attempts.volume_lock(volume))
+        return locks
+
+    def _jobs(self) -> dict[str, CaptureJob]:
+        """Return the job of each node. Raises WrongState if one cannot take part."""
+        view = self._ctx.store.view
+        jobs: dict[str, CaptureJob] = {}
+        for member in self._members.values():
+            volume = view.volumes.get(member.id)
+            node = source_node(volume, nodes_of(view, volume))
+            require_capability([node], RESTORE_POINTS)
+            if node.id not in jobs:
+                jobs[node.id] = CaptureJob(
+                    id=self._point.id,
+                    access=self._repository.access,
+                    set_size=len(self._members),
+                    pause_limit_s=pause_limit_s(self._stack.backup.policy),
+                )
+            jobs[node.id].volumes.append(without_command(volume))
+        return jobs
+
+    def _describe(self, capture: Capture) -> None:
+        """Complete the point from the stack's state. Raises InUse if it has got further data."""
+        view = self._ctx.store.view
+        stack = view.stacks.get(self._stack.id)
+        captured_ids = {volume.id for volume in self._members.values()}
+        for key, volume in stack_data(view, stack).members.items():
+            if volume.id not in captured_ids:
+                raise InUse(f"{key} was added during the backup", remedy="repeat the command")
+        services = view.services.by("stack_id", stack.id)
+        revision = revision_that_ran(
+            revisions_of(view, stack.id),
+            {service.spec.name: service.spec_version for service in services},
+            (task for service in services for task in view.tasks.by("service_id", service.id)),
+        )
+        self._point.at_ms = capture.at_ms
+        self._point.paused_s = capture.paused_s
+        self._point.revision = revision.number
+        self._point.revision_id = revision.id
+
+    def _pin_revision(self, tx: Transaction) -> None:
+        point = self._point
+        with tx.stacks.edit(self._stack.id) as stack:
+            for pin in stack.revision_pins:
+                if (pin.revision_id, pin.repository) == (point.revision_id, point.repository):
+                    pin.at_ms = point.at_ms
+                    return
+            stack.revision_pins.add(
+                revision_id=point.revision_id, repository=point.repository, at_ms=point.at_ms
+            )
+
+    async def _upload(
+        self, member: RestorePointMember, lock: AsyncExitStack
+    ) -> SwarmPyError | None:
+        point = self._point
+        options = BackupOptions(
+            is_manual=point.trigger != RESTORE_POINT_TRIGGER_SCHEDULE,
+            hold_id=self._hold_id,
+            capture_id=point.id,
+            captured_at_ms=point.at_ms,
+            tags=member_tags(point, member.key),
+        )
+        try:
+            async with lock:
+                volume = self._members[member.key]
+                result = await self._attempts.run_locked(volume, self._repository, options)
+        except SwarmPyError as error:
+            return error
+        member.snapshot.CopyFrom(result.snapshot)
+        return None
