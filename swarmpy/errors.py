@@ -59,7 +59,10 @@ class InvalidInput(SwarmPyError):
 
 
 class InvalidManifest(InvalidInput):
-    """`message` has one line per validation error, each starting with `file:line:col path:`."""
+    """`message` has one line per validation error, each starting with `file:line:col path:`.
+
+    Warnings that may explain the errors follow them, each with the prefix `warning: `.
+    """
 
 
 class CannotBePlaced(SwarmPyError):

@@ -152,5 +152,5 @@ class Problems:
         if len(self._errors) > ERRORS_SHOWN:
             at_least = "at least " if len(self._errors) >= ERRORS_MAX else ""
             lines.append(f"... and {at_least}{len(self._errors) - ERRORS_SHOWN} more")
-        lines += self.unset_variables[:ERRORS_SHOWN]
+        lines += (f"warning: {line}" for line in self.unset_variables[:ERRORS_SHOWN])
         raise InvalidManifest("\n".join(lines), remedy=REMEDY)

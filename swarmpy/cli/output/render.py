@@ -23,6 +23,7 @@ R = TypeVar("R")
 M = TypeVar("M", bound=Message)
 
 GAP = "  "
+WARNING_PREFIX = "warning: "
 CLEAR_LINE = "\r\x1b[K"
 
 
@@ -71,7 +72,7 @@ def note(text: str) -> None:
 
 def warn(text: str) -> None:
     """Print a warning on stderr."""
-    prefix = styled("warning: ", sys.stderr, fg="yellow")
+    prefix = styled(WARNING_PREFIX, sys.stderr, fg="yellow")
     write(f"{escape_controls(text)}\n", sys.stderr, prefix=prefix)
 
 
@@ -79,7 +80,10 @@ def fail(message: str, remedy: str) -> None:
     """Print an error message and its hint on stderr."""
     prefix = styled("error: ", sys.stderr, fg="red", bold=True)
     for line in escaped_lines(message):
-        write(f"{line}\n", sys.stderr, prefix=prefix)
+        if line.startswith(WARNING_PREFIX):  # see InvalidManifest
+            warn(line.removeprefix(WARNING_PREFIX))
+        else:
+            write(f"{line}\n", sys.stderr, prefix=prefix)
     if remedy:
         prefix = styled("hint: ", sys.stderr, fg="cyan")
         write("\n".join(escaped_lines(remedy)) + "\n", sys.stderr, prefix=prefix)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 
 from rich.console import Console
@@ -39,6 +39,15 @@ COLOURS = {
 
 UNTRUNCATED_COLUMNS = frozenset({"MESSAGE"})
 """Headers of last columns that must never be truncated."""
+NAME_COLUMNS = frozenset({"NAME", "HOSTNAME", "NODE", "SERVICE", "TASK", "VOLUME", "OBJECT"})
+"""Headers of the columns that users copy into commands. Like ids, these are truncated last."""
+MINOR_COLUMNS = (
+    "ENGINE", "GOSSIP", "DRIVER", "AGE", "ZONE", "PLATFORM", "ID", "MODE", "SCOPE", "VERSION",
+    "SINCE", "ADDRESS", "IMAGE",
+)  # fmt: skip
+"""The columns that a narrow table omits to make room for names, in this order."""
+READABLE_WIDTH = 28
+"""Any other column is truncated to this width before one is omitted."""
 
 
 def console() -> Console:
@@ -46,14 +55,31 @@ def console() -> Console:
     return Console(file=sys.stdout, highlight=False, markup=False, emoji=False)
 
 
-def _table(rows: Iterable[Sequence[str]], headers: Sequence[str]) -> Table:
-    """Return a borderless table. On a narrow terminal, its widest columns are truncated."""
+def _table(rows: Sequence[Sequence[str]], headers: Sequence[str], width: int) -> Table:
+    """Return a borderless table that fits in `width` by omitting and then truncating columns."""
     result = Table(box=None, pad_edge=False, padding=(0, len(GAP), 0, 0), header_style="bold")
-    for header in headers:
-        result.add_column(_cell(header), no_wrap=header == "ID")
+    shown = _shown_columns(rows, headers, width)
+    for header in shown:
+        result.add_column(_cell(header), no_wrap=header == "ID" or header in NAME_COLUMNS)
+    indexes = [headers.index(header) for header in shown]
     for row in rows:
-        result.add_row(*map(_cell, row))
+        result.add_row(*(_cell(row[index]) for index in indexes))
     return result
+
+
+def _shown_columns(rows: Sequence[Sequence[str]], headers: Sequence[str], width: int) -> list[str]:
+    """Return the headers without the minor ones for which the names leave no room."""
+    if NAME_COLUMNS.isdisjoint(headers):
+        return list(headers)
+    _, widths = align_rows([headers, *rows])
+    needed = {
+        header: own if header in NAME_COLUMNS else min(own, READABLE_WIDTH)
+        for header, own in zip(headers, widths, strict=True)
+    }
+    for header in MINOR_COLUMNS:
+        if sum(needed.values()) + len(GAP) * (len(needed) - 1) > width:
+            needed.pop(header, None)
+    return list(needed)
 
 
 def _cell(text: str) -> Text:
@@ -65,9 +91,9 @@ def print_table(rows: Sequence[Sequence[str]], headers: Sequence[str]) -> None:
     out = console()
     widths = align_rows([headers, *rows], gap=GAP)[1]
     if headers[-1] not in UNTRUNCATED_COLUMNS or sum(widths) + len(GAP) * len(widths) <= out.width:
-        out.print(_table(rows, headers))
+        out.print(_table(rows, headers, out.width))
         return
-    narrow = _table([row[:-1] for row in rows], headers[:-1])
+    narrow = _table([row[:-1] for row in rows], headers[:-1], out.width)
     head, *lines = out.render_lines(narrow, pad=False)
     out.print(Segments([*head, Segment.line()]), end="")
     for line, row in zip(lines, rows, strict=True):
@@ -83,7 +109,7 @@ def live_table(headers: Sequence[str]) -> Iterator[Callable[[Sequence[Sequence[s
 
         def update(rows: Sequence[Sequence[str]], footer: str) -> None:
             grid = Table.grid()
-            grid.add_row(_table(rows, headers))
+            grid.add_row(_table(rows, headers, live.console.width))
             grid.add_row(Text(escape_text(footer), "dim"))
             live.update(grid, refresh=True)
 
