@@ -238,8 +238,7 @@ def test_traefiks_labels_are_read_as_routes(load: Load) -> None:
             priority=len("Host(`shop.example`) && PathPrefix(`/cart`)"),
         )
     ]
-    (warning,) = loaded.warnings
-    assert "traefik.docker.network has no effect" in warning
+    assert not loaded.warnings
 
 
 def routers(**labels: str) -> str:

@@ -176,3 +176,20 @@ def test_version_1_restriction_is_reported_by_its_own_name(load: Load, option: s
     loaded = load(compose("frontend.rule=Host:a.example", f"frontend.{option}=true"))
     assert not loaded.spec.routes
     assert f"traefik.frontend.{option} prevents deploying" in loaded.warnings[0]
+
+
+@pytest.mark.parametrize(
+    ("label", "codes"),
+    [
+        ("docker.network=front", []),
+        ("swarm.network=front", []),
+        ("http.routers.r.tls.domains[0].main=a", ["TraefikLabel"]),
+        (USE, ["TraefikRouterOmitted"]),
+        ("enable=maybe", ["TraefikRouterOmitted"]),
+        ("tcp.routers.t.rule=HostSNI(`*`)", ["TraefikRouterOmitted"]),
+    ],
+)
+def test_only_a_label_that_prevents_a_route_has_that_code(
+    load: Load, label: str, codes: list[str]
+) -> None:
+    assert [finding.code for finding in load(compose(RULE, label)).findings] == codes

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 
 from swarmpy.core.findings.catalogue.manifest import TRAEFIK_LABEL
+from swarmpy.core.findings.finding import Kind
 from swarmpy.manifest.reader import Reader
 from swarmpy.manifest.traefik.version_1 import translate_v1
 from swarmpy.manifest.tree import MappingNode, Scalar, SequenceNode, SourcePosition
@@ -85,10 +86,10 @@ class Labels:
         """Mark a label and all labels under it as read, when one warning covers them."""
         self._read.update([group, *self.unread(f"{group}.")])
 
-    def ignore(self, name: str, reason: str) -> None:
+    def ignore(self, name: str, reason: str, kind: Kind = TRAEFIK_LABEL) -> None:
         """Warn that a label, or a group of labels, has no effect."""
         self.skip(name)
-        self.warn(name, f"has no effect: {reason}")
+        self.warn(name, f"has no effect: {reason}", kind)
 
     def original(self, name: str) -> str:
         """Return a label's name as written in the file. For a group, return its first label."""
@@ -96,14 +97,14 @@ class Labels:
             name = next((label for _, label in self.below(f"{name}.")), name)
         return self._originals.get(name, name)
 
-    def warn(self, name: str, message: str) -> None:
+    def warn(self, name: str, message: str, kind: Kind = TRAEFIK_LABEL) -> None:
         """Report a warning once, at the position of the label."""
         name = self.original(name)
         text = "".join(c if c.isprintable() else repr(c)[1:-1] for c in f"{name} {message}")
         if text not in self._warnings:
             self._warnings.add(text)
             place, path = self.positions.get(name, (self.service.place, self.service.path))
-            self.service.problems.warn(place, path, text, TRAEFIK_LABEL)
+            self.service.problems.warn(place, path, text, kind)
 
 
 def read_labels(service: Reader) -> Labels:

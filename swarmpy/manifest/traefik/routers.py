@@ -17,6 +17,7 @@ from itertools import product
 from typing import TypeAlias
 
 from swarmpy.core.container.template import STACK_LABEL
+from swarmpy.core.findings.catalogue.manifest import TRAEFIK_ROUTER_OMITTED
 from swarmpy.core.routes.filter import restrictions
 from swarmpy.core.validation.errors import ErrorList
 from swarmpy.core.validation.route import MATCHES_MAX, PRIORITY_MAX, check_route
@@ -41,6 +42,8 @@ SCHEMES = {"web": "http", "http": "http", "websecure": "https", "https": "https"
 LABEL_PROVIDERS = {"", "docker", "swarm"}
 IGNORED_ROUTER_OPTIONS = ("tls.domains", "observability.", "rulesyntax")
 """Any other unknown router option could be a restriction, such as a misspelled `middlewares`."""
+NETWORK_LABELS = ("traefik.docker.network", "traefik.swarm.network")
+"""These need no warning, because a route reaches a service on any of its networks."""
 IGNORED_PREFIXES = {
     "traefik.docker.": "routes reach a service on every network",
     "traefik.swarm.": "routes reach a service on every network",
@@ -94,7 +97,9 @@ class _Router:
     def leave_out(self, label: str, reason: str) -> None:
         self.is_deployed = False
         self.owner.labels.skip(self.group)
-        self.owner.labels.warn(label, f"prevents deploying router {self.name!r}: {reason}")
+        self.owner.labels.warn(
+            label, f"prevents deploying router {self.name!r}: {reason}", TRAEFIK_ROUTER_OMITTED
+        )
 
 
 class TraefikTranslator:
@@ -140,7 +145,9 @@ class TraefikTranslator:
             if ENABLE in labels.values and not (
                 has_streams or labels.named(ROUTERS) or labels.named(MIDDLEWARES)
             ):
-                labels.ignore(ENABLE, "no label defines a router; add a rule")
+                labels.ignore(
+                    ENABLE, "no label defines a router; add a rule", TRAEFIK_ROUTER_OMITTED
+                )
             for name in labels.named(MIDDLEWARES):
                 if name not in self._used:
                     message = "is not used in this file; other stacks can refer to it"
@@ -149,7 +156,7 @@ class TraefikTranslator:
             for label in labels.unread():
                 if label.startswith(MIDDLEWARES):
                     labels.ignore(label, "no deployed router uses this definition")
-                else:
+                elif label not in NETWORK_LABELS:
                     prefix = next(filter(label.startswith, IGNORED_PREFIXES))
                     labels.ignore(label, IGNORED_PREFIXES[prefix])
 
@@ -313,7 +320,11 @@ def _is_enabled(labels: Labels) -> bool:
     try:
         return labels.flag(ENABLE, default=True)
     except UnusableLabel as error:
-        labels.warn(ENABLE, f"prevents deploying the service's routers: {_describe(error)}")
+        labels.warn(
+            ENABLE,
+            f"prevents deploying the service's routers: {_describe(error)}",
+            TRAEFIK_ROUTER_OMITTED,
+        )
         return False
 
 
@@ -491,7 +502,7 @@ def _prevent_fallthrough(omitted: _Router, routers: Sequence[_Router]) -> None:
             other.leave_out(f"{other.group}.rule", reason)
     omitted.is_deployed = True
     message = "gets status 503, so that no other route serves these requests without restrictions"
-    omitted.owner.labels.warn(f"{omitted.group}.rule", message)
+    omitted.owner.labels.warn(f"{omitted.group}.rule", message, TRAEFIK_ROUTER_OMITTED)
 
 
 def _may_overlap(first: Iterable[HttpMatch], second: Iterable[HttpMatch]) -> bool:
@@ -525,6 +536,7 @@ def _report_stream_routers(service: LabelledService) -> bool:
                 routers + name,
                 f"{protocol.upper()} router {name!r} is not deployed; publish the port with "
                 f'ports: ["{port}:{port}/{protocol}"], without SNI rules, TLS or middlewares',
+                TRAEFIK_ROUTER_OMITTED,
             )
         if labels.named(routers):
             labels.skip(f"traefik.{protocol}")

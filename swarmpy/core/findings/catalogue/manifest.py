@@ -24,7 +24,11 @@ POSSIBLE_TYPO = _warning("PossibleTypo", meaning="A name or value is valid, but 
 DEFINED_TWICE = _warning("DefinedTwice", meaning="Two definitions have the same name.")
 PORT_IGNORED = _warning("PortIgnored", meaning="A port of the file cannot be published.")
 MOUNT_NOT_SHARED = _warning("MountNotShared", meaning="A container lacks another one's volume.")
-TRAEFIK_LABEL = _warning("TraefikLabel", meaning="A Traefik label or its router is not applied.")
+TRAEFIK_LABEL = _warning("TraefikLabel", meaning="A Traefik label is ignored or adjusted.")
+TRAEFIK_ROUTER_OMITTED = _warning(
+    "TraefikRouterOmitted",
+    meaning="A Traefik label prevents a route, so its requests are not served.",
+)
 OPEN_IDENTITY_HEADER = _warning(
     "OpenIdentityHeader", meaning="Clients can send a header that authentication sets elsewhere."
 )
