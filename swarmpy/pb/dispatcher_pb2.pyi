@@ -1158,9 +1158,12 @@ class ServiceNetwork(_message.Message):
     NETWORK_ID_FIELD_NUMBER: _builtins.int
     VIRTUAL_ADDRESS_FIELD_NUMBER: _builtins.int
     ALIASES_FIELD_NUMBER: _builtins.int
+    NAME_FIELD_NUMBER: _builtins.int
     network_id: _builtins.str
     virtual_address: _builtins.str
     """VIP, forwarded port for port to ready tasks; empty: DNS returns the tasks"""
+    name: _builtins.str
+    """the network's, in lowercase; a client can append it to a name"""
     @_builtins.property
     def aliases(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """additional DNS names on this network"""
@@ -1171,10 +1174,11 @@ class ServiceNetwork(_message.Message):
         network_id: _builtins.str = ...,
         virtual_address: _builtins.str = ...,
         aliases: _abc.Iterable[_builtins.str] | None = ...,
+        name: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["aliases", b"aliases", "network_id", b"network_id", "virtual_address", b"virtual_address"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["aliases", b"aliases", "name", b"name", "network_id", b"network_id", "virtual_address", b"virtual_address"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -134,9 +134,6 @@ EXAMPLES = {
         [],
         ["command: [ping, shop-db-1]", "command: [ping, other-db-2] | scale: 2"],
     ),
-    "`SERVICE.NETWORK` as a host name": Example(
-        ["environment: {URL: 'http://db.shop_default:80/'}"], [], ["environment: {URL: db.shop}"]
-    ),
     "Several replicas": Example([], [" | scale: 2", " | deploy: {replicas: 2}"], ["scale: 1"]),
     "The first address of a subnet": Example(
         ["extra_hosts: ['node:10.9.0.1']"],

@@ -25,6 +25,7 @@ from swarmpy.core.dns.query import (
     is_reverse,
     parse_reverse_name,
     resolve_name,
+    without_network,
 )
 from swarmpy.core.dns.records import (
     NXDOMAIN,
@@ -90,7 +91,7 @@ def reachable_services(
 def _network(network: ServiceNetwork, *, with_virtual: bool) -> ServiceNetwork:
     if with_virtual:
         return network
-    return ServiceNetwork(network_id=network.network_id, aliases=network.aliases)
+    return ServiceNetwork(network_id=network.network_id, name=network.name, aliases=network.aliases)
 
 
 def _reachable(
@@ -145,9 +146,22 @@ def answer(zone: Zone, scope: ClientScope, name: str, record_type: str) -> Answe
             zone, resolved, scope, record_type
         )
     found = found or _built_in_answer(zone, scope, name, record_type)
+    found = found or _answer_on_network(zone, scope, name, record_type)
     if found is None and _is_cluster_name(zone, name):
         return NXDOMAIN
     return found
+
+
+def _answer_on_network(
+    zone: Zone, scope: ClientScope, name: str, record_type: str
+) -> Answer | None:
+    """Answer for NAME.NETWORK, with addresses on that network. Other records may be public."""
+    if record_type not in {"A", "AAAA"}:
+        return None
+    for short_name, on_network in without_network(zone, name, scope):
+        if resolved := resolve_name(zone, short_name, on_network):
+            return _address_answer(zone, resolved, on_network, record_type)
+    return None
 
 
 def _built_in_answer(zone: Zone, scope: ClientScope, name: str, record_type: str) -> Answer | None:

@@ -5,6 +5,7 @@
     tasks.web  (or any form above)            its ready tasks
     db-0  db-0.db  10-128-0-7.web             a single task
     HOSTNAME                                  the tasks in the client's stack that have it
+    web.NETWORK  (or any form above)          the same, on one of the client's networks
     web.STACK.svc.DOMAIN  db-0.db.STACK.svc.DOMAIN  10-128-0-7.STACK.pod.DOMAIN
 
 A stack corresponds to a Kubernetes namespace. Service and stack names may contain dots, so every
@@ -18,7 +19,7 @@ from __future__ import annotations
 
 import ipaddress
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from swarmpy.core.dns.records import ClientScope
 from swarmpy.core.dns.zone import (
@@ -93,6 +94,14 @@ def resolve_name(zone: Zone, name: str, scope: ClientScope) -> ResolvedName | No
         or _task_of_service(zone, name, scope)
         or _of_services(_by_compose_name(zone, name, scope))
     )
+
+
+def without_network(zone: Zone, name: str, scope: ClientScope) -> Iterator[tuple[str, ClientScope]]:
+    """If a name ends with a network of the client, yield the rest and a scope of that network."""
+    for short, network in _splits(name):
+        network_id = zone.network_ids.get(network, "")
+        if network_id in scope.networks:
+            yield short, replace(scope, networks=(network_id,))
 
 
 def for_client(resolved: ResolvedName, scope: ClientScope) -> ResolvedName:

@@ -197,6 +197,12 @@ class Zone:
         samples |= _merge(entry.sample_addresses for entry in self._entries)
         return {key: ipaddress.ip_interface(cidr).network for key, cidr in samples.items()}
 
+    @cached_property
+    def network_ids(self) -> dict[str, str]:
+        """Network name -> id."""
+        networks = (network for service in self.services for network in service.networks)
+        return {network.name: network.network_id for network in networks if network.name}
+
     def services_on(self, network_id: str) -> list[ServiceEndpoints]:
         """Return the services attached to a network."""
         return [s for s in self.services if any(n.network_id == network_id for n in s.networks)]

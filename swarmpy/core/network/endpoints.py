@@ -219,6 +219,7 @@ def _networks(
             seen.add(network.id)
             yield ServiceNetwork(
                 network_id=network.id,
+                name=network.spec.name.lower(),
                 virtual_address=virtual.get(network.id, ""),
                 aliases=filter(None, (*attachment.aliases, container_name)),
             )

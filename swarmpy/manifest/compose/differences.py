@@ -176,10 +176,6 @@ class Project:
         return {first: gateway for first, gateway in firsts.items() if first not in assigned}
 
     @cached_property
-    def network_names(self) -> set[str]:
-        return set(self.declarations.networks.values())
-
-    @cached_property
     def node_local_servers(self) -> list[Service]:
         """The services that listen only on their own node."""
         return [
@@ -302,9 +298,6 @@ def _generated_names(service: Service, project: Project) -> Iterator[Finding]:
             yield service.finding(
                 key, codes.REPLICA_NAME, name=word, stack=project.stack, other=name
             )
-        name, _, network = word.rpartition(".")
-        if name in project.services and "_" in network and network in project.network_names:
-            yield service.finding(key, codes.NAME_WITH_NETWORK, name=word)
 
 
 def _virtual_ip(service: Service, project: Project) -> Iterator[Finding]:

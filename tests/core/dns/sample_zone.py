@@ -37,6 +37,7 @@ def service(
         networks=[
             ServiceNetwork(
                 network_id=key,
+                name=f"net_{key}",
                 virtual_address=f"{NETS[key]}{vip}" if vip else "",
                 aliases=aliases,
             )

@@ -4,7 +4,7 @@ from importlib import import_module
 
 from swarmpy.core.findings.finding import KINDS, Kind
 
-RETIRED_CODES = frozenset({"RabbitmqHostname"})
+RETIRED_CODES = frozenset({"NameWithNetwork", "RabbitmqHostname"})
 """Released warnings that no longer occur. Files may still silence them."""
 
 

@@ -58,9 +58,6 @@ REPLICA_NAME = warning(
     "{objects}: '{name}' does not name a single replica",
     "set hostname: {stack}-{other}-{{{{.Task.Slot}}}} on {other}",
 )
-NAME_WITH_NETWORK = warning(
-    "NameWithNetwork", "{objects}: '{name}' does not resolve", "use the service's name alone"
-)
 VIRTUAL_IP = _detail(
     "VirtualIp",
     "{objects}: the name {name} resolves to one virtual IP instead of every replica",

@@ -25,7 +25,9 @@ networks: {back: {}}
 - {in: client, run: "get My_App.v2 | cut -d' ' -f1", prints: app}
 - {in: client, run: "get names-store-1 | cut -d' ' -f1", prints: store}
 - {in: client, run: "get $SECOND | cut -d' ' -f1", prints: many, swarm: "", warning: does not name a single replica}
-- {in: client, run: "get $QUALIFIED | cut -d' ' -f1", prints: store, swarm: "", warning: does not resolve}
+- {in: client, run: "get $QUALIFIED | cut -d' ' -f1", prints: store}
+- {in: client, run: "get store.names_back || echo no", prints: "no"}
+- {in: private, run: "get hidden.names_back | cut -d' ' -f1", prints: store}
 - {in: client, run: "ping -c1 -W2 store >/dev/null && echo answers", prints: answers}
 - {in: client, run: "for n in private hidden; do get $n || echo no; done", prints: no no}
 - {in: private, run: "get hidden | cut -d' ' -f1", prints: store}
