@@ -24,31 +24,41 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x16swarmpy/pb/binds.proto\x12\nswarmpy.v1\"f\n\rFileTreeEntry\x12\x0c\n\x04path\x18\x01 \x01(\t\x12\x11\n\tdirectory\x18\x02 \x01(\x08\x12\x0c\n\x04mode\x18\x03 \x01(\r\x12\x0b\n\x03uid\x18\x04 \x01(\r\x12\x0b\n\x03gid\x18\x05 \x01(\r\x12\x0c\n\x04\x64\x61ta\x18\x06 \x01(\x0c\"6\n\x08\x46ileTree\x12*\n\x07\x65ntries\x18\x01 \x03(\x0b\x32\x19.swarmpy.v1.FileTreeEntry\"\x9e\x01\n\nBindSource\x12\x0c\n\x04path\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0e\n\x06\x63reate\x18\x03 \x01(\x08\x12%\n\x07\x63ontent\x18\x04 \x01(\x0b\x32\x14.swarmpy.v1.FileTree\x12\r\n\x05\x65rror\x18\x05 \x01(\t\x12\x14\n\x0c\x63ompose_file\x18\x06 \x01(\t\x12\x18\n\x0frepository_path\x18\xcc\x08 \x01(\t\"P\n\rBindDirectory\x12\r\n\x05stack\x18\x01 \x01(\t\x12\x0c\n\x04path\x18\x02 \x01(\t\x12\x0c\n\x04name\x18\x03 \x01(\t\x12\x14\n\x0clocal_digest\x18\x04 \x01(\t\">\n\x07NewPath\x12\x0c\n\x04path\x18\x01 \x01(\t\x12%\n\x07\x63ontent\x18\x02 \x01(\x0b\x32\x14.swarmpy.v1.FileTree\"\x8b\x02\n\x08\x44\x65livery\x12\x0c\n\x04path\x18\x01 \x01(\t\x12.\n\x05\x66iles\x18\x02 \x03(\x0b\x32\x1f.swarmpy.v1.Delivery.FilesEntry\x12%\n\x07\x63ontent\x18\x03 \x01(\x0b\x32\x14.swarmpy.v1.FileTree\x12\x19\n\x11restores_original\x18\x04 \x01(\x08\x12\x10\n\x08\x65xcluded\x18\x05 \x03(\t\x12\x11\n\thas_cache\x18\x06 \x01(\x08\x12\x14\n\x0cseed_digests\x18\x07 \x03(\t\x12\x16\n\rrequires_seed\x18\x89\x0b \x01(\x08\x1a,\n\nFilesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"l\n\x0e\x44\x65liveryReport\x12\x12\n\nhas_record\x18\x01 \x01(\x08\x12\x0f\n\x07is_data\x18\x02 \x01(\x08\x12\x13\n\x0bhas_changes\x18\x03 \x01(\x08\x12\x0f\n\x07\x62locked\x18\x04 \x03(\t\x12\x0f\n\x07written\x18\x05 \x03(\t*i\n\tPathState\x12\x16\n\x12PATH_STATE_UNKNOWN\x10\x00\x12\x16\n\x12PATH_STATE_MISSING\x10\x01\x12\x14\n\x10PATH_STATE_EMPTY\x10\x02\x12\x16\n\x12PATH_STATE_PRESENT\x10\x03\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x16swarmpy/pb/binds.proto\x12\nswarmpy.v1\"f\n\rFileTreeEntry\x12\x0c\n\x04path\x18\x01 \x01(\t\x12\x11\n\tdirectory\x18\x02 \x01(\x08\x12\x0c\n\x04mode\x18\x03 \x01(\r\x12\x0b\n\x03uid\x18\x04 \x01(\r\x12\x0b\n\x03gid\x18\x05 \x01(\r\x12\x0c\n\x04\x64\x61ta\x18\x06 \x01(\x0c\"\xab\x01\n\x08\x46ileTree\x12*\n\x07\x65ntries\x18\x01 \x03(\x0b\x32\x19.swarmpy.v1.FileTreeEntry\x12/\n\x05kinds\x18\xb6\x0c \x03(\x0b\x32\x1f.swarmpy.v1.FileTree.KindsEntry\x1a\x42\n\nKindsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12#\n\x05value\x18\x02 \x01(\x0e\x32\x14.swarmpy.v1.FileKind:\x02\x38\x01\"\x9e\x01\n\nBindSource\x12\x0c\n\x04path\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0e\n\x06\x63reate\x18\x03 \x01(\x08\x12%\n\x07\x63ontent\x18\x04 \x01(\x0b\x32\x14.swarmpy.v1.FileTree\x12\r\n\x05\x65rror\x18\x05 \x01(\t\x12\x14\n\x0c\x63ompose_file\x18\x06 \x01(\t\x12\x18\n\x0frepository_path\x18\xcc\x08 \x01(\t\"P\n\rBindDirectory\x12\r\n\x05stack\x18\x01 \x01(\t\x12\x0c\n\x04path\x18\x02 \x01(\t\x12\x0c\n\x04name\x18\x03 \x01(\t\x12\x14\n\x0clocal_digest\x18\x04 \x01(\t\">\n\x07NewPath\x12\x0c\n\x04path\x18\x01 \x01(\t\x12%\n\x07\x63ontent\x18\x02 \x01(\x0b\x32\x14.swarmpy.v1.FileTree\"\x9a\x03\n\x08\x44\x65livery\x12\x0c\n\x04path\x18\x01 \x01(\t\x12.\n\x05\x66iles\x18\x02 \x03(\x0b\x32\x1f.swarmpy.v1.Delivery.FilesEntry\x12%\n\x07\x63ontent\x18\x03 \x01(\x0b\x32\x14.swarmpy.v1.FileTree\x12\x19\n\x11restores_original\x18\x04 \x01(\x08\x12\x10\n\x08\x65xcluded\x18\x05 \x03(\t\x12\x11\n\thas_cache\x18\x06 \x01(\x08\x12\x14\n\x0cseed_digests\x18\x07 \x03(\t\x12\x16\n\rrequires_seed\x18\x89\x0b \x01(\x08\x12/\n\x05kinds\x18\xb6\x0c \x03(\x0b\x32\x1f.swarmpy.v1.Delivery.KindsEntry\x12\x18\n\x0f\x64\x65letes_ignored\x18\xb7\x0c \x01(\x08\x1a,\n\nFilesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\x1a\x42\n\nKindsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12#\n\x05value\x18\x02 \x01(\x0e\x32\x14.swarmpy.v1.FileKind:\x02\x38\x01\"\xc2\x01\n\x0e\x44\x65liveryReport\x12\x12\n\nhas_record\x18\x01 \x01(\x08\x12\x0f\n\x07is_data\x18\x02 \x01(\x08\x12\x13\n\x0bhas_changes\x18\x03 \x01(\x08\x12\x0f\n\x07\x62locked\x18\x04 \x03(\t\x12\x0f\n\x07written\x18\x05 \x03(\t\x12\x0e\n\x05\x61\x64\x64\x65\x64\x18\xb6\x0c \x03(\t\x12\x11\n\x08replaced\x18\xb7\x0c \x03(\t\x12\x10\n\x07\x64\x65leted\x18\xb8\x0c \x03(\t\x12\r\n\x04kept\x18\xb9\x0c \x03(\t\x12\x10\n\x07skipped\x18\xba\x0c \x03(\t*\x8b\x01\n\x08\x46ileKind\x12\x15\n\x11\x46ILE_KIND_UNKNOWN\x10\x00\x12\x17\n\x13\x46ILE_KIND_UNTRACKED\x10\x01\x12\x1a\n\x16\x46ILE_KIND_TRACKED_TEXT\x10\x02\x12\x1c\n\x18\x46ILE_KIND_TRACKED_BINARY\x10\x03\x12\x15\n\x11\x46ILE_KIND_IGNORED\x10\x04*i\n\tPathState\x12\x16\n\x12PATH_STATE_UNKNOWN\x10\x00\x12\x16\n\x12PATH_STATE_MISSING\x10\x01\x12\x14\n\x10PATH_STATE_EMPTY\x10\x02\x12\x16\n\x12PATH_STATE_PRESENT\x10\x03\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'swarmpy.pb.binds_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
+  _globals['_FILETREE_KINDSENTRY']._loaded_options = None
+  _globals['_FILETREE_KINDSENTRY']._serialized_options = b'8\001'
   _globals['_DELIVERY_FILESENTRY']._loaded_options = None
   _globals['_DELIVERY_FILESENTRY']._serialized_options = b'8\001'
-  _globals['_PATHSTATE']._serialized_start=885
-  _globals['_PATHSTATE']._serialized_end=990
+  _globals['_DELIVERY_KINDSENTRY']._loaded_options = None
+  _globals['_DELIVERY_KINDSENTRY']._serialized_options = b'8\001'
+  _globals['_FILEKIND']._serialized_start=1234
+  _globals['_FILEKIND']._serialized_end=1373
+  _globals['_PATHSTATE']._serialized_start=1375
+  _globals['_PATHSTATE']._serialized_end=1480
   _globals['_FILETREEENTRY']._serialized_start=38
   _globals['_FILETREEENTRY']._serialized_end=140
-  _globals['_FILETREE']._serialized_start=142
-  _globals['_FILETREE']._serialized_end=196
-  _globals['_BINDSOURCE']._serialized_start=199
-  _globals['_BINDSOURCE']._serialized_end=357
-  _globals['_BINDDIRECTORY']._serialized_start=359
-  _globals['_BINDDIRECTORY']._serialized_end=439
-  _globals['_NEWPATH']._serialized_start=441
-  _globals['_NEWPATH']._serialized_end=503
-  _globals['_DELIVERY']._serialized_start=506
-  _globals['_DELIVERY']._serialized_end=773
-  _globals['_DELIVERY_FILESENTRY']._serialized_start=729
-  _globals['_DELIVERY_FILESENTRY']._serialized_end=773
-  _globals['_DELIVERYREPORT']._serialized_start=775
-  _globals['_DELIVERYREPORT']._serialized_end=883
+  _globals['_FILETREE']._serialized_start=143
+  _globals['_FILETREE']._serialized_end=314
+  _globals['_FILETREE_KINDSENTRY']._serialized_start=248
+  _globals['_FILETREE_KINDSENTRY']._serialized_end=314
+  _globals['_BINDSOURCE']._serialized_start=317
+  _globals['_BINDSOURCE']._serialized_end=475
+  _globals['_BINDDIRECTORY']._serialized_start=477
+  _globals['_BINDDIRECTORY']._serialized_end=557
+  _globals['_NEWPATH']._serialized_start=559
+  _globals['_NEWPATH']._serialized_end=621
+  _globals['_DELIVERY']._serialized_start=624
+  _globals['_DELIVERY']._serialized_end=1034
+  _globals['_DELIVERY_FILESENTRY']._serialized_start=922
+  _globals['_DELIVERY_FILESENTRY']._serialized_end=966
+  _globals['_DELIVERY_KINDSENTRY']._serialized_start=248
+  _globals['_DELIVERY_KINDSENTRY']._serialized_end=314
+  _globals['_DELIVERYREPORT']._serialized_start=1037
+  _globals['_DELIVERYREPORT']._serialized_end=1231
 # @@protoc_insertion_point(module_scope)

@@ -19,6 +19,36 @@ else:
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
+class _FileKind:
+    ValueType = _typing.NewType("ValueType", _builtins.int)
+    V: _TypeAlias = ValueType  # noqa: Y015
+
+class _FileKindEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_FileKind.ValueType], _builtins.type):
+    DESCRIPTOR: _descriptor.EnumDescriptor
+    FILE_KIND_UNKNOWN: _FileKind.ValueType  # 0
+    """Git has failed, or 0.5 has sent or recorded the file"""
+    FILE_KIND_UNTRACKED: _FileKind.ValueType  # 1
+    """also every file outside a repository"""
+    FILE_KIND_TRACKED_TEXT: _FileKind.ValueType  # 2
+    FILE_KIND_TRACKED_BINARY: _FileKind.ValueType  # 3
+    """it contains a NUL byte"""
+    FILE_KIND_IGNORED: _FileKind.ValueType  # 4
+
+class FileKind(_FileKind, metaclass=_FileKindEnumTypeWrapper):
+    """What Git says about a path of the project. A node remembers the highest value that it has seen.
+    A directory is TRACKED_TEXT if any file below it is, and IGNORED if all are.
+    """
+
+FILE_KIND_UNKNOWN: FileKind.ValueType  # 0
+"""Git has failed, or 0.5 has sent or recorded the file"""
+FILE_KIND_UNTRACKED: FileKind.ValueType  # 1
+"""also every file outside a repository"""
+FILE_KIND_TRACKED_TEXT: FileKind.ValueType  # 2
+FILE_KIND_TRACKED_BINARY: FileKind.ValueType  # 3
+"""it contains a NUL byte"""
+FILE_KIND_IGNORED: FileKind.ValueType  # 4
+Global___FileKind: _TypeAlias = FileKind  # noqa: Y015
+
 class _PathState:
     ValueType = _typing.NewType("ValueType", _builtins.int)
     V: _TypeAlias = ValueType  # noqa: Y015
@@ -86,17 +116,43 @@ class FileTree(_message.Message):
 
     DESCRIPTOR: _descriptor.Descriptor
 
+    @_typing.final
+    class KindsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: Global___FileKind.ValueType
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: Global___FileKind.ValueType = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     ENTRIES_FIELD_NUMBER: _builtins.int
+    KINDS_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def entries(self) -> _containers.RepeatedCompositeFieldContainer[Global___FileTreeEntry]: ...
+    @_builtins.property
+    def kinds(self) -> _containers.ScalarMap[_builtins.str, Global___FileKind.ValueType]:
+        """By path. They are apart from the entries, so that they change no read-only directory's secret."""
+
     def __init__(
         self,
         *,
         entries: _abc.Iterable[Global___FileTreeEntry] | None = ...,
+        kinds: _abc.Mapping[_builtins.str, Global___FileKind.ValueType] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["entries", b"entries"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["entries", b"entries", "kinds", b"kinds"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -238,6 +294,26 @@ class Delivery(_message.Message):
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
+    @_typing.final
+    class KindsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: Global___FileKind.ValueType
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: Global___FileKind.ValueType = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     PATH_FIELD_NUMBER: _builtins.int
     FILES_FIELD_NUMBER: _builtins.int
     CONTENT_FIELD_NUMBER: _builtins.int
@@ -246,6 +322,8 @@ class Delivery(_message.Message):
     HAS_CACHE_FIELD_NUMBER: _builtins.int
     SEED_DIGESTS_FIELD_NUMBER: _builtins.int
     REQUIRES_SEED_FIELD_NUMBER: _builtins.int
+    KINDS_FIELD_NUMBER: _builtins.int
+    DELETES_IGNORED_FIELD_NUMBER: _builtins.int
     path: _builtins.str
     restores_original: _builtins.bool
     """deliver the files that it had before its first edit"""
@@ -253,6 +331,8 @@ class Delivery(_message.Message):
     """as in ProjectFiles"""
     requires_seed: _builtins.bool
     """a directory to which no file has been delivered is data"""
+    deletes_ignored: _builtins.bool
+    """the mount that wants these files is marked as `project`"""
     @_builtins.property
     def files(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
         """to compare: relative path -> fingerprint"""
@@ -267,6 +347,10 @@ class Delivery(_message.Message):
     def seed_digests(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """BindDirectory.local_digest, for a directory without a record"""
 
+    @_builtins.property
+    def kinds(self) -> _containers.ScalarMap[_builtins.str, Global___FileKind.ValueType]:
+        """of `files`"""
+
     def __init__(
         self,
         *,
@@ -278,10 +362,12 @@ class Delivery(_message.Message):
         has_cache: _builtins.bool = ...,
         seed_digests: _abc.Iterable[_builtins.str] | None = ...,
         requires_seed: _builtins.bool = ...,
+        kinds: _abc.Mapping[_builtins.str, Global___FileKind.ValueType] | None = ...,
+        deletes_ignored: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["content", b"content"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["content", b"content", "excluded", b"excluded", "files", b"files", "has_cache", b"has_cache", "path", b"path", "requires_seed", b"requires_seed", "restores_original", b"restores_original", "seed_digests", b"seed_digests"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["content", b"content", "deletes_ignored", b"deletes_ignored", "excluded", b"excluded", "files", b"files", "has_cache", b"has_cache", "kinds", b"kinds", "path", b"path", "requires_seed", b"requires_seed", "restores_original", b"restores_original", "seed_digests", b"seed_digests"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -296,10 +382,15 @@ class DeliveryReport(_message.Message):
     HAS_CHANGES_FIELD_NUMBER: _builtins.int
     BLOCKED_FIELD_NUMBER: _builtins.int
     WRITTEN_FIELD_NUMBER: _builtins.int
+    ADDED_FIELD_NUMBER: _builtins.int
+    REPLACED_FIELD_NUMBER: _builtins.int
+    DELETED_FIELD_NUMBER: _builtins.int
+    KEPT_FIELD_NUMBER: _builtins.int
+    SKIPPED_FIELD_NUMBER: _builtins.int
     has_record: _builtins.bool
     """the node knows what was delivered"""
     is_data: _builtins.bool
-    """nothing is delivered, because something else may have written to it"""
+    """something else may have written to it, so at most tracked text is delivered"""
     has_changes: _builtins.bool
     """some edits can be made"""
     @_builtins.property
@@ -310,6 +401,22 @@ class DeliveryReport(_message.Message):
     def written(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """the first of the paths that something else has written"""
 
+    @_builtins.property
+    def added(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """the files that the delivery adds"""
+
+    @_builtins.property
+    def replaced(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def deleted(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def kept(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """unwanted files that stay, because Git may have ignored them"""
+
+    @_builtins.property
+    def skipped(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """all paths that the project has changed and the delivery does not"""
+
     def __init__(
         self,
         *,
@@ -318,10 +425,15 @@ class DeliveryReport(_message.Message):
         has_changes: _builtins.bool = ...,
         blocked: _abc.Iterable[_builtins.str] | None = ...,
         written: _abc.Iterable[_builtins.str] | None = ...,
+        added: _abc.Iterable[_builtins.str] | None = ...,
+        replaced: _abc.Iterable[_builtins.str] | None = ...,
+        deleted: _abc.Iterable[_builtins.str] | None = ...,
+        kept: _abc.Iterable[_builtins.str] | None = ...,
+        skipped: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["blocked", b"blocked", "has_changes", b"has_changes", "has_record", b"has_record", "is_data", b"is_data", "written", b"written"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["added", b"added", "blocked", b"blocked", "deleted", b"deleted", "has_changes", b"has_changes", "has_record", b"has_record", "is_data", b"is_data", "kept", b"kept", "replaced", b"replaced", "skipped", b"skipped", "written", b"written"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

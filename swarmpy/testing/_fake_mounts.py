@@ -9,13 +9,13 @@ import json
 import math
 import posixpath
 from collections.abc import Callable, Collection, Iterator, Mapping, MutableMapping
-from dataclasses import dataclass, field
+from dataclasses import asdict, dataclass, field
 from typing import TYPE_CHECKING, cast
 
 from swarmpy.core.model.binds import delivered_mounts
 from swarmpy.core.model.slots import SlotId
 from swarmpy.core.model.volumes import engine_name
-from swarmpy.core.storage.binds.delivery import COPIED_RECORD, DIRECTORY, decide, listing
+from swarmpy.core.storage.binds.delivery import COPIED_RECORD, DIRECTORY, Record, decide, listing
 from swarmpy.core.storage.binds.sources import PROJECTS_DIRECTORY
 from swarmpy.core.storage.binds.tree import PLACEHOLDERS, check_tree
 from swarmpy.core.storage.model import written_targets
@@ -56,7 +56,7 @@ class HostPaths:
         self._runtime = runtime
         self._created: set[str] = set()
         """Paths that are in both `directories` and `paths`. Deleting either entry deletes both."""
-        self._delivered: dict[str, dict[str, str]] = {}
+        self._delivered: dict[str, Record] = {}
         self._originals: dict[str, FileTree] = {}
         self.network_paths: set[str] = set()
         """The mount points of network file systems."""
@@ -106,26 +106,40 @@ class HostPaths:
         self._runtime.directories[path], self._runtime.paths[path] = files, PATH_STATE_EMPTY
         self._created.add(path)
         self._assumed.discard(path)
-        self._delivered[path], self._originals[path] = listing(entries), new.content
+        self._delivered[path] = Record(listing(entries), dict(new.content.kinds))
+        self._originals[path] = FileTree(entries=entries)
         for entry in entries[1:]:
             if entry.directory and not any(_is_within(name, entry.path) for name in files):
                 self._runtime.directories[f"{path}/{entry.path}"] = {}
 
     def deliver(self, request: Delivery) -> DeliveryReport:
-        path, known = request.path, self._delivered.get(request.path, {})
+        path = request.path
+        record = self._delivered.get(path, Record({}))
         tree = self._originals.get(path) if request.restores_original else request.content
         entries, files = {one.path: one for one in (tree or FileTree()).entries}, self.files(path)
         request.files.update(listing(entries.values()))
-        found = {name: one for name, one in known.items() if one.startswith(DIRECTORY)}
-        found |= listing(FileTreeEntry(path=name, data=data) for name, data in files.items())
-        changes, report = decide(request, self._delivered.get(path), found)
-        for name in changes if entries else ():
+        request.kinds.update(request.content.kinds)
+        record.update_kinds(request)
+        changes, report = decide(request, self._delivered.get(path), self._listing(path, record))
+        if not (entries and changes):
+            return report
+        record.begin_changes(request, changes)
+        for name in changes:
             files.pop(name, None)
-            known.pop(name, None)
+            record.files.pop(name, None)
             if entry := entries.get(name):
-                known[name] = request.files[name]
+                record.files[name] = request.files[name]
                 files.update({} if entry.directory else {name: entry.data})
         return report
+
+    def unwritten(self, path: str) -> set[str]:
+        record = self._delivered.get(path, Record({}))
+        return record.unwritten(self._listing(path, record))
+
+    def _listing(self, path: str, record: Record) -> dict[str, str]:
+        directories = {name: one for name, one in record.files.items() if one.startswith(DIRECTORY)}
+        entries = (FileTreeEntry(path=name, data=data) for name, data in self.files(path).items())
+        return directories | listing(entries)
 
     def files(self, path: str) -> Files:
         """Return the files at a path. Those of a missing path are empty and not stored."""
@@ -143,12 +157,14 @@ class HostPaths:
 
     def with_record(self, path: str) -> Files:
         record = self._delivered.get(path)
-        return self.files(path) | ({COPIED_RECORD: json.dumps(record).encode()} if record else {})
+        if record is None or not record.files:
+            return dict(self.files(path))
+        return self.files(path) | {COPIED_RECORD: json.dumps(asdict(record)).encode()}
 
     def replace(self, path: str, files: Files) -> None:
         self._runtime.directories[path] = files
         if record := files.pop(COPIED_RECORD, None):
-            self._delivered[path] = json.loads(record)
+            self._delivered[path] = Record(**json.loads(record))
 
     def remove(self, path: str) -> None:
         for other in [one for one in self._runtime.directories if _is_within(one, path)]:
@@ -236,7 +252,13 @@ class ContainerStorage:
 class MemoryBaseline:
     """Implements `DataBaseline`."""
 
-    def __init__(self, mounts: list[tuple[str, Files]], exempt: Callable[[], set[str]]) -> None:
+    def __init__(
+        self,
+        mounts: list[tuple[str, Files]],
+        exempt: Callable[[], set[str]],
+        delivered: Callable[[], set[str]],
+    ) -> None:
+        self._delivered = delivered
         self._exempt, self._exempt_before = exempt, exempt()
         self._mounts = [(target, dict(files), files) for target, files in mounts]
 
@@ -244,12 +266,13 @@ class MemoryBaseline:
         return b"in FakeMounts.baselines"
 
     async def compare(self, shared_targets: Collection[str]) -> DataChanges:
+        delivered = self._delivered()
         changed = [
             f"{target}/{name}"
             for target, before, now in self._mounts
             if target not in self._exempt_before & self._exempt()
             for name in sorted(before if target in shared_targets else {*before, *now})
-            if before.get(name) != now.get(name)
+            if before.get(name) != now.get(name) and f"{target}/{name}" not in delivered
         ]
         return DataChanges(files=changed[:MAX_NAMED_FILES])
 
@@ -370,7 +393,11 @@ class FakeMounts:
             for x in delivered_mounts(fake.task.spec)
         }
         compare = self.host_paths.deliver
-        return MemoryBaseline(mounts, lambda: {x for x in own if not compare(own[x]).is_data})
+        return MemoryBaseline(
+            mounts,
+            lambda: {x for x in own if not compare(own[x]).is_data},
+            lambda: {f"{x}/{name}" for x in own for name in self.host_paths.unwritten(own[x].path)},
+        )
 
     def sources(self, fake: FakeContainer) -> set[str]:
         """Return the engine names of a container's volumes, and its host paths."""

@@ -189,12 +189,15 @@ async def test_a_commit_is_held_only_if_its_edit_cannot_be_delivered(team):
     await team.run(FOLLOW)
     found = (host.runtime.directories for host in team.cluster.hosts.values())
     [files] = filter(None, (one.get("/var/lib/swarmpy-projects/shop/html") for one in found))
+    files["upload"] = b"task"
     team.push("Edit the page", html__index="2")
     await team.run("stack follow shop --now")
-    files["upload"] = b"task"
+    assert files["index"] == b"2"
+    files["index"] = b"task"
     team.push("Edit it again", html__index="3")
     assert "EditsNotDelivered" in await team.run("stack follow shop --now", 6)
-    assert ((await team.states())[-1], files["index"]) == ("held", b"2")
+    assert ((await team.states())[-1], files["index"]) == ("held", b"task")
+    files["index"] = b"2"
     del files["upload"]
     team.push("Only read it", text.replace("/www", "/www:ro"))
     await team.run("stack follow shop --now")

@@ -35,6 +35,7 @@ SAFE_TO_IGNORE: dict[str, str] = {
     "DeployStackRequest.knows_stack_variables": "only a followed stack has variables there",
     "Event.problem": "it records no problems, and the message has the reason too",
     "Event.stack_id": "it finds the namespace through the object, or treats it as cluster-wide",
+    "FileTree.kinds": "it drops them, and nodes treat the new files as possibly ignored",
     "ResponseCounts.spec_version": "the problem ends when the requests do, as in that release",
     "ServiceSpec.replace_unhealthy": "new tasks are replaced at once, as in that release",
     "Stack.backup_status": "it backs up each volume separately, as in that release",

@@ -8,8 +8,8 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from swarmpy.core.model.binds import DIRECTORY_KEY
-from swarmpy.core.storage.binds.delivery import listing
-from swarmpy.pb.binds_pb2 import FileTree, FileTreeEntry
+from swarmpy.core.storage.binds.delivery import Record, listing
+from swarmpy.pb.binds_pb2 import FILE_KIND_IGNORED, FILE_KIND_TRACKED_TEXT, FileTree, FileTreeEntry
 from swarmpy.runtime.storage.delivery import RECORD_VERSION, _Directory
 from swarmpy.runtime.storage.file_changes import FORMAT, FileBaseline
 from swarmpy.runtime.storage.volume_data.staging import StagingCopy
@@ -24,12 +24,13 @@ def main() -> None:
     tree.entries.add(path="bin/run", mode=0o700, uid=7, gid=8, data=b"#!/bin/sh\n")
     if not (path := GOLDEN / DIRECTORY_KEY).exists():
         path.write_bytes(tree.SerializeToString(deterministic=True))
-    if not (path := GOLDEN / f"delivered.v{RECORD_VERSION}.json").exists():
+    if not (path := GOLDEN / f"delivered.v{RECORD_VERSION}.kinds.json").exists():
         old, new = (
             listing(FileTreeEntry(path=name, mode=0o644, data=data) for name in "ab")
             for data in (b"1", b"2")
         )
-        _Directory(GOLDEN, GOLDEN).save(old, new)
+        kinds = {"a": FILE_KIND_IGNORED, "b": FILE_KIND_TRACKED_TEXT}
+        _Directory(GOLDEN, GOLDEN).save(Record(old, kinds), new)
         (GOLDEN / "record.json").rename(path)
     with TemporaryDirectory() as directory:
         copy = StagingCopy(Path(directory))

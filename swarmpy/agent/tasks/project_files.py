@@ -74,6 +74,7 @@ class Deliveries:
         if not (secret or is_original):
             return ""
         request = Delivery(path=mount.source, restores_original=is_original)
+        request.deletes_ignored = mount.project.has_cache
         # The update that is being undone may have added these settings.
         request.has_cache = any(one.has_cache for one in (mount.project, *edits))
         request.excluded.extend(

@@ -16,6 +16,7 @@ from pathlib import Path
 from swarmpy.core.storage.binds.tree import DEPTH_MAX, ENTRIES_MAX, TREE_MAX_BYTES, has_content
 from swarmpy.core.validation.stack import STACK_MAX_BYTES
 from swarmpy.manifest.checkout import CHECKOUT, Checkout
+from swarmpy.manifest.compose.file_kinds import file_kinds
 from swarmpy.manifest.node_paths import IS_WINDOWS, client_path, node_path
 from swarmpy.manifest.problems import printable
 from swarmpy.manifest.text_file import STDIN, from_system, is_unicode, system_path
@@ -60,6 +61,8 @@ def describe_sources(binds: Iterable[WrittenBind], compose_file: Path | None) ->
         if room_bytes < 0:
             source.ClearField("content")
             source.error = f"exceeds the {TOTAL_MAX_BYTES >> 20} MiB for all project files"
+        elif source.content.entries:
+            source.content.kinds.update(file_kinds(client_path(source.path), source.content))
     return list(sources.values())
 
 

@@ -295,7 +295,7 @@ class DockerRuntime:
         )
 
     async def data_baseline(self, task: Task, saved: bytes = b"") -> DataBaseline:
-        from swarmpy.runtime.storage.delivery import data_paths  # noqa: PLC0415
+        from swarmpy.runtime.storage.delivery import data_paths, unwritten_paths  # noqa: PLC0415
         from swarmpy.runtime.storage.file_changes import FileBaseline  # noqa: PLC0415
 
         mounts = []
@@ -304,7 +304,10 @@ class DockerRuntime:
             mounts += await written_paths(self._engine, task.spec, inspected)
         own = {one.source: one.project for one in delivered_mounts(task.spec)}
         return await FileBaseline.take(
-            mounts, lambda: {os.path.realpath(x): data_paths(x, own[x]) for x in own}, saved
+            mounts,
+            lambda: {os.path.realpath(x): data_paths(x, own[x]) for x in own},
+            saved,
+            lambda: unwritten_paths(own),
         )
 
     async def start(self, task_id: str, container: str = "") -> Container:

@@ -16,7 +16,7 @@ import posixpath
 import signal
 import stat
 from collections import defaultdict
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import contextmanager, nullcontext, suppress
 from copy import deepcopy
 from itertools import islice
@@ -29,6 +29,7 @@ from swarmpy.core.storage.binds.delivery import (
     COPIED_RECORD,
     DIRECTORY,
     NAMES_MAX,
+    Record,
     content,
     decide,
     fingerprint,
@@ -36,7 +37,14 @@ from swarmpy.core.storage.binds.delivery import (
     listing,
 )
 from swarmpy.core.storage.binds.tree import ENTRIES_MAX, TREE_MAX_BYTES, check_tree, files_digest
-from swarmpy.pb.binds_pb2 import Delivery, DeliveryReport, FileTree, FileTreeEntry, NewPath
+from swarmpy.pb.binds_pb2 import (
+    Delivery,
+    DeliveryReport,
+    FileKind,
+    FileTree,
+    FileTreeEntry,
+    NewPath,
+)
 from swarmpy.pb.types_pb2 import ProjectFiles
 from swarmpy.runtime.id_mapping import UNMAPPED, IdMapping
 from swarmpy.runtime.storage.host_paths import (
@@ -51,6 +59,7 @@ from swarmpy.runtime.storage.volume_data.syscalls import rename_exclusive
 from swarmpy.runtime.storage.volume_tree import HANDLE, descriptor_path
 
 RECORD_VERSION: Final = 1
+"""The key "kinds" is optional. Release 0.5 reads a record that has it, and writes none."""
 RECORDS: Final = ".delivered"
 """In the projects directory. No stack can have this name."""
 _DISPLACED: Final = {errno.ENOENT, errno.EEXIST, errno.ENOTDIR, errno.ELOOP, errno.ENOTEMPTY}
@@ -61,7 +70,7 @@ def seed(new: NewPath, mapping: IdMapping = UNMAPPED) -> None:
     """Like `create_path`. In a stack's own directory, also record the files."""
     if binds.stack_of(new.path) and not os.path.lexists(new.path):
         with _locked(new.path) as directory:
-            directory.save(listing(new.content.entries))
+            directory.save(Record(listing(new.content.entries), dict(new.content.kinds)))
             directory.archive_original()
     create_path(new, mapping)
 
@@ -79,14 +88,18 @@ def deliver(request: Delivery, mapping: IdMapping = UNMAPPED) -> DeliveryReport:
         if request.content.entries:
             check_tree(request.content)
             request.files.update(listing(request.content.entries))
-            if delivered == dict(request.files):
+            request.kinds.update(request.content.kinds)
+            if delivered is not None and delivered.files == dict(request.files):
                 return DeliveryReport(has_record=True)
         if delivered is None:
             delivered = directory.adopt(request)
-        found = _read(directory.path, {*request.files, *(delivered or ())}, request.excluded)
+        elif delivered.update_kinds(request):
+            directory.save(delivered)
+        known = {} if delivered is None else delivered.files
+        found = _read(directory.path, {*request.files, *known}, request.excluded)
         changes, report = decide(request, delivered, _listing(found))
         if changes and request.content.entries and delivered is not None:
-            own = [x for x in found.values() if x and (x.path in delivered or x.directory)]
+            own = [x for x in found.values() if x and (x.path in known or x.directory)]
             create_path(NewPath(path=str(directory.original), content=FileTree(entries=own)))
             report.blocked.extend(directory.change(request, delivered, changes, mapping))
         return report
@@ -102,12 +115,27 @@ def data_paths(path: str, files: ProjectFiles) -> list[str]:
     return [os.path.realpath(path)]
 
 
+def unwritten_paths(directories: Iterable[str]) -> set[str]:
+    """Return the resolved paths in these directories that are as a delivery has left them."""
+    paths: set[str] = set()
+    for path in directories:
+        with suppress(OSError), _locked(path) as directory:
+            if (record := directory.recover()) is not None:
+                found = _listing(_read(directory.path, {*record.files, *record.kinds}))
+                root = os.path.realpath(path)
+                paths.update(f"{root}/{name}" for name in record.unwritten(found))
+    return paths
+
+
 def record_to_copy(path: str) -> dict[bytes, bytes]:
     """Return `Totals.attached` for a host path, so that its copy tells what was delivered."""
     if not binds.stack_of(path):
         return {}
     with _locked(path) as directory:
-        return {COPIED_RECORD.encode(): bytes(directory.record)} if directory.recover() else {}
+        record = directory.recover()
+        if record is None or not record.files:
+            return {}
+        return {COPIED_RECORD.encode(): bytes(directory.record)}
 
 
 def take_record(tree: Path, path: str) -> None:
@@ -119,14 +147,19 @@ def take_record(tree: Path, path: str) -> None:
         sync_directory(tree)
 
 
-def _parse(file: Path) -> tuple[dict[str, str], dict[str, str]] | None:
-    """Return the files and the pending changes. A record in a copy can have any content."""
+def _parse(file: Path) -> tuple[Record, dict[str, str]] | None:
+    """Return the record and the pending changes. A record in a copy can have any content."""
     with suppress(FileNotFoundError, ValueError, KeyError, TypeError, RecursionError):
         record = json.loads((_entry(file, "", TREE_MAX_BYTES) or FileTreeEntry()).data)
         files, pending = {**record["files"]}, {**record["pending"]}
-        items = (*files.items(), *pending.items())
-        is_valid = all(name and is_sub_path(name) and isinstance(x, str) for name, x in items)
-        return (files, pending) if is_valid and record["version"] == RECORD_VERSION else None
+        kinds = {**record.get("kinds", {})}
+        is_valid = (
+            all(name and is_sub_path(name) for name in (*files, *pending, *kinds))
+            and all(isinstance(one, str) for one in (*files.values(), *pending.values()))
+            and set(kinds.values()).issubset(FileKind.values())
+        )
+        if is_valid and record["version"] == RECORD_VERSION:
+            return Record(files, kinds), pending
     return None
 
 
@@ -151,8 +184,13 @@ class _Directory:
         self.original = state / "original"
         """The files before the first edit, for a version of a service that names none."""
 
-    def save(self, files: Mapping[str, str], pending: Mapping[str, str] | None = None) -> None:
-        record = {"version": RECORD_VERSION, "files": files, "pending": pending or {}}
+    def save(self, delivered: Record, pending: Mapping[str, str] | None = None) -> None:
+        record = {
+            "version": RECORD_VERSION,
+            "files": delivered.files,
+            "pending": pending or {},
+            "kinds": delivered.kinds,
+        }
         temporary = self.record.with_suffix(".new")
         with temporary.open("wb") as file:
             file.write(json.dumps(record).encode())
@@ -165,13 +203,14 @@ class _Directory:
         with suppress(FileNotFoundError):
             self.original.rename(f"{self.original}-{os.urandom(4).hex()}")
 
-    def recover(self) -> dict[str, str] | None:
+    def recover(self) -> Record | None:
         """Return what was delivered, including the pending changes that have been made."""
-        if (record := _parse(self.record)) is None:
+        if (parsed := _parse(self.record)) is None:
             return None
-        files, pending = record
+        record, pending = parsed
         if not pending:
-            return files
+            return record
+        files = record.files
         for name in pending:
             with _unless_displaced(), opened((self.path / name).parent) as parent:
                 _clean_up(parent / posixpath.basename(name), content(files, name))
@@ -183,11 +222,11 @@ class _Directory:
                 files[name] = wanted
             elif old != new and DIRECTORY in {old, new} and not now:
                 files[name] = ""  # it was about to change its type
-        files = {name: value for name, value in files.items() if value}
-        self.save(files)
-        return files
+        record.files = {name: value for name, value in files.items() if value}
+        self.save(record)
+        return record
 
-    def adopt(self, request: Delivery) -> dict[str, str] | None:
+    def adopt(self, request: Delivery) -> Record | None:
         """Return what counts as delivered in a directory that has no record, if anything."""
         found = _read(self.path) if request.seed_digests else {}
         entries = list(filter(None, found.values()))
@@ -201,26 +240,29 @@ class _Directory:
         for name in files:
             if content(files, name) == content(request.files, name):
                 files[name] = request.files[name]  # a task may have changed the mode
+        record = Record(files)
+        record.update_kinds(request)
         if is_seed:
-            self.save(files)
+            self.save(record)
         elif request.content.entries:  # a task may have written these files, so keep a copy
             self.archive_original()
-        return files
+        return record
 
     def change(
-        self, request: Delivery, files: Mapping[str, str], names: list[str], mapping: IdMapping
+        self, request: Delivery, record: Record, names: list[str], mapping: IdMapping
     ) -> list[str]:
         """Make the changes. Return some of those that a task has prevented meanwhile."""
         wanted, entries = request.files, {one.path: one for one in request.content.entries}
-        self.save(files, {name: wanted.get(name, "") for name in names})
+        record.begin_changes(request, names)
+        self.save(record, {name: wanted.get(name, "") for name in names})
         removed = [name for name in reversed(names) if name not in wanted]
         try:
             for name in (*removed, *(name for name in names if name in wanted)):
                 with _unless_displaced(), opened((self.path / name).parent) as parent:
                     path = parent / posixpath.basename(name)
-                    _replace(path, content(files, name), entries.get(name), mapping)
+                    _replace(path, content(record.files, name), entries.get(name), mapping)
         finally:
-            now = self.recover() or {}
+            now = (self.recover() or Record({})).files
         left = [x for x in names if x in wanted or content(now, x) != DIRECTORY]
         return [x for x in left if content(now, x) != content(wanted, x)][:NAMES_MAX]
 

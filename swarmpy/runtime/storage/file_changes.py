@@ -41,6 +41,8 @@ LOCAL_FILE_SYSTEMS: Final = frozenset(
 """Those whose ctimes come from this host's kernel."""
 Narrow = Callable[[], dict[str, list[str]]]
 """Returns, for some resolved host paths, the only parts that have a task's data at the moment."""
+Delivered = Callable[[], Collection[str]]
+"""Returns the resolved paths whose present state is the result of a delivery, and not of a task."""
 
 
 class Entry(NamedTuple):
@@ -60,7 +62,8 @@ def _entry(found: os.stat_result) -> Entry:
 class FileBaseline:
     """Implements `DataBaseline`."""
 
-    def __init__(self, narrow: Narrow) -> None:
+    def __init__(self, narrow: Narrow, delivered: Delivered) -> None:
+        self._delivered = delivered
         self._narrow, self._watched = narrow, dict[str, list[str]]()
         self._offset_ns = _clock_offset_ns()
         self._since_ns = time.time_ns() - TICK_NS
@@ -72,10 +75,14 @@ class FileBaseline:
 
     @classmethod
     async def take(
-        cls, mounts: Sequence[tuple[str, str]], narrow: Narrow = dict, saved: bytes = b""
+        cls,
+        mounts: Sequence[tuple[str, str]],
+        narrow: Narrow = dict,
+        saved: bytes = b"",
+        delivered: Delivered = set,
     ) -> FileBaseline:
         """`mounts` are pairs of a target and a host path. Raises OSError."""
-        baseline = cls(narrow)
+        baseline = cls(narrow, delivered)
         await asyncio.to_thread(
             lambda: baseline._load(saved) if saved else baseline._record(mounts)
         )
@@ -117,10 +124,13 @@ class FileBaseline:
     def _compare(self, shared_targets: Collection[str]) -> DataChanges:
         deadline_s, changes = time.monotonic() + COMPARISON_S, DataChanges()
         now = self._narrow()
+        delivered = self._delivered()
         for target, root in self._roots:
             watched = self._watched.get(root, [""]) + now.get(root, [])
             changed = self._changed(root, deadline_s, may_grow=target in shared_targets)
             for path in (one for one in changed if is_within(one, watched)) if watched else ():
+                if path in delivered:
+                    continue
                 name = os.fsencode(target + path.removeprefix(root)).decode(errors="replace")
                 changes.files.append("".join(x if x.isprintable() else "?" for x in name[:200]))
                 if len(changes.files) == MAX_NAMED_FILES:

@@ -3,6 +3,7 @@
 from swarmpy.core.findings.finding import note, risk, warning
 
 _IF_DATA = "if it is data, add x-swarmpy: {{data: {{{target}: local}}}} to the service"
+WITH_NEXT_UPDATE = "when the image, command or environment of its service next changes"
 
 LOCAL_FILES_NOT_SENT = risk(
     "LocalFilesNotSent", "{object}: its local content is not sent, because {reason_text}", _IF_DATA
@@ -20,7 +21,17 @@ EDITS_CONFLICT = risk(
 DELIVERED_FILES_KEPT = warning(
     "DeliveredFilesKept",
     "this deployment does not have {objects}, so the files on the node stay",
-    "to remove them, deploy a directory that has only a .gitkeep file",
+    "to remove those that Git did not ignore, deploy a directory that has only a .gitkeep file",
+)
+FILES_DELIVERED = note(
+    "FilesDelivered",
+    "{object}: the deployment {action} {files}",
+    meaning="Names the files that a deployment adds, replaces or deletes in a writable directory.",
+)
+IGNORED_FILES_KEPT = note(
+    "IgnoredFilesKept",
+    "{object}: the node keeps {files}, which this deployment lacks and Git may have ignored",
+    "to delete such files, add x-swarmpy: {{data: {{{target}: project}}}} to the service",
 )
 READ_ONLY_SOURCE_EMPTY = warning(
     "ReadOnlySourceEmpty",
@@ -49,7 +60,8 @@ PROJECT_FILE_SENT = note(
 PROJECT_FILE_READ_ONLY = warning(
     "ProjectFileReadOnly",
     "{objects} will travel with the stack and be mounted read-only",
-    "add :ro to confirm this, or keep a file that tasks change in a named volume",
+    "add :ro to confirm this, or make a file writable with "
+    "x-swarmpy: {{data: {{TARGET: local}}}} in the service",
 )
 BIND_SOURCE_LOCATED = note(
     "BindSourceLocated",

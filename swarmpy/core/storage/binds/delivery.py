@@ -3,6 +3,12 @@
 It compares three listings: what was delivered, what is there now, and what is wanted. A listing
 maps each relative path to "CONTENT:MODE". Entrypoints often change owners, modes and times, so only
 the content tells whether something else has written to a path.
+
+- A path that something else has written is never changed.
+- Once anything in the directory has been written, only the text files that Git tracks are changed.
+- A file that Git may have ignored is not deleted, because other clones lack it.
+
+The last two rules do not apply to a directory that is marked as `project`.
 """
 
 from __future__ import annotations
@@ -10,9 +16,18 @@ from __future__ import annotations
 import hashlib
 import posixpath
 from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field
 from typing import Final, TypeAlias
 
-from swarmpy.pb.binds_pb2 import Delivery, DeliveryReport, FileTreeEntry
+from swarmpy.pb.binds_pb2 import (
+    FILE_KIND_IGNORED,
+    FILE_KIND_TRACKED_TEXT,
+    FILE_KIND_UNKNOWN,
+    Delivery,
+    DeliveryReport,
+    FileKind,
+    FileTreeEntry,
+)
 
 Listing: TypeAlias = Mapping[str, str]
 DIRECTORY: Final = "directory"
@@ -44,34 +59,121 @@ def is_within(name: str, paths: Iterable[str]) -> bool:
     return any(f"{name}/".startswith(f"{path}/") for path in paths)
 
 
+@dataclass(slots=True)
+class Record:
+    """What a node has delivered to a directory."""
+
+    files: dict[str, str]
+    kinds: dict[str, FileKind.ValueType] = field(default_factory=dict)
+    """Also of the paths that the latest delivery has deleted, which a rollback may bring back."""
+
+    def kind(self, name: str, request: Delivery) -> FileKind.ValueType:
+        recorded = self.kinds.get(name, FILE_KIND_UNKNOWN)
+        return max(recorded, request.kinds.get(name, FILE_KIND_UNKNOWN))
+
+    def update_kinds(self, request: Delivery) -> bool:
+        """Take the kinds of the files that the project has too. Return whether one has changed.
+
+        A comparison does this, because a change in Git alone starts no task and so no delivery.
+        """
+        before = dict(self.kinds)
+        for name in self.files:
+            if name in request.kinds and content(self.files, name) == content(request.files, name):
+                self.kinds[name] = self.kind(name, request)
+        return self.kinds != before
+
+    def begin_changes(self, request: Delivery, names: Iterable[str]) -> None:
+        """Take the kinds of the paths that are about to change, and forget earlier deletions."""
+        present = {name: kind for name, kind in self.kinds.items() if name in self.files}
+        self.kinds = present | {name: self.kind(name, request) for name in names}
+
+    def unwritten(self, found: Listing) -> set[str]:
+        """Return the paths that are as the latest delivery has left them."""
+        names = {*self.files, *self.kinds}
+        return {name for name in names if content(found, name) == content(self.files, name)}
+
+
 def decide(
-    request: Delivery, delivered: Listing | None, found: Listing
+    request: Delivery, delivered: Record | None, found: Listing
 ) -> tuple[list[str], DeliveryReport]:
     """Return the paths to change, parents first. `delivered` is None without a record."""
-    wanted, known, excluded = request.files, delivered or {}, list(request.excluded)
+    record = delivered or Record({})
+    wanted, known, excluded = request.files, record.files, list(request.excluded)
     names = [one for one in sorted({*wanted, *known, *found}) if not is_within(one, excluded)]
     written = {name for name in names if content(found, name) != content(known, name)}
     for name in written - known.keys():
         if content(found, name) == DIRECTORY and any(is_within(x, [name]) for x in excluded):
             written.remove(name)  # the parent of a mount point
     was_empty = request.requires_seed and all(content(known, x) == DIRECTORY for x in known)
-    is_data = bool(written or was_empty or delivered is None) and not request.has_cache
-    changes, blocked, directories = [], [], {""}
-    for name in names:
-        result = content(found, name)
-        is_free = name not in written and not is_data
-        has_parent = name not in wanted or posixpath.dirname(name) in directories
-        if wanted.get(name) != known.get(name) and is_free and has_parent:
-            changes.append(name)
-            result = content(wanted, name)
-        elif content(wanted, name) not in {result, content(known, name)}:
-            blocked.append(name)
-        if result == DIRECTORY:
-            directories.add(name)
-    return changes, DeliveryReport(
+    is_seeded = delivered is not None and not was_empty
+    is_data = (bool(written) or not is_seeded) and not request.has_cache
+
+    edited = {name for name in names if wanted.get(name) != known.get(name)}
+    protected = {name for name in edited if _is_protected(name, request, record)}
+    allowed = edited - written - protected
+    if is_data:
+        allowed = {x for x in allowed if is_seeded and _is_tracked_text(x, request, record)}
+    changes = _possible_changes(allowed, wanted, found)
+
+    report = DeliveryReport(
         has_record=delivered is not None,
         is_data=is_data,
         has_changes=bool(changes),
-        blocked=blocked[:NAMES_MAX],
-        written=sorted(written.intersection(blocked) or written)[:NAMES_MAX],
+        skipped=sorted(edited.difference(changes)),
     )
+    _list_files(report, changes, wanted, known)
+    blocked = []
+    for name in report.skipped:
+        if name not in wanted and (name in protected or content(known, name) == DIRECTORY):
+            if _is_file(found, name):
+                report.kept.append(name)
+        elif content(wanted, name) not in {content(found, name), content(known, name)}:
+            blocked.append(name)
+    report.blocked.extend(blocked[:NAMES_MAX])
+    report.written.extend(sorted(written.intersection(blocked) or written)[:NAMES_MAX])
+    return changes, report
+
+
+def _is_file(files: Listing, name: str) -> bool:
+    return content(files, name) not in {"", DIRECTORY}
+
+
+def _is_protected(name: str, request: Delivery, record: Record) -> bool:
+    """Return whether an edit would delete something that may exist in no clone."""
+    if request.deletes_ignored:
+        return False
+    becomes_directory = _is_file(record.files, name) and not _is_file(request.files, name)
+    if name in request.files and not becomes_directory:
+        return False
+    return record.kinds.get(name, FILE_KIND_UNKNOWN) in {FILE_KIND_UNKNOWN, FILE_KIND_IGNORED}
+
+
+def _is_tracked_text(name: str, request: Delivery, record: Record) -> bool:
+    """The record counts too, because a rollback's files can be from before their first commit."""
+    return FILE_KIND_TRACKED_TEXT in {request.kinds.get(name), record.kind(name, request)}
+
+
+def _possible_changes(allowed: set[str], wanted: Listing, found: Listing) -> list[str]:
+    """Omit the removal of a directory in which something stays, and paths without a parent."""
+    possible = set(allowed)
+    for name in sorted(found, reverse=True):
+        parent = posixpath.dirname(name)
+        if name not in possible and content(wanted, parent) != DIRECTORY:
+            possible.discard(parent)
+    for name in sorted(possible.intersection(wanted)):
+        parent = posixpath.dirname(name)
+        if parent and content(wanted if parent in possible else found, parent) != DIRECTORY:
+            possible.remove(name)
+    return sorted(possible)
+
+
+def _list_files(
+    report: DeliveryReport, changes: Iterable[str], wanted: Listing, known: Listing
+) -> None:
+    for name in changes:
+        if _is_file(wanted, name) and _is_file(known, name):
+            report.replaced.append(name)
+        elif _is_file(wanted, name):
+            report.added.append(name)
+        elif _is_file(known, name):
+            report.deleted.append(name)

@@ -14,7 +14,7 @@ from swarmpy.core.storage.binds.sources import workloads_of
 from swarmpy.core.storage.binds.state import BindState
 from swarmpy.pb.findings_pb2 import Finding
 from swarmpy.pb.objects_pb2 import Task
-from swarmpy.pb.specs_pb2 import ContainerSpec, ServiceSpec, StackSpec, TaskSpec
+from swarmpy.pb.specs_pb2 import ContainerSpec, ServiceSpec, StackSpec
 
 
 def with_devices(spec: StackSpec) -> Iterator[tuple[str, ServiceSpec, ContainerSpec]]:
@@ -35,12 +35,11 @@ def locate_devices(spec: StackSpec, state: BindState, tasks: Iterable[Task]) -> 
         paths, eligible = device_paths(container), state.eligible(workload)
         lacking = eligible & set[str]().union(*map(state.lacking, paths))
         having, possible = eligible.intersection(*map(state.holders, paths)), eligible - lacking
-        deployed = all_containers(state.deployed.get(name, TaskSpec()))
-        old = next((one for one in deployed if one.name == container.name), ContainerSpec())
+        old = state.deployed_container(name, container.name)
         node_ids = set(old.device_node_ids if old.devices == container.devices else ())
         in_use = {task.node_id for task in running if task.service_name == name}
         # A change of the nodes would restart the tasks.
-        is_settled = in_use and in_use <= possible and not _restarts_anyway(old, container)
+        is_settled = in_use and in_use <= possible and not state.restarts_anyway(name, container)
         if is_global(workload) or not state.can_store_device_nodes:
             node_ids = set()
         elif possible and not is_settled:
@@ -55,9 +54,3 @@ def locate_devices(spec: StackSpec, state: BindState, tasks: Iterable[Task]) -> 
         if lacking and (allowed & lacking or not having):
             findings.append(DEVICE_MISSING(name, devices=subject, nodes=state.names(lacking)))
     return findings
-
-
-def _restarts_anyway(old: ContainerSpec, new: ContainerSpec) -> bool:
-    """Compare only fields that are stored as written, so that True is certain."""
-    fields = ("image", "command", "args", "environment", "devices")
-    return any(getattr(old, field) != getattr(new, field) for field in fields)

@@ -6,23 +6,27 @@ version of a service names its own files. The node decides again when it starts 
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
-from functools import cached_property
+from functools import cached_property, partial
+from typing import Final
 
 from swarmpy.core.findings.catalogue import binds
 from swarmpy.core.findings.finding import demoted
 from swarmpy.core.model.binds import DIRECTORY_KEY, PROJECT_FILE_LABEL, bind_mounts, stack_of
 from swarmpy.core.model.pod import mount_path
-from swarmpy.core.storage.binds.delivery import is_within, listing
+from swarmpy.core.storage.binds.delivery import NAMES_MAX, is_within, listing
 from swarmpy.core.storage.binds.plan import BindPlan
 from swarmpy.core.storage.binds.sources import Source
 from swarmpy.core.storage.binds.state import BindState
 from swarmpy.core.storage.binds.tree import is_directory, parse_directory
-from swarmpy.pb.binds_pb2 import Delivery, DeliveryReport, FileTree
+from swarmpy.pb.binds_pb2 import FILE_KIND_IGNORED, Delivery, DeliveryReport, FileTree
+from swarmpy.pb.findings_pb2 import Finding
 from swarmpy.pb.objects_pb2 import Secret
 from swarmpy.pb.specs_pb2 import DATA_POLICY_LOCAL, DATA_POLICY_PROJECT, DATA_POLICY_SHARED
 from swarmpy.pb.types_pb2 import FileReference, ProjectFiles
+
+SHOWN_FILES_MAX: Final = 20
 
 
 @dataclass(frozen=True)
@@ -56,7 +60,9 @@ class Follower:
             path=self.path,
             files=listing(self._tree.entries),
             excluded=self._excluded,
-            has_cache=DATA_POLICY_PROJECT in self._policies or bool(is_undoing),
+            kinds=self._tree.kinds,
+            has_cache=self._is_project or bool(is_undoing),
+            deletes_ignored=self._is_project,
             seed_digests=sorted(self.state.digests_of(source)),
             requires_seed=source.can_seed and self._deployed_tree is None,
         )
@@ -64,13 +70,19 @@ class Follower:
     def finish(self, reports: Sequence[DeliveryReport], *, is_described: bool = True) -> None:
         """The sources of a stored revision are not described, and have their files already."""
         source, state = self.source, self.state
-        if reports and not any(x.is_data for x in reports) and (self.travels or self._tree.entries):
+        has_data = any(one.is_data or one.kept for one in reports)
+        if reports and not has_data and (self.travels or self._tree.entries):
             self.plan.unwritten.add(self.path)
         if self.travels:
             return
         is_known = self.query is not None and bool(reports or self._created)
         if not self._is_data:
             self._warn(reports, is_known=is_known)
+        if self._awaits_update(reports):
+            self._warn_of_earlier_edits(reports)
+            is_known = False
+        else:
+            self._name_files(reports)
         if not source.project.name:
             if is_described and self._deployed is not None:
                 self._attach(None)  # the file names its path on the node, as an export does
@@ -81,14 +93,70 @@ class Follower:
         if is_new and (self._created or is_spare):
             self.plan.digests[source.name] = source.digest
         tree = None if self._is_data else self._deployed_tree
-        if is_known and not any(one.is_data for one in reports):
-            if tree is None:  # an unchanged deployment restarts no task
-                is_due = any(x.has_changes for x in reports) or self.path not in state.in_use
-            else:
-                is_due = listing(tree.entries) != listing(self._tree.entries)
-            tree = self._tree if is_due else tree
+        if is_known and self._needs_new_tree(reports):
+            tree = self._tree
         if tree is not None or self._deployed is not None:
             self._attach(tree)
+
+    def _needs_new_tree(self, reports: Sequence[DeliveryReport]) -> bool:
+        """A new tree replaces the tasks, so only the differences that can reach a node count."""
+        if self._deployed_tree is None:
+            is_first_use = self.path not in self.state.in_use
+            is_data = any(one.is_data for one in reports)
+            return any(one.has_changes for one in reports) or (is_first_use and not is_data)
+        if any(one.is_data and one.blocked and not one.skipped for one in reports):
+            return False  # a node with 0.5 delivers nothing there, and does not list what it skips
+        old_kinds, new_kinds = self._deployed_tree.kinds, self._tree.kinds
+        changed = _changed_files(reports)
+        if any(old_kinds.get(name) != new_kinds.get(name) for name in changed):
+            return True  # such as an edit that was skipped until Git tracked the file
+        old, new = listing(self._deployed_tree.entries), listing(self._tree.entries)
+        differing = {name for name in {*old, *new} if old.get(name) != new.get(name)}
+        if self._created:
+            return bool(differing)
+        differing -= set.intersection(*(set(one.skipped) for one in reports))
+        if not (self._is_project or any(one.has_changes for one in reports)):
+            # The nodes have kept these since a deployment from another clone.
+            differing -= {x for x in new if x not in old and new_kinds.get(x) == FILE_KIND_IGNORED}
+        return bool(differing)
+
+    def _awaits_update(self, reports: Sequence[DeliveryReport]) -> bool:
+        """Return whether an unchanged deployment would deliver edits that 0.5 has skipped."""
+        source, state = self.source, self.state
+        if self._deployed_tree is not None and self._deployed_tree.kinds:
+            return False
+        if not source.can_seed or state.has_new_files(source):
+            return False
+        if any(state.restarts_anyway(use.workload, use.container) for use in source.uses):
+            return False
+        return any(one.is_data and one.has_changes for one in reports)
+
+    def _warn_of_earlier_edits(self, reports: Sequence[DeliveryReport]) -> None:
+        finding = binds.EDITS_NOT_DELIVERED(
+            self.source.name,
+            files=", ".join(sorted(_changed_files(reports))[:NAMES_MAX]),
+            path=self.path,
+            target=self._target,
+            reason_text="an earlier deployment has skipped them, and nothing has changed since",
+        )
+        finding.remedy = f"they arrive with the next edit, or {binds.WITH_NEXT_UPDATE}"
+        self.plan.findings.append(demoted(finding, unless=False))
+
+    def _name_files(self, reports: Sequence[DeliveryReport]) -> None:
+        total = DeliveryReport()
+        for report in reports:
+            total.MergeFrom(report)
+        delivered = partial(binds.FILES_DELIVERED, self.source.name)
+        kept = partial(binds.IGNORED_FILES_KEPT, self.source.name, target=self._target)
+        findings = self.plan.findings
+        findings.extend(_notes(partial(delivered, action="adds"), total.added))
+        findings.extend(_notes(partial(delivered, action="replaces"), total.replaced))
+        findings.extend(_notes(partial(delivered, action="deletes"), total.deleted))
+        findings.extend(_notes(kept, total.kept))
+        if self._created and self.source.can_seed:
+            seed = (x.path for x in self.source.project.content.entries[1:] if not x.directory)
+            notes = _notes(partial(delivered, action="adds"), seed)
+            findings.extend(demoted(one, unless=False) for one in notes)
 
     def _attach(self, tree: FileTree | None) -> None:
         source, files = self.source, ProjectFiles()
@@ -100,24 +168,22 @@ class Follower:
             files = ProjectFiles(
                 secret=FileReference(name=name, key=DIRECTORY_KEY, optional=True),
                 excluded=self._excluded,
-                has_cache=DATA_POLICY_PROJECT in self._policies,
+                has_cache=self._is_project,
             )
         for use in source.uses:
             use.mount.project.CopyFrom(files)
 
     def _warn(self, reports: Sequence[DeliveryReport], *, is_known: bool) -> None:
         source, is_new = self.source, self.state.has_new_files(self.source)
-        target = mount_path(source.uses[0].mount.target)
+        target = self._target
         if report := next((one for one in reports if one.blocked), None):
-            reason = f"something else has written to {', '.join(report.written)} on the node"
-            reason = reason if report.written else "it was created empty"
             kind = binds.EDITS_NOT_DELIVERED if report.is_data else binds.EDITS_CONFLICT
             finding = kind(
                 source.name,
                 files=", ".join(report.blocked),
                 path=self.path,
                 target=target,
-                reason_text=reason if report.has_record else "tasks may have written to it",
+                reason_text=_why_blocked(report),
             )
             self.plan.findings.append(demoted(finding, unless=is_new))
         elif not (is_known or self._created or self.path == source.path):
@@ -134,14 +200,17 @@ class Follower:
             elif self._deployed_tree is not None and not source.is_local:
                 self.plan.findings.append(binds.DELIVERED_FILES_KEPT(source.name))
 
-    @cached_property
-    def _policies(self) -> set[int | None]:
-        uses = (*self.source.uses, *self.source.declared)
-        return {use.container.data.get(mount_path(use.mount.target)) for use in uses}
+    @property
+    def _target(self) -> str:
+        return mount_path(self.source.uses[0].mount.target)
+
+    @property
+    def _is_project(self) -> bool:
+        return DATA_POLICY_PROJECT in self.source.policies
 
     @property
     def _is_data(self) -> bool:
-        return not self._policies.isdisjoint({DATA_POLICY_LOCAL, DATA_POLICY_SHARED})
+        return not self.source.policies.isdisjoint({DATA_POLICY_LOCAL, DATA_POLICY_SHARED})
 
     @property
     def _created(self) -> set[str]:
@@ -167,7 +236,10 @@ class Follower:
             if secret.name == source.uses[0].mount.project.secret.name:
                 return parse_directory(secret.entries.get(DIRECTORY_KEY, b""))
         entries = source.project.content.entries if source.has_local_data or self._deployed else ()
-        return FileTree(entries=[x for x in entries if not is_within(x.path, self._excluded)])
+        return FileTree(
+            entries=[x for x in entries if not is_within(x.path, self._excluded)],
+            kinds=source.project.content.kinds,
+        )
 
     @cached_property
     def _excluded(self) -> list[str]:
@@ -179,6 +251,31 @@ class Follower:
             points.update(_below(mount_path(mount.target), list(map(mount_path, targets))))
         points -= {entry.path for entry in self.source.project.content.entries}
         return sorted({*points, *_below(self.path, [one.path for one in self.plan.directories])})
+
+
+def _changed_files(reports: Iterable[DeliveryReport]) -> set[str]:
+    return {name for one in reports for name in (*one.added, *one.replaced, *one.deleted)}
+
+
+def _why_blocked(report: DeliveryReport) -> str:
+    if not report.has_record:
+        return "tasks may have written to it"
+    if report.written:
+        return f"something else has written to {', '.join(report.written)} on the node"
+    if report.is_data:
+        return "it was created empty"
+    return "they would delete a file that Git may have ignored"
+
+
+def _notes(note: Callable[..., Finding], files: Iterable[str]) -> Iterator[Finding]:
+    """Yield a note that names the first files, and a verbose one for the others."""
+    names = [name if name.isprintable() else repr(name) for name in sorted(set(files))]
+    shown = ", ".join(names[:SHOWN_FILES_MAX])
+    if others := names[SHOWN_FILES_MAX:]:
+        yield note(files=f"{shown} and {len(others)} more (see --verbose)")
+        yield demoted(note(files=", ".join(others)), unless=False)
+    elif shown:
+        yield note(files=shown)
 
 
 def _below(root: str, paths: Sequence[str]) -> Iterator[str]:

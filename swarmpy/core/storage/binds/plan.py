@@ -178,7 +178,10 @@ def _add_secret(plan: BindPlan, source: Source) -> None:
         reference.mode, reference.no_permissions = root.mode, not root.mode
     plan.findings.append(binds.PROJECT_FILE_SENT(source.name, secret=secret.name))
     if source.is_writable:
-        plan.findings.append(binds.PROJECT_FILE_READ_ONLY(source.name))
+        warning = binds.PROJECT_FILE_READ_ONLY(source.name)
+        if source.can_seed:  # it is marked already
+            warning.remedy = f"it becomes writable {binds.WITH_NEXT_UPDATE}"
+        plan.findings.append(warning)
     for _, container, mount in source.uses:
         reference.target = mount.target
         container.secrets.append(reference)
@@ -444,5 +447,6 @@ def _first_content(source: Source) -> FileTree:
     """Return a seed, or else the source without its placeholders."""
     entries = source.project.content.entries
     return FileTree(
-        entries=[one for one in entries if source.can_seed or one.directory or not one.path]
+        entries=[one for one in entries if source.can_seed or one.directory or not one.path],
+        kinds=source.project.content.kinds if source.can_seed else None,
     )

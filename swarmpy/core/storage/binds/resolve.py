@@ -5,11 +5,11 @@ The first rule that matches applies:
 1. A path that the stack already mounts keeps its meaning.
 2. Data that the same relative path named earlier, in any checkout, is used again, also after
    its service or stack was removed.
-3. A project file that travels keeps travelling.
+3. A project file that travels keeps travelling, until it is marked as `local`.
 4. A path that an eligible node has keeps its meaning, unless that is only the project's own copy of
    a file which other nodes need.
-5. A small project file or read-only directory travels. A small writable directory seeds a new
-   one in the stack's own directory. Other local data is refused.
+5. A small project file or read-only directory travels. A small writable directory or `local`
+   file seeds a new one in the stack's own directory. Other local data is refused.
 6. An empty or absent source is created, unless it has existed before. A read-only one must be in
    the project, and replace no other files.
 
@@ -26,12 +26,14 @@ from swarmpy.core.cluster.capabilities import STACK_DIRECTORIES
 from swarmpy.core.findings.catalogue import binds
 from swarmpy.core.model.binds import is_below
 from swarmpy.core.model.file_versions import secret_references
+from swarmpy.core.model.pod import mount_path
 from swarmpy.core.storage.binds.directories import recorded
 from swarmpy.core.storage.binds.sources import Source
 from swarmpy.core.storage.binds.state import BindState
+from swarmpy.core.storage.binds.tree import is_directory
 from swarmpy.errors import InvalidInput, WrongState
 from swarmpy.pb.findings_pb2 import Finding
-from swarmpy.pb.specs_pb2 import ServiceSpec, TaskSpec
+from swarmpy.pb.specs_pb2 import DATA_POLICY_LOCAL, ServiceSpec, TaskSpec
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,8 +75,10 @@ def resolve(
     known = (*state.in_use, *(one.path for one in recorded(state.nodes.values(), source.stack)))
     is_parent = source.has_local_data and any(is_below(one, source.stable_path) for one in known)
     has_travelled = source.secret_name in state.secret_names
-    if has_copy and has_travelled and any(is_below(source.stable_path, one) for one in known):
-        return Travels()  # the file at its stable path belongs to the directory above it
+    # The file at its stable path then belongs to the directory above it.
+    is_in_directory = has_copy and any(is_below(source.stable_path, one) for one in known)
+    if has_travelled and (is_in_directory or _is_unchanged_local_file(source, state)):
+        return Travels()
     if not is_input and (earlier := _earlier_data(source, eligible, state, is_parent=is_parent)):
         return earlier
     if source.can_travel and (has_travelled or not state.allows_host_paths):
@@ -88,6 +92,21 @@ def resolve(
             remedy="add it to the project, or remove the mount",
         )
     return _without_holder(source, eligible, state, is_parent=is_parent)
+
+
+def _is_unchanged_local_file(source: Source, state: BindState) -> bool:
+    """Return whether 0.5 has mounted a `local` file read-only, in tasks that would keep running."""
+    if not source.can_seed or is_directory(source.project.content):
+        return False
+    if source.stable_path in state.in_use:
+        return False
+    if any(state.restarts_anyway(use.workload, use.container) for use in source.uses):
+        return False
+    for workload, container, mount in (*source.uses, *source.declared):
+        old = state.deployed_container(workload, container.name)
+        if old.data.get(mount_path(mount.target)) == DATA_POLICY_LOCAL:
+            return True
+    return False
 
 
 def _earlier_data(

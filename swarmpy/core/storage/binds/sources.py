@@ -14,13 +14,13 @@ from typing import Final, NamedTuple
 from swarmpy.core.container.docker_socket import is_engine_socket
 from swarmpy.core.model import binds
 from swarmpy.core.model.binds import bind_mounts
-from swarmpy.core.model.pod import all_containers
+from swarmpy.core.model.pod import all_containers, mount_path
 from swarmpy.core.model.template_text import is_template
 from swarmpy.core.model.volumes import is_sub_path
 from swarmpy.core.storage.binds.tree import check_tree, files_digest, has_content, is_directory
 from swarmpy.errors import InvalidInput
 from swarmpy.pb.binds_pb2 import BindSource
-from swarmpy.pb.specs_pb2 import ContainerSpec, ServiceSpec, StackSpec, TaskSpec
+from swarmpy.pb.specs_pb2 import DATA_POLICY_LOCAL, ContainerSpec, ServiceSpec, StackSpec, TaskSpec
 from swarmpy.pb.types_pb2 import MOUNT_TYPE_BIND, Mount
 
 PROJECTS_DIRECTORY: Final = binds.PROJECTS_DIRECTORY
@@ -70,6 +70,12 @@ class Source:
         return not all(use.mount.read_only for use in (*self.uses, *self.declared))
 
     @property
+    def policies(self) -> set[int | None]:
+        """What `x-swarmpy.data` says about each of its mounts."""
+        uses = (*self.uses, *self.declared)
+        return {use.container.data.get(mount_path(use.mount.target)) for use in uses}
+
+    @property
     def is_local(self) -> bool:
         """Whether the deploying machine has it."""
         return bool(self.project.error or self.project.content.entries)
@@ -80,15 +86,18 @@ class Source:
 
     @property
     def can_travel(self) -> bool:
-        """Whether a read-only copy can replace it. An empty, writable file is for data."""
+        """Whether a read-only copy can replace it. A writable file is data if empty or `local`."""
         content = self.project.content
         if not (content.entries and self.stable_path):
             return False
-        return not self.is_writable or (has_content(content) and not is_directory(content))
+        if not self.is_writable:
+            return True
+        is_data = DATA_POLICY_LOCAL in self.policies or not has_content(content)
+        return not (is_data or is_directory(content))
 
     @property
     def can_seed(self) -> bool:
-        """Whether it is a writable directory whose files can be the first content on a node."""
+        """Whether it is writable, and its local content can be the first content on a node."""
         return bool(self.stable_path) and has_content(self.project.content) and not self.can_travel
 
     @cached_property

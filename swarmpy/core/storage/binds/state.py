@@ -9,6 +9,7 @@ from functools import cached_property
 from swarmpy.core.model.binds import bind_mounts
 from swarmpy.core.model.events import node_name
 from swarmpy.core.model.file_versions import secret_references
+from swarmpy.core.model.pod import all_containers
 from swarmpy.core.model.volumes import workloads_using
 from swarmpy.core.scheduler.constraint import matches
 from swarmpy.core.storage.binds.directories import Directory, recorded
@@ -21,7 +22,7 @@ from swarmpy.pb.binds_pb2 import (
     PathState,
 )
 from swarmpy.pb.objects_pb2 import Node, Volume
-from swarmpy.pb.specs_pb2 import ServiceSpec, StackSpec, TaskSpec
+from swarmpy.pb.specs_pb2 import ContainerSpec, ServiceSpec, StackSpec, TaskSpec
 from swarmpy.pb.types_pb2 import Mount
 
 NAMES_MAX = 5
@@ -74,6 +75,17 @@ class BindState:
 
     def silent(self) -> set[str]:
         return self.nodes.keys() - self.paths.keys()
+
+    def deployed_container(self, workload: str, name: str) -> ContainerSpec:
+        """Return an empty spec for a new container."""
+        deployed = all_containers(self.deployed.get(workload, TaskSpec()))
+        return next((one for one in deployed if one.name == name), ContainerSpec())
+
+    def restarts_anyway(self, workload: str, new: ContainerSpec) -> bool:
+        """Compare only fields that are stored as written, so that True is certain."""
+        old = self.deployed_container(workload, new.name)
+        keys = ("image", "command", "args", "environment", "devices")
+        return any(getattr(old, key) != getattr(new, key) for key in keys)
 
     def mounts_in_use(self, workload: str) -> list[Mount]:
         """Return the deployed bind mounts of a workload whose source has existed."""
