@@ -19,6 +19,8 @@ from swarmpy.pb.findings_pb2 import FINDING_SEVERITY_RISK, Finding
 from swarmpy.rpc.call_warnings import reported_to, warn
 
 _MIGRATION_POLL_S = 1.0
+_RESTORE_POINT_S = 60.0
+"""How long the leader may wait for the restore point before an upgrade."""
 
 
 class Deployment:
@@ -91,9 +93,12 @@ class Deployment:
         """Send a deployment, again and again while the leader refuses it for a migration."""
         loop, awaited = asyncio.get_running_loop(), ""
         until = loop.time() + timeout_s
+        extra_s = _RESTORE_POINT_S if request.backup_first else 0
         while True:
             try:
-                return await self._connection.write(lambda c: c.DeployStack, request)
+                return await self._connection.write(
+                    lambda c: c.DeployStack, request, extra_s=extra_s
+                )
             except InUse as error:
                 if not (timeout_s and (name := error.fields.get("migration"))):
                     raise

@@ -52,6 +52,7 @@ class StackCalls(Calls):
         remove_now: bool = False,
         allow_empty_secrets: bool = False,
         take_over: bool = False,
+        no_backup: bool = False,
         rollback_on_failure: bool = False,
         migration_timeout_s: float = MIGRATION_TIMEOUT_S,
         services: Sequence[str] = (),
@@ -73,6 +74,7 @@ class StackCalls(Calls):
         `allow_empty_secrets`. If a migration of the stack is running, the call first waits for it,
         unless `take_over` is set. With `services`, only those and what they refer to are changed,
         and nothing is removed. `ignore_stored` accepts the risk `StoredValuesUnused`.
+        An upgrade of a stack with backups first makes a restore point, unless `no_backup` is set.
 
         With `fail_on` ("risk" or "warning"), a finding that severe raises StateConflict, and
         nothing changes. `on_finding` receives each finding once, and the risks before the commit.
@@ -98,6 +100,7 @@ class StackCalls(Calls):
             remove_now=remove_now,
             refuse_emptied_secrets=not allow_empty_secrets,
             take_over=take_over,
+            backup_first=not no_backup,
             rollback_on_failure=rollback_on_failure,
             services=services,
             ignore_stored=ignore_stored,
@@ -138,6 +141,7 @@ class StackCalls(Calls):
         request = DeployStackRequest(
             spec=spec,
             dry_run=True,
+            backup_first=True,
             image_digests=image_digests,
             check_index=check_index,
             bind_sources=bind_sources,

@@ -180,6 +180,7 @@ class WaitCalls(StreamCalls, ServiceCalls, StackCalls):
             yield
         except (Unhealthy, RolledBack, CannotBePlaced):
             from swarmpy.core.status.fallback import aftermath, is_undecided  # noqa: PLC0415
+            from swarmpy.core.status.restore_point import way_back  # noqa: PLC0415
 
             cache, services = ObjectCache(), []
             tables = ("services", "tasks", "nodes")
@@ -197,6 +198,11 @@ class WaitCalls(StreamCalls, ServiceCalls, StackCalls):
                             break
             for finding in filter(None, map(aftermath, services)):
                 warn(finding)
+            rollback = target.stored.rollback
+            kept = {one.name for one in rollback.services if one.kept_because}
+            stuck = (x.service for x in services if aftermath(x) or x.service.spec.name in kept)
+            if command := next(filter(None, map(way_back, stuck)), None):
+                warn(command)
             raise
 
     async def wait_done(

@@ -275,6 +275,7 @@ class _ComposeCommit:
             image_digests=found.digests,
             bind_sources=self.loaded.bind_sources,
             reads_outcome=True,
+            backup_first=True,
             rollback_on_failure=self.loaded.rollback_on_failure,
             reads_findings=True,
             ignore_stored=True,

@@ -25,6 +25,7 @@ from swarmpy.core.network.hold import hold_time_s
 from swarmpy.core.scheduler.constraint import matches
 from swarmpy.core.status.fallback import blocking_changes, describe_changes
 from swarmpy.core.status.replicas import Replicas
+from swarmpy.core.status.restore_point import way_back
 from swarmpy.core.storage.model import Location, data_of, written_keys
 from swarmpy.core.storage.sharing import concurrent_writers
 from swarmpy.core.storage.volumes.binding import concurrency
@@ -81,6 +82,8 @@ def _warn_of_changed_data(view: View, old: Service | None, new: Service) -> None
     proven = (x for x in view.revisions.by("service_id", old.id) if x.number <= old.proven_revision)
     if phase(old).is_retiring or is_restored(new) or any(_restores(x, old, new) for x in proven):
         warn(OLD_VERSION_ON_CHANGED_DATA(new.spec.name, changes_text=changes_text))
+        if finding := way_back(old):
+            warn(finding)
 
 
 def _stays_with_its_database(view: View, service: Service, tasks: Sequence[Task]) -> bool:

@@ -227,6 +227,7 @@ secrets open{} - The stack's secrets: *content
 x-swarmpy closed - SwarmPy's settings for this stack:
   backup boolean|closed - Backs up the stack's volumes and project directories:
     <<: *backup
+    before_deploy: enum(upgrade,always,never) - Which deployments first make a restore point. The default, upgrade, means those that change a pulled image.
     paths: text[] - Other host paths to include. It needs an administrator.
   colocate: boolean - Whether the services prefer one node. The default for a new stack is true.
   share_paths_with: text[] - The stacks whose host paths or volumes this one also writes to on purpose.

@@ -44,6 +44,26 @@ BACKUP_PHASE_UPLOADING: BackupPhase.ValueType  # 3
 BACKUP_PHASE_DONE: BackupPhase.ValueType  # 4
 Global___BackupPhase: _TypeAlias = BackupPhase  # noqa: Y015
 
+class _BeforeDeploy:
+    ValueType = _typing.NewType("ValueType", _builtins.int)
+    V: _TypeAlias = ValueType  # noqa: Y015
+
+class _BeforeDeployEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_BeforeDeploy.ValueType], _builtins.type):
+    DESCRIPTOR: _descriptor.EnumDescriptor
+    BEFORE_DEPLOY_UPGRADE: _BeforeDeploy.ValueType  # 0
+    """those that change a pulled image"""
+    BEFORE_DEPLOY_ALWAYS: _BeforeDeploy.ValueType  # 1
+    BEFORE_DEPLOY_NEVER: _BeforeDeploy.ValueType  # 2
+
+class BeforeDeploy(_BeforeDeploy, metaclass=_BeforeDeployEnumTypeWrapper):
+    """Which deployments make a restore point first."""
+
+BEFORE_DEPLOY_UPGRADE: BeforeDeploy.ValueType  # 0
+"""those that change a pulled image"""
+BEFORE_DEPLOY_ALWAYS: BeforeDeploy.ValueType  # 1
+BEFORE_DEPLOY_NEVER: BeforeDeploy.ValueType  # 2
+Global___BeforeDeploy: _TypeAlias = BeforeDeploy  # noqa: Y015
+
 @_typing.final
 class BackupPolicy(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
@@ -1025,6 +1045,8 @@ class StackBackup(_message.Message):
 
     POLICY_FIELD_NUMBER: _builtins.int
     PATHS_FIELD_NUMBER: _builtins.int
+    BEFORE_DEPLOY_FIELD_NUMBER: _builtins.int
+    before_deploy: Global___BeforeDeploy.ValueType
     @_builtins.property
     def policy(self) -> Global___BackupPolicy:
         """without a command"""
@@ -1038,11 +1060,44 @@ class StackBackup(_message.Message):
         *,
         policy: Global___BackupPolicy | None = ...,
         paths: _abc.Iterable[_builtins.str] | None = ...,
+        before_deploy: Global___BeforeDeploy.ValueType = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["policy", b"policy"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["paths", b"paths", "policy", b"policy"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["before_deploy", b"before_deploy", "paths", b"paths", "policy", b"policy"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___StackBackup: _TypeAlias = StackBackup  # noqa: Y015
+
+@_typing.final
+class UpgradePoint(_message.Message):
+    """The restore point that was made before a deployment changed a service."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ID_FIELD_NUMBER: _builtins.int
+    STACK_FIELD_NUMBER: _builtins.int
+    AT_MS_FIELD_NUMBER: _builtins.int
+    SPEC_VERSION_FIELD_NUMBER: _builtins.int
+    id: _builtins.str
+    stack: _builtins.str
+    """its name"""
+    at_ms: _builtins.int
+    spec_version: _builtins.int
+    """of the service at that time"""
+    def __init__(
+        self,
+        *,
+        id: _builtins.str = ...,
+        stack: _builtins.str = ...,
+        at_ms: _builtins.int = ...,
+        spec_version: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["at_ms", b"at_ms", "id", b"id", "spec_version", b"spec_version", "stack", b"stack"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___UpgradePoint: _TypeAlias = UpgradePoint  # noqa: Y015

@@ -2551,6 +2551,7 @@ class DeployStackRequest(_message.Message):
     WAITING_SINCE_MS_FIELD_NUMBER: _builtins.int
     SERVICES_FIELD_NUMBER: _builtins.int
     READS_OUTCOME_FIELD_NUMBER: _builtins.int
+    BACKUP_FIRST_FIELD_NUMBER: _builtins.int
     ROLLBACK_ON_FAILURE_FIELD_NUMBER: _builtins.int
     READS_FINDINGS_FIELD_NUMBER: _builtins.int
     FAIL_ON_FIELD_NUMBER: _builtins.int
@@ -2576,6 +2577,8 @@ class DeployStackRequest(_message.Message):
     """The client takes the result from the revision's outcome. Without this, it is warned if it
     creates a service, whose tasks can run and still fail their monitor period.
     """
+    backup_first: _builtins.bool
+    """The call may take a minute longer, to make the restore point that the stack's setting asks for."""
     rollback_on_failure: _builtins.bool
     """If a changed service fails, roll back all changed services. A leader before 0.5 ignores it."""
     reads_findings: _builtins.bool
@@ -2623,6 +2626,7 @@ class DeployStackRequest(_message.Message):
         waiting_since_ms: _builtins.int = ...,
         services: _abc.Iterable[_builtins.str] | None = ...,
         reads_outcome: _builtins.bool = ...,
+        backup_first: _builtins.bool = ...,
         rollback_on_failure: _builtins.bool = ...,
         reads_findings: _builtins.bool = ...,
         fail_on: _findings_pb2.FindingSeverity.ValueType = ...,
@@ -2631,7 +2635,7 @@ class DeployStackRequest(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["bind_sources", b"bind_sources", "check_index", b"check_index", "dry_run", b"dry_run", "fail_on", b"fail_on", "ignore_stored", b"ignore_stored", "image_digests", b"image_digests", "keep_content", b"keep_content", "knows_stack_variables", b"knows_stack_variables", "reads_findings", b"reads_findings", "reads_outcome", b"reads_outcome", "reason", b"reason", "refuse_emptied_secrets", b"refuse_emptied_secrets", "remove_now", b"remove_now", "revision", b"revision", "rollback_on_failure", b"rollback_on_failure", "services", b"services", "spec", b"spec", "take_over", b"take_over", "waiting_since_ms", b"waiting_since_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup_first", b"backup_first", "bind_sources", b"bind_sources", "check_index", b"check_index", "dry_run", b"dry_run", "fail_on", b"fail_on", "ignore_stored", b"ignore_stored", "image_digests", b"image_digests", "keep_content", b"keep_content", "knows_stack_variables", b"knows_stack_variables", "reads_findings", b"reads_findings", "reads_outcome", b"reads_outcome", "reason", b"reason", "refuse_emptied_secrets", b"refuse_emptied_secrets", "remove_now", b"remove_now", "revision", b"revision", "rollback_on_failure", b"rollback_on_failure", "services", b"services", "spec", b"spec", "take_over", b"take_over", "waiting_since_ms", b"waiting_since_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2823,6 +2827,7 @@ class DeployStackResponse(_message.Message):
     SERVICES_FIELD_NUMBER: _builtins.int
     INDEX_FIELD_NUMBER: _builtins.int
     FORECASTS_FIELD_NUMBER: _builtins.int
+    NEEDS_RESTORE_POINT_FIELD_NUMBER: _builtins.int
     KEPT_CONTENT_FIELD_NUMBER: _builtins.int
     VOLUME_NOTES_FIELD_NUMBER: _builtins.int
     BIND_NOTES_FIELD_NUMBER: _builtins.int
@@ -2835,6 +2840,8 @@ class DeployStackResponse(_message.Message):
     HAS_FINDINGS_FIELD_NUMBER: _builtins.int
     index: _builtins.int
     """identifies the stack's state after the call; a dry run leaves it unchanged"""
+    needs_restore_point: _builtins.bool
+    """the deployment tries to make one first"""
     kept_content: _builtins.bool
     """keep_content was applied"""
     planned_binds: _builtins.bool
@@ -2883,6 +2890,7 @@ class DeployStackResponse(_message.Message):
         services: _abc.Iterable[_objects_pb2.Service] | None = ...,
         index: _builtins.int = ...,
         forecasts: _abc.Iterable[Global___TaskForecast] | None = ...,
+        needs_restore_point: _builtins.bool = ...,
         kept_content: _builtins.bool = ...,
         volume_notes: _abc.Iterable[_builtins.str] | None = ...,
         bind_notes: _abc.Iterable[_builtins.str] | None = ...,
@@ -2896,7 +2904,7 @@ class DeployStackResponse(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["stack", b"stack"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["awaited_volumes", b"awaited_volumes", "bind_notes", b"bind_notes", "changes", b"changes", "deployed_at_ms", b"deployed_at_ms", "findings", b"findings", "forecasts", b"forecasts", "has_findings", b"has_findings", "image_digests", b"image_digests", "index", b"index", "kept_content", b"kept_content", "planned_binds", b"planned_binds", "revision", b"revision", "services", b"services", "stack", b"stack", "volume_notes", b"volume_notes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["awaited_volumes", b"awaited_volumes", "bind_notes", b"bind_notes", "changes", b"changes", "deployed_at_ms", b"deployed_at_ms", "findings", b"findings", "forecasts", b"forecasts", "has_findings", b"has_findings", "image_digests", b"image_digests", "index", b"index", "kept_content", b"kept_content", "needs_restore_point", b"needs_restore_point", "planned_binds", b"planned_binds", "revision", b"revision", "services", b"services", "stack", b"stack", "volume_notes", b"volume_notes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -1386,6 +1386,7 @@ class Service(_message.Message):
     DATA_CHANGES_FIELD_NUMBER: _builtins.int
     RESTORED_VERSION_FIELD_NUMBER: _builtins.int
     RELEASED_VERSION_FIELD_NUMBER: _builtins.int
+    UPGRADE_POINT_FIELD_NUMBER: _builtins.int
     DEPENDENCIES_FIELD_NUMBER: _builtins.int
     AWAITED_TO_COMPLETION_FIELD_NUMBER: _builtins.int
     STANDALONE_FIELD_NUMBER: _builtins.int
@@ -1484,6 +1485,10 @@ class Service(_message.Message):
     @_builtins.property
     def data_changes(self) -> Global___DataChanges: ...
     @_builtins.property
+    def upgrade_point(self) -> _backups_pb2.UpgradePoint:
+        """it only selects a remedy"""
+
+    @_builtins.property
     def dependencies(self) -> Global___DependencyStatus:
         """only if its spec has depends_on"""
 
@@ -1546,6 +1551,7 @@ class Service(_message.Message):
         data_changes: Global___DataChanges | None = ...,
         restored_version: _builtins.int = ...,
         released_version: _builtins.int = ...,
+        upgrade_point: _backups_pb2.UpgradePoint | None = ...,
         dependencies: Global___DependencyStatus | None = ...,
         awaited_to_completion: _builtins.bool = ...,
         standalone: _builtins.bool = ...,
@@ -1559,9 +1565,9 @@ class Service(_message.Message):
         gateway_error: _http_pb2.GatewayError.ValueType = ...,
         error_responses: Global___ResponseCounts | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["crash_history", b"crash_history", "data_changes", b"data_changes", "dependencies", b"dependencies", "error_responses", b"error_responses", "image_pins", b"image_pins", "job", b"job", "one_off", b"one_off", "pod_metadata", b"pod_metadata", "previous_spec", b"previous_spec", "resource_defaults", b"resource_defaults", "retirement", b"retirement", "rollout", b"rollout", "spec", b"spec"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["crash_history", b"crash_history", "data_changes", b"data_changes", "dependencies", b"dependencies", "error_responses", b"error_responses", "image_pins", b"image_pins", "job", b"job", "one_off", b"one_off", "pod_metadata", b"pod_metadata", "previous_spec", b"previous_spec", "resource_defaults", b"resource_defaults", "retirement", b"retirement", "rollout", b"rollout", "spec", b"spec", "upgrade_point", b"upgrade_point"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["allocation_error", b"allocation_error", "awaited_to_completion", b"awaited_to_completion", "crash_history", b"crash_history", "created_at_ms", b"created_at_ms", "cron_job_id", b"cron_job_id", "data_changed_version", b"data_changed_version", "data_changes", b"data_changes", "dependencies", b"dependencies", "error_responses", b"error_responses", "gateway_error", b"gateway_error", "id", b"id", "image_pins", b"image_pins", "image_platforms", b"image_platforms", "job", b"job", "job_iteration", b"job_iteration", "loopback_ports", b"loopback_ports", "one_off", b"one_off", "orphaned", b"orphaned", "paused", b"paused", "pod_metadata", b"pod_metadata", "pod_security", b"pod_security", "ports", b"ports", "ports_allocated", b"ports_allocated", "previous_image_digests", b"previous_image_digests", "previous_spec", b"previous_spec", "proven_revision", b"proven_revision", "proven_version", b"proven_version", "released_version", b"released_version", "removing", b"removing", "resource_defaults", b"resource_defaults", "restored_version", b"restored_version", "retirement", b"retirement", "retiring_ports", b"retiring_ports", "revision", b"revision", "rollout", b"rollout", "scheduled_at_ms", b"scheduled_at_ms", "spec", b"spec", "spec_version", b"spec_version", "stack_id", b"stack_id", "standalone", b"standalone", "stopped", b"stopped", "updated_at_ms", b"updated_at_ms", "version", b"version", "virtual_address_error", b"virtual_address_error", "virtual_addresses", b"virtual_addresses", "volume_error", b"volume_error"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["allocation_error", b"allocation_error", "awaited_to_completion", b"awaited_to_completion", "crash_history", b"crash_history", "created_at_ms", b"created_at_ms", "cron_job_id", b"cron_job_id", "data_changed_version", b"data_changed_version", "data_changes", b"data_changes", "dependencies", b"dependencies", "error_responses", b"error_responses", "gateway_error", b"gateway_error", "id", b"id", "image_pins", b"image_pins", "image_platforms", b"image_platforms", "job", b"job", "job_iteration", b"job_iteration", "loopback_ports", b"loopback_ports", "one_off", b"one_off", "orphaned", b"orphaned", "paused", b"paused", "pod_metadata", b"pod_metadata", "pod_security", b"pod_security", "ports", b"ports", "ports_allocated", b"ports_allocated", "previous_image_digests", b"previous_image_digests", "previous_spec", b"previous_spec", "proven_revision", b"proven_revision", "proven_version", b"proven_version", "released_version", b"released_version", "removing", b"removing", "resource_defaults", b"resource_defaults", "restored_version", b"restored_version", "retirement", b"retirement", "retiring_ports", b"retiring_ports", "revision", b"revision", "rollout", b"rollout", "scheduled_at_ms", b"scheduled_at_ms", "spec", b"spec", "spec_version", b"spec_version", "stack_id", b"stack_id", "standalone", b"standalone", "stopped", b"stopped", "updated_at_ms", b"updated_at_ms", "upgrade_point", b"upgrade_point", "version", b"version", "virtual_address_error", b"virtual_address_error", "virtual_addresses", b"virtual_addresses", "volume_error", b"volume_error"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -109,6 +109,8 @@ def deploy(
         deployment = _resolve(command)
         planned = command.client.run(deployment.plan())
         _confirm(command, planned)
+        if planned.needs_restore_point:
+            render.note("making a restore point first; --no-backup skips it")
         _execute(command, deployment)
 
 
@@ -242,6 +244,7 @@ def _resolve(command: Command) -> Deployment:
         refuse_emptied_secrets=not flags.allow_empty_secrets,
         remove_now=flags.remove_now,
         take_over=flags.take_over,
+        backup_first=not flags.no_backup,
         rollback_on_failure=not flags.no_rollback,
         ignore_stored=flags.ignore_stored,
         services=flags.services,

@@ -132,6 +132,9 @@ class DeployFlags(WaitFlags):
         bool,
         typer.Option("--no-rollback", help="If a service fails, keep the others' new versions."),
     ] = False
+    no_backup: Annotated[
+        bool, typer.Option("--no-backup", help="Do not make a restore point before an upgrade.")
+    ] = False
     take_over: TakeOverOption = False
     no_build: NoBuildOption = False
     ignore_stored: IgnoreStoredOption = False

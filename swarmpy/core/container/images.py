@@ -143,6 +143,25 @@ def digests_for(service: Service) -> Mapping[str, str]:
     return pins.digests if is_current else {}
 
 
+def new_images(
+    service: Service, old_spec: ServiceSpec, old_digests: Mapping[str, str]
+) -> list[str]:
+    """Return the images that an earlier version lacked. Without a digest, the name decides."""
+    digests = digests_for(service)
+
+    def is_same(image: str, old: str) -> bool:
+        if image in digests and old in old_digests:
+            return digests[image] == old_digests[old]
+        if image == old:
+            return True
+        return pinned_reference(image, digests) == pinned_reference(old, old_digests)
+
+    def is_new(image: str) -> bool:
+        return not any(is_same(image, old) for old in images_of(old_spec.task))
+
+    return list(filter(is_new, images_of(service.spec.task)))
+
+
 def pins_after(service: Service, task: Task) -> ImagePins | None:
     """Return the service's pins plus the digests that a current task reports.
 

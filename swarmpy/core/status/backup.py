@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Collection, Iterator
 from typing import Final
 
@@ -9,6 +10,7 @@ from swarmpy.core.model.clock_steps import is_in_future
 from swarmpy.core.model.events import format_utc_time
 from swarmpy.core.orchestrator.cron import parse
 from swarmpy.core.status.problem import Problem
+from swarmpy.core.storage.backups.transfers import pause_limit_s
 from swarmpy.pb.backups_pb2 import BackupPolicy, BackupStatus, Repository
 from swarmpy.pb.monitoring_pb2 import SEVERITY_CRITICAL, SEVERITY_WARNING
 from swarmpy.pb.objects_pb2 import Stack, Volume
@@ -16,6 +18,8 @@ from swarmpy.pb.objects_pb2 import Stack, Volume
 MIN_GRACE_MS: Final = 600_000
 MAX_GRACE_MS: Final = 6 * 3_600_000
 """A backup may take one period of its schedule, within these limits, before it is overdue."""
+LONG_PAUSE_FRACTION: Final = 0.5
+"""Of the pause limit. Pauses vary by a factor of two with the load."""
 
 
 def volume_backup_problems(volume: Volume, now_ms: int) -> Iterator[Problem]:
@@ -27,6 +31,25 @@ def volume_backup_problems(volume: Volume, now_ms: int) -> Iterator[Problem]:
     if volume.spec.HasField("backup") and volume.node_ids and not volume.HasField("restore"):
         command = f"swarmpy volume backup {volume.spec.name} --repository NAME"
         yield from backup_problems(volume.spec.backup, volume.backup, command, now_ms)
+        yield from _pause_problems(volume.spec.backup, volume.backup)
+
+
+def _pause_problems(policy: BackupPolicy, status: BackupStatus) -> Iterator[Problem]:
+    if status.error or policy.HasField("command"):
+        return
+    limit_s = pause_limit_s(policy)
+    if status.paused_s < limit_s * LONG_PAUSE_FRACTION:
+        return
+    cause = (
+        f"its last backup paused its containers for {status.paused_s:.1f} s, "
+        f"and backups fail at {limit_s:g} s"
+    )
+    suggested_s = math.ceil(2 * status.paused_s / LONG_PAUSE_FRACTION)
+    remedy = (
+        f"to accept longer pauses, set backup.pause_limit to {suggested_s}s; to shorten those of a "
+        "database, keep its data on XFS, which has reflinks"
+    )
+    yield Problem(SEVERITY_WARNING, "BackupPauseLong", cause, remedy)
 
 
 def restore_point_problems(stack: Stack, members: Collection[Volume]) -> Iterator[Problem]:

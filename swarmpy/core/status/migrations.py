@@ -15,6 +15,7 @@ from swarmpy.core.model.slots import oldest_first
 from swarmpy.core.model.task import is_live, may_have_started, since_ms
 from swarmpy.core.status.problem import Problem
 from swarmpy.core.status.replicas import Replicas
+from swarmpy.core.status.restore_point import with_way_back
 from swarmpy.pb.findings_pb2 import Finding
 from swarmpy.pb.monitoring_pb2 import SEVERITY_WARNING
 from swarmpy.pb.objects_pb2 import ROLLOUT_STATE_PAUSED, Service, Task, Verdict
@@ -105,7 +106,8 @@ def migrated_database_problems(replicas: Replicas, others: Iterable[Problem]) ->
     is_failing = any(problem.reason in _FAILURES for problem in others)
     if is_failing and _has_returned_from_migration(replicas):
         finding = DATABASE_MAY_BE_MIGRATED(replicas.service.spec.name)
-        yield Problem(SEVERITY_WARNING, "DatabaseMayBeMigrated", finding.message, finding.remedy)
+        remedy = with_way_back(finding.remedy, replicas.service)
+        yield Problem(SEVERITY_WARNING, "DatabaseMayBeMigrated", finding.message, remedy)
 
 
 def _has_returned_from_migration(replicas: Replicas) -> bool:

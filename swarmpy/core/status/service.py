@@ -38,9 +38,10 @@ from swarmpy.core.model.task import (
 from swarmpy.core.orchestrator.depends_on import unmet_dependencies
 from swarmpy.core.orchestrator.restart import BACKOFF_RESET_MS
 from swarmpy.core.status.crashes import crash_problems, has_crashed
-from swarmpy.core.status.fallback import blocking_changes, pause_message
+from swarmpy.core.status.fallback import aftermath, blocking_changes, pause_message
 from swarmpy.core.status.problem import Problem
 from swarmpy.core.status.replicas import Replicas, ReplicaState
+from swarmpy.core.status.restore_point import with_way_back
 from swarmpy.core.status.retirement import WAITS, removal_problems
 from swarmpy.core.status.unhealthy import unhealthy_problems
 from swarmpy.pb.causes_pb2 import CAUSE_NOT_LISTENING, CAUSE_NOT_PUBLISHED
@@ -399,6 +400,8 @@ def _rollout_problems(replicas: Replicas) -> Iterator[Problem]:
     if rollout.state == ROLLOUT_STATE_PAUSED:
         condition = ", if the previous one can use that data" if blocking_changes(replicas) else ""
         remedy = f"deploy a corrected version, or{condition}: {replicas.rollback_command}"
+        if aftermath(replicas):
+            remedy = with_way_back(remedy, replicas.service)
         yield Problem(SEVERITY_WARNING, "RolloutPaused", pause_message(replicas), remedy)
     elif reports_rollback(replicas.service):
         remedy = f"see swarmpy events {name}; then deploy a corrected version of this service"

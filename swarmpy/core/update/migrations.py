@@ -14,7 +14,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import Final
 
-from swarmpy.core.container.images import digests_for, images_of, pinned_reference
+from swarmpy.core.container.images import new_images
 from swarmpy.core.container.offline_restart import runs_once
 from swarmpy.core.model.references import networks_of
 from swarmpy.core.model.service import is_restored, rules_of
@@ -48,7 +48,7 @@ def may_migrate_database(
         return False
     if is_restored(service) or runs_once(service):
         return False
-    if not _has_new_image(service, proven):
+    if not new_images(service, proven.spec, proven.image_digests):
         return False
     dependencies = _dependencies(service, find)
     if any(_is_separate_migration(row, find, tasks_of) for row in dependencies):
@@ -56,23 +56,6 @@ def may_migrate_database(
     networks = networks_of([service.spec])
     reachable = [row for row in siblings if networks & networks_of([row.spec])]
     return any(_may_be_database(row, tasks_of) for row in dependencies + reachable)
-
-
-def _has_new_image(service: Service, proven: Revision) -> bool:
-    """Where a digest is unknown, the name decides."""
-    digests = digests_for(service)
-
-    def is_same(image: str, old: str) -> bool:
-        if image in digests and old in proven.image_digests:
-            return digests[image] == proven.image_digests[old]
-        if image == old:
-            return True
-        return pinned_reference(image, digests) == pinned_reference(old, proven.image_digests)
-
-    def is_new(image: str) -> bool:
-        return not any(is_same(image, old) for old in images_of(proven.spec.task))
-
-    return any(map(is_new, images_of(service.spec.task)))
 
 
 def _dependencies(service: Service, find: ServiceByName) -> list[Service]:

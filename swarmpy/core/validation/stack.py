@@ -23,6 +23,7 @@ from swarmpy.core.validation.service import check_cron_job, check_service
 from swarmpy.core.validation.update import check_maintenance
 from swarmpy.core.validation.volumes import check_backup_policy, check_volume
 from swarmpy.pb.access_pb2 import RoleBindingSpec, RoleSpec
+from swarmpy.pb.backups_pb2 import BeforeDeploy
 from swarmpy.pb.control_pb2 import UpdateNodeRequest
 from swarmpy.pb.specs_pb2 import (
     ClusterSpec,
@@ -221,6 +222,8 @@ def stack_errors(spec: StackSpec) -> ErrorList:
 def _check_backup(spec: StackSpec, errors: ErrorList) -> None:
     check_backup_policy(spec.backup.policy, errors)
     errors.check_unique("paths", spec.backup.paths)
+    if spec.backup.before_deploy not in BeforeDeploy.values():
+        errors.reject("before_deploy", "is unknown", "use upgrade, always or never")
     if spec.backup.policy.HasField("command"):
         errors.reject("command", "cannot apply to a whole stack", "set it on a named volume")
 

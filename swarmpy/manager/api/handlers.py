@@ -59,7 +59,7 @@ def control_handlers(
         *(handler(ctx) for handler in (Explain, Rebalance, Watch, Events)),
         *(handler(ctx, leader_state) for handler in (Nodes, Logs, Exec, Usage, Routes)),
         PortForward(ctx, leader_state),
-        Stacks(ctx, lambda: leader_state().storage),
+        Stacks(ctx, lambda: leader_state().storage, lambda: leader_state().backups),
         Storage(ctx, leader_state),
         PushedImages(ctx, leader_state),
         VolumeArchives(ctx, leader_state),

@@ -19,6 +19,12 @@ from swarmpy.core.findings.catalogue.git import (
     ROLLBACK_UNDONE,
     TAG_NOT_CHECKED,
 )
+from swarmpy.core.findings.catalogue.protection import (
+    NO_RESTORE_POINT,
+    RESTORE_POINT_MADE,
+    RESTORE_POINT_PLANNED,
+    RESTORE_POINT_UPLOADING,
+)
 from swarmpy.core.findings.finding import merged
 from swarmpy.core.findings.policy import unsilenced
 from swarmpy.core.model.kubernetes.kubernetes_object import display_name, key_of
@@ -376,6 +382,7 @@ class Attempt:
         commit.ClearField("plan")
         if isinstance(result, DeployStackResponse):
             commit.revision = result.revision
+            self._record_restore_point(commit)
         else:
             self.findings += _dropped_mounts(tx)
             rows = (row for _, row in tx.services.written() if not row.removing)
@@ -388,6 +395,14 @@ class Attempt:
         for one in getattr(result, "results", [])[: len(self._objects)]:
             source.objects[key_of(one.object)] = one.object.generation
         save(self._ctx, tx, source)
+
+    def _record_restore_point(self, commit: GitCommit) -> None:
+        """A commit has the findings of its plan. Replace the announced backup with its result."""
+        codes = {RESTORE_POINT_MADE.code, RESTORE_POINT_UPLOADING.code, NO_RESTORE_POINT.code}
+        results = [one for one in unsilenced(self.findings, self.silence) if one.code in codes]
+        others = [one for one in self._commit.findings if one.code != RESTORE_POINT_PLANNED.code]
+        del commit.findings[:]
+        commit.findings.extend(merged([*results, *others]))
 
     def _with_commit(self, tx: Transaction, commit: GitCommit) -> GitSource:
         """Return the source with this commit, and the outcomes of the others."""

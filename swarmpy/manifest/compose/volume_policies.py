@@ -22,11 +22,22 @@ from swarmpy.manifest.scalars import as_boolean
 from swarmpy.manifest.schedule import check_schedule
 from swarmpy.manifest.tree import Entry, MappingNode, Scalar, SourcePosition
 from swarmpy.manifest.yaml_tree import read_yaml
-from swarmpy.pb.backups_pb2 import BackupPolicy, BackupRetention
+from swarmpy.pb.backups_pb2 import (
+    BEFORE_DEPLOY_ALWAYS,
+    BEFORE_DEPLOY_NEVER,
+    BEFORE_DEPLOY_UPGRADE,
+    BackupPolicy,
+    BackupRetention,
+)
 from swarmpy.pb.specs_pb2 import StackSpec, VolumeSpec
 from swarmpy.pb.standby_pb2 import FAILOVER_MODE_AUTO, FAILOVER_MODE_MANUAL, StandbyPolicy
 
 FAILOVER_MODES = {"manual": FAILOVER_MODE_MANUAL, "auto": FAILOVER_MODE_AUTO}
+BEFORE_DEPLOY = {
+    "upgrade": BEFORE_DEPLOY_UPGRADE,
+    "always": BEFORE_DEPLOY_ALWAYS,
+    "never": BEFORE_DEPLOY_NEVER,
+}
 RETENTION_RULES = tuple(field.name for field in BackupRetention.DESCRIPTOR.fields)
 DEFAULT_SCHEDULE = "@daily"
 EXAMPLES = {
@@ -52,6 +63,9 @@ def read_stack_backup(extension: Reader, spec: StackSpec, overriding: Container[
     for path in sorted(set(spec.backup.paths) - written_paths(spec)):
         remedy = "use the absolute source of a writable bind mount; ./ directories need no entry"
         section.error("paths", f"no service keeps data in {path!r}", remedy=remedy)
+    spec.backup.before_deploy = section.choice(
+        "before_deploy", BEFORE_DEPLOY, BEFORE_DEPLOY_UPGRADE
+    )
     spec.backup.policy.CopyFrom(_backup(section, str))
     if spec.backup.policy.HasField("command"):
         return  # validation refuses it

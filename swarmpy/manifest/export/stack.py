@@ -13,7 +13,7 @@ import yaml
 from swarmpy.core.network.overlay import MTU_OPTION
 from swarmpy.manifest.compose.networks import BRIDGE
 from swarmpy.manifest.compose.typed_scalars import canonical_form
-from swarmpy.manifest.compose.volume_policies import FAILOVER_MODES
+from swarmpy.manifest.compose.volume_policies import BEFORE_DEPLOY, FAILOVER_MODES
 from swarmpy.manifest.compose.volumes import RETENTIONS, SCOPES
 from swarmpy.manifest.export.container import ShortName
 from swarmpy.manifest.export.formatting import duration, keyword_for, non_empty, size
@@ -95,6 +95,9 @@ def _add_pauses(services: Iterable[dict[str, Any]]) -> None:
 def _extension(stack: StackSpec, volumes: dict[str, Any]) -> dict[str, Any]:
     """Return the top-level `x-swarmpy`, and mark the volumes that its backup leaves out."""
     backup = non_empty({**_backup(stack.backup.policy, str), "paths": list(stack.backup.paths)})
+    if stack.backup.before_deploy:
+        names = {value: name for name, value in BEFORE_DEPLOY.items()}
+        backup["before_deploy"] = names[stack.backup.before_deploy]
     for volume in (one for one in volumes.values() if backup and "external" not in one):
         volume.setdefault("x-swarmpy", {}).setdefault("backup", False)
     lists = {key: list(getattr(stack, key)) for key in ("silence", "share_paths_with")}

@@ -116,7 +116,7 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
     },
     "Checked in manager/auth/rbac.py and manager/storage/backups/stack_policy.py.": {
         "StackSpec": "backup",
-        "StackBackup": "policy paths",
+        "StackBackup": "policy paths before_deploy",
     },
     "A signed credential, which the handler verifies.": {
         "CreateDashboardLinkRequest": "token",
@@ -297,7 +297,7 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
             "failed_history job resume"
         ),
         "DeleteObjectsRequest": "dry_run",
-        "DeployStackRequest": "reason check_index dry_run refuse_emptied_secrets "
+        "DeployStackRequest": "reason check_index dry_run backup_first refuse_emptied_secrets "
         "remove_now take_over waiting_since_ms services reads_outcome reads_findings fail_on "
         "ignore_stored knows_stack_variables rollback_on_failure",
         "UpdateSecretRequest": "refuse_emptied_secrets",

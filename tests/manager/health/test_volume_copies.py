@@ -56,6 +56,14 @@ CASES = {
         [("BackupOverdue", WARNING)],
     ),
     "never backed up": (backed_up(DAY, snapshot_at_ms=0), [("BackupOverdue", WARNING)]),
+    "a short pause": (backed_up(HOUR, paused_s=4.9), []),
+    "half of the pause limit": (backed_up(HOUR, paused_s=5), [("BackupPauseLong", WARNING)]),
+    "a raised pause limit": (
+        volume(
+            spec={"backup": {"schedule": "@daily", "pause_limit_s": 20}}, backup={"paused_s": 5}
+        ),
+        [],
+    ),
     "one failure": (backed_up(HOUR, error="refused"), [("BackupFailed", WARNING)]),
     "lasting failures": (backed_up(DAY, error="refused"), [("BackupFailed", CRITICAL)]),
     "a restore in progress": (changed(backed_up(DAY), restore={"id": "r"}), []),

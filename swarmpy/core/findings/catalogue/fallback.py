@@ -25,6 +25,12 @@ OLD_VERSION_ON_CHANGED_DATA = risk(
     "{changes_text}",
     "if it cannot use that data, restore a backup or deploy a corrected version",
 )
+RESTORE_POINT_AVAILABLE = warning(
+    "RestorePointAvailable",
+    "stack {object} has a restore point from before the upgrade",
+    "to return to that release and its data, losing the writes since {time}, run: "
+    "swarmpy stack restore {object} {id} --force",
+)
 MIGRATION_SKIPPED = risk(
     "MigrationSkipped",
     "the selected services await {objects}, which has changed and does not run",

@@ -75,6 +75,34 @@ RESTORE_POINT_OMITS_DATA = warning(
 BACKUP_NEEDS_SPACE = note(
     "BackupNeedsSpace", "the backups of stack {object} need at least {size_mib} MiB more on {node}"
 )
+RESTORE_POINT_PLANNED = note(
+    "RestorePointPlanned",
+    "the deployment of {object} first makes a restore point, and waits up to a minute for it",
+    "--no-backup skips it",
+)
+RESTORE_POINT_MADE = note(
+    "RestorePointMade",
+    "made restore point {id} before the deployment",
+    "to return to it: swarmpy stack restore {object} {id}",
+)
+RESTORE_POINT_UPLOADING = warning(
+    "RestorePointUploading",
+    "restore point {id} has the data from before the deployment, but is still being uploaded",
+    "once stack backup --list shows it, you can return to it: swarmpy stack restore {object} {id}",
+)
+NO_RESTORE_POINT = warning(
+    "NoRestorePoint",
+    "stack {object} gets no restore point before this deployment: {reason_text}",
+    "{remedy_text}",
+    meaning="The backup before a deployment has failed or is too slow.",
+)
+UPGRADE_WITHOUT_REPOSITORY = note(
+    "UpgradeWithoutRepository",
+    "a rollback of {object} cannot undo what the new version does to its data, and a restore "
+    "point needs a repository",
+    "on one host, the simplest is a local directory: run swarmpy repository add local "
+    "/var/backups/swarmpy --password-file FILE, and add x-swarmpy.backup to the file",
+)
 STANDBY_PLANNED = note(
     "StandbyPlanned",
     "volume {object} is copied to a standby node every {interval_s} s, and fails over "

@@ -125,6 +125,8 @@ REASONS: Final = {one.code: one for one in (
         "least 10 minutes and at most 6 hours.", needs_volume_node=True, is_lateness=True),
     Reason("RestorePointFailed", "warning", "A stack's last two scheduled restore points failed, "
         "and its volumes are backed up separately."),
+    Reason("BackupPauseLong", "warning", "The last backup of a volume used at least half of its "
+        "[pause limit](../guides/restore-points.md#large-databases).", needs_volume_node=True),
     Reason("RepositoryCheckFailed", "critical", "The last `swarmpy repository check` failed."),
     Reason("RetentionFailed", "warning", "Expired snapshots could not be removed from a "
         "repository."),

@@ -6,8 +6,8 @@ reports their findings. `commit` runs `plan` in a write, which the origin can re
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any, Protocol
 
@@ -44,6 +44,12 @@ from swarmpy.manager.api.stack.stack_warnings import (
     shared_hosts,
     unawaited_outcome,
 )
+from swarmpy.manager.api.stack.upgrade_point import (
+    make_point,
+    may_need_point,
+    plan_point,
+    record_point,
+)
 from swarmpy.manager.api.workloads.cron_jobs import pin_cron_jobs
 from swarmpy.manager.api.workloads.stop import keep_stopped, start_deployed
 from swarmpy.manager.brokers.storage import StorageBroker
@@ -60,6 +66,7 @@ from swarmpy.manager.queries.stack_ownership import (
 from swarmpy.manager.queries.stack_state import Pruning, deployment_pruning
 from swarmpy.manager.queries.stack_variables import warn_of_stored_values
 from swarmpy.manager.storage.backups.expiry import expiring_snapshots
+from swarmpy.manager.storage.backups.scheduler import LeaderBackups
 from swarmpy.manager.storage.backups.stack_policy import (
     copy_setting,
     note_disk_space,
@@ -78,6 +85,7 @@ from swarmpy.pb.control_pb2 import (
 )
 from swarmpy.pb.findings_pb2 import Finding
 from swarmpy.pb.objects_pb2 import DroppedObjects, Stack
+from swarmpy.pb.restore_points_pb2 import RestorePoint
 from swarmpy.pb.specs_pb2 import StackSpec
 from swarmpy.rpc.call_warnings import reported_to, warn
 from swarmpy.store.transaction import Transaction
@@ -120,6 +128,8 @@ class Intent:
     binds: BindPlan | None
     check_index: int
     expiring: dict[str, Expiry]
+    point: RestorePoint | None = None
+    """The restore point that was made for this deployment."""
 
     @property
     def request(self) -> DeployStackRequest:
@@ -132,11 +142,19 @@ class Intent:
 
 
 async def deploy(
-    ctx: ManagerContext, broker: StorageBroker | None, request: DeployStackRequest, origin: Origin
+    ctx: ManagerContext,
+    broker: StorageBroker | None,
+    request: DeployStackRequest,
+    origin: Origin,
+    backups: Callable[[], LeaderBackups] | None = None,
 ) -> DeployStackResponse:
     """Without the leader's `broker`, no node is asked, and bind mounts stay as they are."""
     with reported_to(origin.findings.append):
         intent = await resolve(ctx, broker, request, origin)
+        if backups is not None and await _needs_restore_point(ctx, intent):
+            point = await make_point(backups(), request)
+            # What the nodes have reported may be a minute old by now.
+            intent = replace(await resolve(ctx, broker, request, origin), point=point)
     with reported_to(intent.report):
         if request.dry_run:
             response = await ctx.dry_run(partial(plan, ctx, intent), origin)
@@ -146,6 +164,15 @@ async def deploy(
     response.has_findings = response.planned_binds = True
     response.kept_content = bool(request.keep_content)
     return response
+
+
+async def _needs_restore_point(ctx: ManagerContext, intent: Intent) -> bool:
+    """Raises as the commit would, so a deployment that is refused pauses nothing."""
+    if not may_need_point(ctx.store.view, intent.request):
+        return False
+    with reported_to(intent.report):
+        planned = await ctx.dry_run(partial(plan, ctx, intent), intent.origin)
+    return planned.needs_restore_point
 
 
 async def resolve(
@@ -176,6 +203,8 @@ def plan(ctx: ManagerContext, intent: Intent, tx: Transaction) -> DeployStackRes
     is_changed = any(one.action != "unchanged" for one in planned.changes)
     if is_changed:
         warn_of_stored_values(tx.view, request, ctx.git_backend)
+    if intent.point is not None:
+        record_point(tx, intent.point)
     recorded = spec if binds is None else without_node_ids(spec)
     number = stack_revisions.record(ctx, tx, stack, recorded, planned, request)
     apply_actions(tx, route_changes(tx, stack.id), ctx.ids, ctx.now_ms)
@@ -195,6 +224,7 @@ def plan(ctx: ManagerContext, intent: Intent, tx: Transaction) -> DeployStackRes
         index=index,
         forecasts=forecasts if request.dry_run else (),
         revision=number,
+        needs_restore_point=plan_point(tx, request, spec, planned),
     )
 
 

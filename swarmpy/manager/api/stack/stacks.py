@@ -26,6 +26,7 @@ from swarmpy.manager.queries.stack_ownership import (
 )
 from swarmpy.manager.queries.stack_variables import readable_values
 from swarmpy.manager.storage.anonymous import kept_notes
+from swarmpy.manager.storage.backups.scheduler import LeaderBackups
 from swarmpy.manager.storage.binds import (
     record_directories,
     removal_notes,
@@ -51,10 +52,14 @@ from swarmpy.store.view import View
 
 class Stacks:
     def __init__(
-        self, ctx: ManagerContext, broker: Callable[[], StorageBroker] | None = None
+        self,
+        ctx: ManagerContext,
+        broker: Callable[[], StorageBroker] | None = None,
+        backups: Callable[[], LeaderBackups] | None = None,
     ) -> None:
         self._ctx = ctx
         self._broker = broker
+        self._backups = backups
 
     async def deploy_stack(
         self, request: DeployStackRequest, origin: Origin | None = None
@@ -69,7 +74,9 @@ class Stacks:
                 its migrations is running, or a finding reaches `fail_on`.
         """
         broker = None if self._broker is None else self._broker()
-        response = await deploy(self._ctx, broker, request, origin or ApiCall(request))
+        response = await deploy(
+            self._ctx, broker, request, origin or ApiCall(request), self._backups
+        )
         for_older_clients(request, response)
         return response
 

@@ -9,10 +9,11 @@ from __future__ import annotations
 
 import asyncio
 from collections import defaultdict
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Coroutine, Iterator
 from contextlib import suppress
+from contextvars import Context
 from functools import cached_property, partial
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from swarmpy.core.model.clock_steps import CLOCK_STEPPED, SCHEDULE_CONTINUES
 from swarmpy.core.model.events import volume_event
@@ -42,6 +43,8 @@ from swarmpy.task_group import TaskGroup
 if TYPE_CHECKING:
     from swarmpy.manager.storage.restore_points.points import RestorePoints
 
+T = TypeVar("T")
+
 RETRY_S: Final = 1.0
 RECONNECT_S: Final = 10.0
 """How long a new leader lets the agents connect before it starts a backup."""
@@ -57,6 +60,7 @@ class LeaderBackups:
         """By repository id. Whatever writes to a repository for this swarm holds its lock."""
         self.attempts = BackupAttempts(ctx, transfers, self.locks)
         self._not_before_s = ctx.clock.monotonic() + RECONNECT_S
+        self._group: TaskGroup | None = None
 
     @cached_property
     def points(self) -> RestorePoints:
@@ -69,7 +73,17 @@ class LeaderBackups:
         async with TaskGroup() as group:
             group.create_task(run_keyed_jobs(store, "volumes", self._schedules, "backup schedule"))
             group.create_task(run_keyed_jobs(store, "stacks", self._stacks, "restore points"))
-            group.create_task(run_keyed_jobs(store, "repositories", self._retentions, "retention"))
+            self._group = group
+            try:
+                await run_keyed_jobs(store, "repositories", self._retentions, "retention")
+            finally:
+                self._group = None
+
+    def start(self, work: Callable[[], Coroutine[Any, Any, T]]) -> asyncio.Task[T]:
+        """Start work of the leader that may outlast the call that needs it. Raises NotLeader."""
+        if self._group is None:
+            raise self._ctx.not_leader()
+        return self._group.create_task(work(), context=Context())
 
     def _schedules(self) -> Iterator[KeyedJob]:
         for volume in self._ctx.store.view.volumes.by("has_backup", "yes"):

@@ -1,0 +1,171 @@
+"""The restore point before a deployment, through the real CLI in virtual time."""
+
+import asyncio
+import re
+
+import pytest
+
+from swarmpy.errors import StateConflict, Unavailable
+from swarmpy.manifest.load import load_stack
+from swarmpy.pb.control_pb2 import DeployStackRequest
+from swarmpy.pb.restore_points_pb2 import RESTORE_POINT_TRIGGER_UPGRADE
+from tests.gitops.team import FOLLOW, simulated
+from tests.simulation.test_backups import LOCATION, PASSWORD
+
+pytestmark = pytest.mark.slow
+
+
+def compose(tag, *, mode="upgrade", name="web", more=""):
+    setting = f"x-swarmpy: {{backup: {{schedule: '@yearly', before_deploy: {mode}}}}}\n"
+    service = f"{name}: {{image: 'web:{tag}', volumes: ['data:/data'], restart: always, {more}}}"
+    return f"{setting if mode else ''}services: {{{service}}}\nvolumes: {{data: }}"
+
+
+def load(team, text):
+    file = team.directory / "compose.yaml"
+    file.write_text(text)
+    return load_stack([file], name="shop", environment={}).spec
+
+
+async def deploy(team, text, flags="", exit_code=0):
+    file = team.directory / "compose.yaml"
+    file.write_text(text)
+    return await team.run(f"stack deploy -c {file} shop {flags}", exit_code)
+
+
+async def add_repository(team):
+    """Return the repository. From now on, each version writes its image's name into the data."""
+    [host] = team.cluster.hosts.values()
+    check_start = host.runtime.on_start
+
+    def on_start(task):
+        check_start(task)
+        host.runtime.files_at(task.id, "/data")["schema"] = task.spec.containers[0].image.encode()
+
+    host.runtime.on_start = on_start
+    await team.client().add_repository("main", LOCATION, PASSWORD, state_schedule="off")
+    return host.backup_engine.repositories[LOCATION]
+
+
+async def points(team):
+    return await team.client().restore_points("shop")
+
+
+def now_s():
+    return asyncio.get_running_loop().time()
+
+
+@simulated()
+async def test_an_upgrade_first_saves_the_data_of_the_old_version(team):
+    bucket = await add_repository(team)
+    await deploy(team, compose(1))
+    assert "[RestorePointPlanned]" in await deploy(team, compose(2), "--dry-run", 2)
+    with pytest.raises(StateConflict):
+        await team.client().deploy(load(team, compose(2)), check_index=5)
+    assert await points(team) == []
+    output = await deploy(team, compose(2))
+    [point] = await points(team)
+    assert (point.trigger, point.revision) == (RESTORE_POINT_TRIGGER_UPGRADE, 1)
+    assert list(bucket.files.values()) == [{"schema": b"web:1"}]
+    assert f"swarmpy stack restore shop {point.id}" in output
+
+
+@pytest.mark.long
+@simulated()
+async def test_which_deployments_make_one(team):
+    await add_repository(team)
+    steps = [
+        (compose(1, mode=""), "", False),
+        (compose(2, mode=""), "", False),
+        (compose(3), "", True),
+        (compose(3, more="environment: [A=b]"), "", False),
+        (compose(4), "--no-backup", False),
+        (compose(5), "--service web", True),
+        (compose(6, more="pull_policy: never"), "", False),
+        (compose(7, mode="never"), "", False),
+        (compose(7, mode="always", more="environment: [A=b]"), "", True),
+        (compose(7, mode="always", more="environment: [A=b]"), "", False),
+        (compose(7, name="renamed"), "", False),
+        (compose(8), "", True),
+    ]
+    for text, flags, is_expected in steps:
+        assert ("[RestorePointMade]" in await deploy(team, text, flags)) == is_expected, text
+
+
+@simulated()
+async def test_rollbacks_and_older_clients_do_not_wait(team):
+    await add_repository(team)
+    await deploy(team, compose(1, mode="always"))
+    spec = load(team, compose(2, mode="always"))
+    await team.cluster.client().DeployStack(DeployStackRequest(spec=spec))
+    await team.sleep(20)
+    assert team.images() == ["web:2"]
+    await team.run("stack rollback shop")
+    assert (team.images(), await points(team)) == (["web:1"], [])
+
+
+@simulated()
+async def test_a_failed_backup_only_warns_unless_warnings_are_refused(team):
+    bucket = await add_repository(team)
+    await deploy(team, compose(1))
+    bucket.error = Unavailable("the bucket is gone")
+    refusal = await deploy(team, compose(2), "--fail-on warning", StateConflict.exit_code)
+    assert "bucket is gone" in refusal
+    assert team.images() == ["web:1"]
+    assert re.search(r"bucket is gone.*\[NoRestorePoint\]", await deploy(team, compose(2)))
+    assert team.images() == ["web:2"]
+
+
+@simulated()
+async def test_a_slow_upload_continues_after_a_minute_that_the_timeout_does_not_count(team):
+    bucket = await add_repository(team)
+    await deploy(team, compose(1))
+    bucket.transfer_s = 200
+    began_s = now_s()
+    assert "[RestorePointUploading]" in await deploy(team, compose(2), "--timeout 30")
+    assert 60 < now_s() - began_s < 90
+    # The next backup cannot start meanwhile, and must not save a later version under its name.
+    assert "[NoRestorePoint]" in await deploy(team, compose(3))
+    await team.sleep(300)
+    assert [point.revision for point in await points(team)] == [1]
+    assert list(bucket.files.values()) == [{"schema": b"web:1"}]
+
+
+@simulated()
+async def test_failures_on_converted_data_name_the_point_before_the_first_of_them(team):
+    await add_repository(team)
+    await deploy(team, compose(1))
+    for tag in ("crash", "crash-again"):
+        output = await deploy(team, compose(tag), exit_code=4)
+        command = f"swarmpy stack restore shop {(await points(team))[0].id} --force"
+        assert output.count(command) == 1, output
+        await team.sleep(60)
+        problems = await team.problems()
+        assert any(command in problem["remedy"] for problem in problems), problems
+        assert "web:1" not in team.images()
+
+
+@simulated()
+async def test_without_a_repository_the_plan_names_a_local_directory(team):
+    await deploy(team, compose(1, mode=""))
+    assert "repository add local /" in await deploy(team, compose(2, mode=""), "--dry-run", 2)
+    same_image = compose(1, mode="", more="environment: [A=b]")
+    assert "repository add" not in await deploy(team, same_image, "--dry-run", 2)
+
+
+@simulated()
+async def test_a_commit_makes_one_and_records_the_result(team):
+    async def push(tag):
+        team.push(f"Release {tag}", compose(tag))
+        await team.sleep(60)
+        assert team.images() == [f"web:{tag}"]
+        [source] = team.view.git_sources
+        return [one.code for one in source.commits[-1].findings if "RestorePoint" in one.code]
+
+    bucket = await add_repository(team)
+    team.push("Add web", compose(1))
+    await team.run(FOLLOW)
+    assert await push(2) == ["RestorePointMade"]
+    assert list(bucket.files.values()) == [{"schema": b"web:1"}]
+    bucket.error = Unavailable("the bucket is gone")
+    assert await push(3) == ["NoRestorePoint"]
