@@ -6,21 +6,59 @@ import asyncio
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import nullcontext
 from copy import deepcopy
+from fnmatch import fnmatchcase
 
+from swarmpy.client._checkout import Checkout
 from swarmpy.client.connection import Connection
-from swarmpy.core.findings.finding import identities
-from swarmpy.core.findings.policy import at_least, refuse, threshold, unsilenced
-from swarmpy.errors import InUse, TimedOut, WrongState
+from swarmpy.core.findings.catalogue import origin
+from swarmpy.core.findings.finding import identities, is_risk
+from swarmpy.core.findings.policy import (
+    at_least,
+    is_refused,
+    refuse,
+    refuse_for_stack,
+    threshold,
+    unsilenced,
+)
+from swarmpy.errors import InUse, InvalidInput, TimedOut, WrongState
 from swarmpy.pb.control_pb2 import (
     DeployStackRequest,
     DeployStackResponse,
 )
-from swarmpy.pb.findings_pb2 import FINDING_SEVERITY_RISK, Finding
+from swarmpy.pb.findings_pb2 import Finding
 from swarmpy.rpc.call_warnings import reported_to, warn
 
 _MIGRATION_POLL_S = 1.0
 _RESTORE_POINT_S = 60.0
 """How long the leader may wait for the restore point before an upgrade."""
+_KNOWN_BEFORE_BUILD = frozenset(
+    {
+        "ConcurrentDeployment",
+        "DataDirectoryChanged",
+        "DataHidden",
+        "InitialPasswordChanged",
+        "LastHostRemoved",
+        "LessProtection",
+        "MountMoved",
+        "RemovedWithData",
+        "StartsEmpty",
+    }
+)
+"""The leader's findings that cannot depend on whether a build gives a new image."""
+
+
+def require_context(stack: str, context: str, allowed: Sequence[str]) -> None:
+    """Raise InvalidInput if a project's `x-swarmpy.context` does not have this context."""
+    if allowed and not any(fnmatchcase(context, pattern) for pattern in allowed):
+        raise InvalidInput(
+            f"the context is {context}, but x-swarmpy.context of {stack} allows only "
+            f"{', '.join(allowed)}",
+            remedy="select one with swarmpy --context NAME; swarmpy context ls lists them",
+        )
+
+
+def needs_confirmation(finding: Finding) -> bool:
+    return is_risk(finding) or finding.code in origin.CODES
 
 
 class Deployment:
@@ -34,6 +72,10 @@ class Deployment:
         on_finding: Callable[[Finding], None] | None,
     ) -> None:
         self.request = request
+        self.checkout: Checkout | None = None
+        self.findings: list[Finding] = []
+        """Those of the client, and those of the plans so far."""
+        self._stack_fail_on: Sequence[str] = ()
         self._connection = connection
         self._limit = threshold(fail_on)
         self._on_finding = on_finding
@@ -41,21 +83,50 @@ class Deployment:
         request.reads_findings = on_finding is not None
         request.knows_stack_variables = True
         request.fail_on = self._limit  # the state can change after the plan
+        request.overrides_fail_on = fail_on is not None
 
     async def run(self, migration_timeout_s: float) -> DeployStackResponse:
         if self.request.dry_run:
             return await self.plan()
-        if self._limit or self._on_finding or self.request.keep_content:
+        has_checks = self._limit or self.checkout or self.findings or self.request.keep_content
+        if has_checks or self._on_finding:
             await self.plan()
         return await self.commit(migration_timeout_s)
 
-    async def plan(self) -> DeployStackResponse:
-        """Return the plan. Before a commit, only its risks and refused findings are reported."""
-        is_final = self.request.dry_run
+    async def plan(self, *, before_build: bool = False) -> DeployStackResponse:
+        """Return the plan. Before a commit, report only what is refused or needs confirmation.
+
+        Raises StateConflict if `fail_on` refuses a finding, and the errors of the deployment.
+        """
+        request = self.request
+        is_final = request.dry_run and not before_build
+        with nullcontext() if is_final else reported_to(lambda _repeated: None):
+            planned = await self._dry_run()
+        if not request.dry_run:
+            self._stack_fail_on = planned.fail_on
+        if not request.HasField("base_revision") and not request.revision:
+            request.base_revision = planned.base_revision
+        found = list(planned.findings)
+        if before_build:
+            found = [one for one in found if one.code in _KNOWN_BEFORE_BUILD]
+        if self.checkout and planned.HasField("running"):
+            mismatches = await self.checkout.compare(request.spec.name, planned.running)
+            mismatches = unsilenced(mismatches, request.spec.silence)
+            found += mismatches
+            planned.findings.extend(mismatches)
+        self._pass_on([one for one in found if is_final or self._can_stop(one)])
+        self.check(found)
+        return planned
+
+    def _can_stop(self, finding: Finding) -> bool:
+        if needs_confirmation(finding) or at_least([finding], self._limit):
+            return True
+        return is_refused(finding, self._stack_fail_on)
+
+    async def _dry_run(self) -> DeployStackResponse:
         preview = deepcopy(self.request)
         preview.dry_run = True
-        with nullcontext() if is_final else reported_to(lambda _repeated: None):
-            planned = await self._connection.read(lambda c: c.DeployStack, preview)
+        planned = await self._connection.read(lambda c: c.DeployStack, preview)
         if preview.keep_content and not planned.kept_content:
             raise WrongState(
                 "the leader runs an older version that cannot keep deployed configs or secrets",
@@ -66,13 +137,11 @@ class Deployment:
                 "nothing was deployed: the leader's version cannot apply --fail-on",
                 remedy="upgrade the managers, or deploy without it",
             )
-        early = at_least(planned.findings, self._limit or FINDING_SEVERITY_RISK)
-        self._pass_on(planned.findings if is_final else early)
-        refuse(planned.findings, self._limit)
         return planned
 
     async def commit(self, migration_timeout_s: float) -> DeployStackResponse:
         response = await self._send(self.request, migration_timeout_s)
+        self._stack_fail_on = ()  # a later finding cannot undo the commit
         self._pass_on(response.findings)
         return response
 
@@ -81,7 +150,13 @@ class Deployment:
         kept = unsilenced(findings, self.request.spec.silence)
         for one in kept:
             (self._on_finding or warn)(one)
-        refuse(kept, self._limit)
+        self.check(kept)
+
+    def check(self, findings: Iterable[Finding]) -> None:
+        """Like `report`, for findings that the caller shows."""
+        self.findings += unsilenced(findings, self.request.spec.silence)
+        refuse(self.findings, self._limit)
+        refuse_for_stack(self.findings, self._stack_fail_on)
 
     def _pass_on(self, findings: Sequence[Finding]) -> None:
         for one in findings:

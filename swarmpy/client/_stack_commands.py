@@ -13,12 +13,14 @@ from pathlib import Path
 from swarmpy.client.cron_jobs import CronJobCalls
 from swarmpy.client.dependencies import DependencyCalls
 from swarmpy.client.loaded_stacks import LoadedStackCalls
+from swarmpy.client.stacks import MIGRATION_TIMEOUT_S
 from swarmpy.client.wait import WAIT_S, Asked, Outcome, WaitCalls
 from swarmpy.core.findings.finding import identities, merged, uncoded
-from swarmpy.core.findings.policy import at_least, refuse, threshold, unsilenced
+from swarmpy.core.findings.policy import at_least, unsilenced
 from swarmpy.core.model.service import is_bare, is_job, phase, runs_to_completion
 from swarmpy.errors import CannotBePlaced, InvalidInput, StateConflict, SwarmPyError, Unhealthy
 from swarmpy.pb.control_pb2 import (
+    DeployStackRequest,
     DeployStackResponse,
     FollowStackResponse,
     LogsResponse,
@@ -69,7 +71,7 @@ class StackCommandCalls(DependencyCalls, WaitCalls, LoadedStackCalls, CronJobCal
         if not (name and files):
             remedy = 'for example: deploy_stack("shop", "compose.yaml")'
             raise InvalidInput("deploy_stack needs a name and a Compose file", remedy=remedy)
-        loop, limit, found = asyncio.get_running_loop(), threshold(fail_on), list[Finding]()
+        loop, found = asyncio.get_running_loop(), list[Finding]()
         stored = {} if ignore_stored else await self._stored_values(name)
         loaded = await asyncio.to_thread(
             load_stack,
@@ -91,32 +93,29 @@ class StackCommandCalls(DependencyCalls, WaitCalls, LoadedStackCalls, CronJobCal
                         on_finding(one)
 
         report(*merged(loaded.findings))
-        refuse(found, limit)
+        request = DeployStackRequest(
+            dry_run=dry_run,
+            reason=reason,
+            check_index=check_index,
+            refuse_emptied_secrets=not allow_empty_secrets,
+            remove_now=remove_now,
+            take_over=take_over,
+            backup_first=not no_backup,
+            rollback_on_failure=not no_rollback,
+            ignore_stored=ignore_stored,
+            services=services,
+        )
+        deployment = await self._prepare(loaded, request, fail_on, report)
         if loaded.builds:
-            await self._plan_unbuilt(
-                loaded, services, check_index, allow_empty_secrets, ignore_stored
-            )
+            await deployment.plan(before_build=True)
         builder = inspect_builder_in_background() if build and loaded.builds else None
         with reported_to(report):
             built = await prepare_images(self, loaded, builder=builder, dry_run=dry_run)
-            refuse(found, limit)
-            response = await self.deploy_loaded(
-                loaded,
-                dry_run=dry_run,
-                reason=reason,
-                check_index=check_index,
-                resolve_image=resolve_image,
-                allow_empty_secrets=allow_empty_secrets,
-                remove_now=remove_now,
-                take_over=take_over,
-                no_backup=no_backup,
-                no_rollback=no_rollback,
-                ignore_stored=ignore_stored,
-                services=services,
-                built=built,
-                fail_on=fail_on,
-                on_finding=report,
-            )
+            deployment.check(found)  # a build can add warnings
+            await self._resolve_images(deployment, loaded, built, resolve_image)
+            response = await deployment.run(MIGRATION_TIMEOUT_S)
+            self._report_result(deployment, loaded, response, resolve_image)
+        response.image_digests.update(request.image_digests)
         response.ClearField("findings")
         response.findings.extend(merged(found))
         for one in () if on_finding else at_least(response.findings, FINDING_SEVERITY_WARNING):

@@ -95,6 +95,8 @@ class Client(
         if selected and selected.identity and (context or not os.environ.get("SWARMPY_IDENTITY")):
             identity = identity or Path(selected.identity)
         connection = await _connection_to(target, identity, selected)
+        if selected:
+            connection.context_name = selected.name
         try:
             await connection.open()
             if selected and not isinstance(target, LocalSocket):

@@ -86,6 +86,8 @@ class Connection:
 
     cluster_id = ""
     """The swarm's ID, if the connection has to check it because no certificate does."""
+    context_name = "default"
+    """The context that selected the addresses."""
 
     def __init__(
         self,

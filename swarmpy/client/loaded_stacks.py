@@ -5,18 +5,17 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from copy import deepcopy
+from pathlib import Path
 from typing import TYPE_CHECKING, Protocol
 
 from swarmpy.client._stack_variables import StackVariableCalls
 from swarmpy.client.images import ImageCalls
 from swarmpy.client.stacks import MIGRATION_TIMEOUT_S, StackCalls
-from swarmpy.core.findings.policy import refuse, threshold, unsilenced
 from swarmpy.errors import InvalidInput, WrongState
 from swarmpy.pb.binds_pb2 import BindSource
 from swarmpy.pb.control_pb2 import DeployStackRequest, DeployStackResponse, ObjectName
 from swarmpy.pb.findings_pb2 import Finding
 from swarmpy.pb.specs_pb2 import StackSpec
-from swarmpy.rpc.call_warnings import reported_to
 
 if TYPE_CHECKING:
     from swarmpy.client._deployment import Deployment
@@ -43,6 +42,12 @@ class _LoadedStack(Protocol):
     def implicit_variables(self) -> frozenset[str]: ...
     @property
     def implicit_paths(self) -> frozenset[str]: ...
+    @property
+    def compose_files(self) -> Sequence[Path]: ...
+    @property
+    def env_files(self) -> Sequence[Path]: ...
+    @property
+    def contexts(self) -> Sequence[str]: ...
 
 
 class LoadedStackCalls(StackVariableCalls, ImageCalls, StackCalls):
@@ -106,16 +111,24 @@ class LoadedStackCalls(StackVariableCalls, ImageCalls, StackCalls):
         on_finding: Callable[[Finding], None] | None,
     ) -> Deployment:
         """Add a loaded file to a request that has the caller's options."""
+        from swarmpy.client._checkout import read_checkout  # noqa: PLC0415
+        from swarmpy.client._deployment import require_context  # noqa: PLC0415
+
+        deployment = self._deployment(request, fail_on, on_finding)
+        if loaded.compose_files:  # a text, as from the dashboard, has neither context nor origin
+            require_context(loaded.spec.name, self._connection.context_name, loaded.contexts)
+            deployment.checkout = await read_checkout(loaded.compose_files, loaded.env_files)
+            request.origin.CopyFrom(deployment.checkout.origin)
         if not request.ignore_stored:
             await self._refuse_stored(loaded)
-        refuse(unsilenced(loaded.findings, loaded.spec.silence), threshold(fail_on))
         request.spec.CopyFrom(loaded.spec)
         request.keep_content.extend(ObjectName(kind=kind, name=name) for kind, name in loaded.kept)
         request.bind_sources.extend(loaded.bind_sources)
         request.rollback_on_failure &= loaded.rollback_on_failure
         request.ignore_stored = True  # checked above
         request.reads_outcome = True
-        return self._deployment(request, fail_on, on_finding)
+        deployment.check(loaded.findings)
+        return deployment
 
     async def _resolve_images(
         self,
@@ -182,26 +195,6 @@ class LoadedStackCalls(StackVariableCalls, ImageCalls, StackCalls):
                 if source.name == stack:
                     files += used_stored_files(source, loaded.implicit_paths)
         refuse_stored(stack, stored & loaded.implicit_variables, files)
-
-    async def _plan_unbuilt(
-        self,
-        loaded: _LoadedStack,
-        services: Sequence[str],
-        check_index: int,
-        allow_empty_secrets: bool,
-        ignore_stored: bool,
-    ) -> DeployStackResponse:
-        """Return a plan without the new images, to find errors before a build."""
-        if loaded.builds and not ignore_stored:  # a build may push its image
-            await self._refuse_stored(loaded)
-        with reported_to(lambda _finding: None):  # the deployment repeats them
-            return await self.plan_stack(
-                loaded.spec,
-                check_index=check_index,
-                bind_sources=loaded.bind_sources,
-                allow_empty_secrets=allow_empty_secrets,
-                services=services,
-            )
 
 
 def _moved_tags_with_data(

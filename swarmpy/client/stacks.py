@@ -77,7 +77,8 @@ class StackCalls(Calls):
         An upgrade of a stack with backups first makes a restore point, unless `no_backup` is set.
 
         With `fail_on` ("risk" or "warning"), a finding that severe raises StateConflict, and
-        nothing changes. `on_finding` receives each finding once, and the risks before the commit.
+        nothing changes. It overrides the stack's `x-swarmpy.fail_on`, and "none" refuses nothing.
+        `on_finding` receives each finding once, and the risks before the commit.
         Without it, findings are logged as warnings or returned in the response's notes.
 
         A suspended cron job stays suspended unless its spec has `resume`. Load balancers, network

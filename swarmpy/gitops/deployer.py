@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import posixpath
 import re
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
@@ -34,7 +35,7 @@ from swarmpy.manifest.dotenv import load_dotenv, merge_dotenv, variable_names
 from swarmpy.manifest.limits import ExpansionBudget
 from swarmpy.manifest.load import LoadedStack, load_stack
 from swarmpy.manifest.problems import REMEDY, Problems
-from swarmpy.manifest.text_file import name_of, system_path
+from swarmpy.manifest.text_file import from_system, name_of, system_path
 from swarmpy.manifest.traefik.routers import deployed_labels
 from swarmpy.pb.control_pb2 import (
     DeployStackRequest,
@@ -46,6 +47,7 @@ from swarmpy.pb.control_pb2 import (
 )
 from swarmpy.pb.findings_pb2 import Finding
 from swarmpy.pb.git_pb2 import GitCommit, GitSource
+from swarmpy.pb.objects_pb2 import DeploymentOrigin
 from swarmpy.pb.specs_pb2 import StackSpec
 from swarmpy.pb.stack_variables_pb2 import ListStackVariablesRequest, ReadStackVariablesRequest
 
@@ -135,7 +137,10 @@ class GitDeployer:
         for image in (*_placeholders(unbuilt), *(built or {}).values()):
             commit.images.pop(image, None)
         findings = [*ignored, *_without_referenced(loaded.findings, fixed.names)]
-        return _ComposeCommit(calls, loaded, inputs, commit, findings, spec.silence[:], unbuilt)
+        origin = _origin(source, commit, root, paths)
+        return _ComposeCommit(
+            calls, loaded, inputs, commit, findings, spec.silence[:], unbuilt, origin
+        )
 
     async def _confined(self, checkout: Checkout, work: Callable[[], T]) -> T:
         context = copy_context()
@@ -170,6 +175,18 @@ def _prepare(source: GitSource, checkout: Checkout) -> list[Path]:
             remedy = "pass --path with each Compose file, or with one directory of manifests"
             raise InvalidManifest(f"{name_of(path)}: the commit has no such file", remedy=remedy)
     return paths
+
+
+def _origin(
+    source: GitSource, commit: GitCommit, root: Path, paths: Sequence[Path]
+) -> DeploymentOrigin:
+    directory = paths[0].parent
+    return DeploymentOrigin(
+        repository=source.spec.url,
+        path=from_system("/".join(Path(os.path.relpath(directory, root)).parts)),
+        commit=commit.id,
+        compose_files=[from_system(os.path.relpath(path, directory)) for path in paths],
+    )
 
 
 def _commit_variables(commit: GitCommit) -> dict[str, str]:
@@ -240,6 +257,7 @@ class _ComposeCommit:
     findings: Sequence[Finding]
     silence: Sequence[str]
     unbuilt: BuildInputs | None
+    origin: DeploymentOrigin
 
     def service_hash(self, name: str) -> bytes | None:
         if all(one.name != name for one in self.inputs.services):
@@ -271,6 +289,7 @@ class _ComposeCommit:
         request = DeployStackRequest(
             spec=self.loaded.spec,
             reason=title(self.commit),
+            origin=self.origin,
             dry_run=dry_run,
             image_digests=found.digests,
             bind_sources=self.loaded.bind_sources,

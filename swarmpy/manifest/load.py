@@ -35,11 +35,11 @@ from swarmpy.manifest.interpolate import interpolate
 from swarmpy.manifest.limits import gc_paused
 from swarmpy.manifest.node_paths import client_path, node_path
 from swarmpy.manifest.problems import Problems, as_lines, printable
-from swarmpy.manifest.reader import Reader, is_null_node
+from swarmpy.manifest.reader import EXTENSION, Reader, is_null_node
 from swarmpy.manifest.sops import reject_encrypted
 from swarmpy.manifest.text_file import from_system
 from swarmpy.manifest.traefik.routers import DeployedLabels
-from swarmpy.manifest.tree import Scalar, Value, child
+from swarmpy.manifest.tree import Scalar, Value, child, scalars_in
 from swarmpy.pb.binds_pb2 import BindSource
 from swarmpy.pb.findings_pb2 import Finding
 from swarmpy.pb.specs_pb2 import StackSpec
@@ -76,6 +76,11 @@ class LoadedStack:
     """The variables that the files use, and that the caller has not supplied."""
     implicit_paths: frozenset[str] = frozenset()
     """The same for files and directories, relative to the project's directory."""
+    compose_files: Sequence[Path] = ()
+    env_files: Sequence[Path] = ()
+    """The arguments of `load_stack`, for the origin of the deployment."""
+    contexts: Sequence[str] = ()
+    """The value of `x-swarmpy.context`."""
 
     @property
     def important_warnings(self) -> list[str]:
@@ -151,6 +156,8 @@ def load_stack(  # noqa: PLR0913  keyword options
     used -= {path.absolute() for path in (*paths, *env_files)}
     return replace(
         loaded,
+        compose_files=tuple(paths),
+        env_files=tuple(env_files),
         is_named_after_directory=not declared,
         implicit_variables=frozenset(implicit | overrides.not_overridden),
         implicit_paths=frozenset(
@@ -274,6 +281,7 @@ def _read(
         rollback_on_failure=not context.pausing,
         unset_variables=frozenset(problems.unset_variables),
         findings=problems.findings,
+        contexts=context.allowed_contexts,
     )
 
 
@@ -299,6 +307,21 @@ def _declared_name(
                 value = interpolate(value, variables, Problems())  # errors are reported later
                 name = value.text if isinstance(value, Scalar) else ""
     return name if _NAME.fullmatch(name) else _normalized(name)
+
+
+def _declared_contexts(path: Path, stack: str, environment: Mapping[str, str]) -> list[str]:
+    """Return `x-swarmpy.context` without loading the rest; [] if one of its variables is unset."""
+    sources = Sources(Problems())
+    shell = _decoded(environment) | {NAME_VARIABLE: stack}
+    variables = sources.with_default_env_file(path.absolute().parent, shell)
+    problems = Problems()
+    contexts: list[str] = []
+    for document in sources.parse(path):
+        extension = child(document, EXTENSION)
+        if extension and (value := child(extension, "context")):
+            names = scalars_in(interpolate(value, variables, problems))
+            contexts += (name.text for name in names if name.text)
+    return contexts if problems.is_clean and not problems.unset_variables else []
 
 
 def _directory_name(paths: Sequence[Path]) -> str:

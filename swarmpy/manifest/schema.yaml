@@ -230,5 +230,7 @@ x-swarmpy closed - SwarmPy's settings for this stack:
     before_deploy: enum(upgrade,always,never) - Which deployments first make a restore point. The default, upgrade, means those that change a pulled image.
     paths: text[] - Other host paths to include. It needs an administrator.
   colocate: boolean - Whether the services prefer one node. The default for a new stack is true.
+  context: text|text[] - The contexts in which commands may change the stack. A name can have * as a wildcard.
+  fail_on: text|text[] - Refuses deployments with a risk, a warning or one of these codes. The stack keeps the setting until a file changes it, and none removes it.
   share_paths_with: text[] - The stacks whose host paths or volumes this one also writes to on purpose.
   silence: text[] - The codes of warnings and notes that are not reported.

@@ -2555,6 +2555,9 @@ class DeployStackRequest(_message.Message):
     ROLLBACK_ON_FAILURE_FIELD_NUMBER: _builtins.int
     READS_FINDINGS_FIELD_NUMBER: _builtins.int
     FAIL_ON_FIELD_NUMBER: _builtins.int
+    OVERRIDES_FAIL_ON_FIELD_NUMBER: _builtins.int
+    ORIGIN_FIELD_NUMBER: _builtins.int
+    BASE_REVISION_FIELD_NUMBER: _builtins.int
     IGNORE_STORED_FIELD_NUMBER: _builtins.int
     KNOWS_STACK_VARIABLES_FIELD_NUMBER: _builtins.int
     reason: _builtins.str
@@ -2585,6 +2588,10 @@ class DeployStackRequest(_message.Message):
     """The client shows the response's findings, so it gets no trailers for them."""
     fail_on: _findings_pb2.FindingSeverity.ValueType
     """change nothing if a finding is at least this severe"""
+    overrides_fail_on: _builtins.bool
+    """ignore the stack's fail_on, even if the request has none"""
+    base_revision: _builtins.int
+    """From the command's first plan. A newer revision is reported as a concurrent deployment."""
     ignore_stored: _builtins.bool
     """The client has checked, or its user has accepted, that spec lacks stored values."""
     knows_stack_variables: _builtins.bool
@@ -2609,6 +2616,8 @@ class DeployStackRequest(_message.Message):
     def services(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Change only these services or cron jobs of spec, and what they need. Nothing is removed."""
 
+    @_builtins.property
+    def origin(self) -> _objects_pb2.DeploymentOrigin: ...
     def __init__(
         self,
         *,
@@ -2630,14 +2639,19 @@ class DeployStackRequest(_message.Message):
         rollback_on_failure: _builtins.bool = ...,
         reads_findings: _builtins.bool = ...,
         fail_on: _findings_pb2.FindingSeverity.ValueType = ...,
+        overrides_fail_on: _builtins.bool = ...,
+        origin: _objects_pb2.DeploymentOrigin | None = ...,
+        base_revision: _builtins.int | None = ...,
         ignore_stored: _builtins.bool = ...,
         knows_stack_variables: _builtins.bool = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["spec", b"spec"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_base_revision", b"_base_revision", "base_revision", b"base_revision", "origin", b"origin", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup_first", b"backup_first", "bind_sources", b"bind_sources", "check_index", b"check_index", "dry_run", b"dry_run", "fail_on", b"fail_on", "ignore_stored", b"ignore_stored", "image_digests", b"image_digests", "keep_content", b"keep_content", "knows_stack_variables", b"knows_stack_variables", "reads_findings", b"reads_findings", "reads_outcome", b"reads_outcome", "reason", b"reason", "refuse_emptied_secrets", b"refuse_emptied_secrets", "remove_now", b"remove_now", "revision", b"revision", "rollback_on_failure", b"rollback_on_failure", "services", b"services", "spec", b"spec", "take_over", b"take_over", "waiting_since_ms", b"waiting_since_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_base_revision", b"_base_revision", "backup_first", b"backup_first", "base_revision", b"base_revision", "bind_sources", b"bind_sources", "check_index", b"check_index", "dry_run", b"dry_run", "fail_on", b"fail_on", "ignore_stored", b"ignore_stored", "image_digests", b"image_digests", "keep_content", b"keep_content", "knows_stack_variables", b"knows_stack_variables", "origin", b"origin", "overrides_fail_on", b"overrides_fail_on", "reads_findings", b"reads_findings", "reads_outcome", b"reads_outcome", "reason", b"reason", "refuse_emptied_secrets", b"refuse_emptied_secrets", "remove_now", b"remove_now", "revision", b"revision", "rollback_on_failure", b"rollback_on_failure", "services", b"services", "spec", b"spec", "take_over", b"take_over", "waiting_since_ms", b"waiting_since_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__base_revision: _TypeAlias = _typing.Literal["base_revision"]  # noqa: Y015
+    _WhichOneofArgType__base_revision: _TypeAlias = _typing.Literal["_base_revision", b"_base_revision"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__base_revision) -> _WhichOneofReturnType__base_revision | None: ...
 
 Global___DeployStackRequest: _TypeAlias = DeployStackRequest  # noqa: Y015
 
@@ -2836,6 +2850,9 @@ class DeployStackResponse(_message.Message):
     DEPLOYED_AT_MS_FIELD_NUMBER: _builtins.int
     REVISION_FIELD_NUMBER: _builtins.int
     AWAITED_VOLUMES_FIELD_NUMBER: _builtins.int
+    FAIL_ON_FIELD_NUMBER: _builtins.int
+    BASE_REVISION_FIELD_NUMBER: _builtins.int
+    RUNNING_FIELD_NUMBER: _builtins.int
     FINDINGS_FIELD_NUMBER: _builtins.int
     HAS_FINDINGS_FIELD_NUMBER: _builtins.int
     index: _builtins.int
@@ -2850,6 +2867,8 @@ class DeployStackResponse(_message.Message):
     """the leader's time; 0 for a dry run and from an older leader"""
     revision: _builtins.int
     """the stack revision that it added or repeated; 0 from an older leader"""
+    base_revision: _builtins.int
+    """the newest revision before the call; 0 if there was none"""
     has_findings: _builtins.bool
     """findings is complete and fail_on was applied; not by an older leader"""
     @_builtins.property
@@ -2879,6 +2898,14 @@ class DeployStackResponse(_message.Message):
         """id -> version; the outcome awaits their conversions"""
 
     @_builtins.property
+    def fail_on(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """what the stack's setting refuses in this deployment"""
+
+    @_builtins.property
+    def running(self) -> _objects_pb2.StackRevision:
+        """The revision to compare the origin with. It has only number, origin and deployed_by."""
+
+    @_builtins.property
     def findings(self) -> _containers.RepeatedCompositeFieldContainer[_findings_pb2.Finding]:
         """most severe first"""
 
@@ -2899,12 +2926,15 @@ class DeployStackResponse(_message.Message):
         deployed_at_ms: _builtins.int = ...,
         revision: _builtins.int = ...,
         awaited_volumes: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
+        fail_on: _abc.Iterable[_builtins.str] | None = ...,
+        base_revision: _builtins.int = ...,
+        running: _objects_pb2.StackRevision | None = ...,
         findings: _abc.Iterable[_findings_pb2.Finding] | None = ...,
         has_findings: _builtins.bool = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["stack", b"stack"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["running", b"running", "stack", b"stack"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["awaited_volumes", b"awaited_volumes", "bind_notes", b"bind_notes", "changes", b"changes", "deployed_at_ms", b"deployed_at_ms", "findings", b"findings", "forecasts", b"forecasts", "has_findings", b"has_findings", "image_digests", b"image_digests", "index", b"index", "kept_content", b"kept_content", "needs_restore_point", b"needs_restore_point", "planned_binds", b"planned_binds", "revision", b"revision", "services", b"services", "stack", b"stack", "volume_notes", b"volume_notes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["awaited_volumes", b"awaited_volumes", "base_revision", b"base_revision", "bind_notes", b"bind_notes", "changes", b"changes", "deployed_at_ms", b"deployed_at_ms", "fail_on", b"fail_on", "findings", b"findings", "forecasts", b"forecasts", "has_findings", b"has_findings", "image_digests", b"image_digests", "index", b"index", "kept_content", b"kept_content", "needs_restore_point", b"needs_restore_point", "planned_binds", b"planned_binds", "revision", b"revision", "running", b"running", "services", b"services", "stack", b"stack", "volume_notes", b"volume_notes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -3460,6 +3460,7 @@ class StackRevision(_message.Message):
     UPDATED_AT_MS_FIELD_NUMBER: _builtins.int
     STACK_ID_FIELD_NUMBER: _builtins.int
     NUMBER_FIELD_NUMBER: _builtins.int
+    ORIGIN_FIELD_NUMBER: _builtins.int
     SPEC_FIELD_NUMBER: _builtins.int
     CONFIG_IDS_FIELD_NUMBER: _builtins.int
     SECRET_IDS_FIELD_NUMBER: _builtins.int
@@ -3496,6 +3497,10 @@ class StackRevision(_message.Message):
     """by a user, so it is no default target of another rollback"""
     had_succeeded: _builtins.bool
     """its success was revoked"""
+    @_builtins.property
+    def origin(self) -> Global___DeploymentOrigin:
+        """a rollback has that of its target, without the user"""
+
     @_builtins.property
     def spec(self) -> _specs_pb2.StackSpec:
         """configs and secrets are stored without their content"""
@@ -3539,6 +3544,7 @@ class StackRevision(_message.Message):
         updated_at_ms: _builtins.int = ...,
         stack_id: _builtins.str = ...,
         number: _builtins.int = ...,
+        origin: Global___DeploymentOrigin | None = ...,
         spec: _specs_pb2.StackSpec | None = ...,
         config_ids: _abc.Iterable[_builtins.str] | None = ...,
         secret_ids: _abc.Iterable[_builtins.str] | None = ...,
@@ -3556,13 +3562,62 @@ class StackRevision(_message.Message):
         removed: Global___RemovedServices | None = ...,
         had_succeeded: _builtins.bool = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["failure", b"failure", "removed", b"removed", "rollback", b"rollback", "spec", b"spec"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["failure", b"failure", "origin", b"origin", "removed", b"removed", "rollback", b"rollback", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["awaited_volume_ids", b"awaited_volume_ids", "config_ids", b"config_ids", "created_at_ms", b"created_at_ms", "deployed_by", b"deployed_by", "failure", b"failure", "had_succeeded", b"had_succeeded", "id", b"id", "image_digests", b"image_digests", "number", b"number", "outcome", b"outcome", "outcome_message", b"outcome_message", "reason", b"reason", "removed", b"removed", "requested_at_ms", b"requested_at_ms", "rollback", b"rollback", "rolled_back", b"rolled_back", "secret_ids", b"secret_ids", "spec", b"spec", "spec_versions", b"spec_versions", "stack_id", b"stack_id", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["awaited_volume_ids", b"awaited_volume_ids", "config_ids", b"config_ids", "created_at_ms", b"created_at_ms", "deployed_by", b"deployed_by", "failure", b"failure", "had_succeeded", b"had_succeeded", "id", b"id", "image_digests", b"image_digests", "number", b"number", "origin", b"origin", "outcome", b"outcome", "outcome_message", b"outcome_message", "reason", b"reason", "removed", b"removed", "requested_at_ms", b"requested_at_ms", "rollback", b"rollback", "rolled_back", b"rolled_back", "secret_ids", b"secret_ids", "spec", b"spec", "spec_versions", b"spec_versions", "stack_id", b"stack_id", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___StackRevision: _TypeAlias = StackRevision  # noqa: Y015
+
+@_typing.final
+class DeploymentOrigin(_message.Message):
+    """Where a deployment came from. The client states it, so it grants nothing."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    REPOSITORY_FIELD_NUMBER: _builtins.int
+    PATH_FIELD_NUMBER: _builtins.int
+    COMMIT_FIELD_NUMBER: _builtins.int
+    HAS_CHANGES_FIELD_NUMBER: _builtins.int
+    COMPOSE_FILES_FIELD_NUMBER: _builtins.int
+    ENV_FILES_FIELD_NUMBER: _builtins.int
+    USER_FIELD_NUMBER: _builtins.int
+    repository: _builtins.str
+    """a URL without credentials; the directory of a repository without remotes"""
+    path: _builtins.str
+    """the project's directory in the repository, or else its absolute path"""
+    commit: _builtins.str
+    has_changes: _builtins.bool
+    """the working tree differed from the commit"""
+    user: _builtins.str
+    """the login name on the client's machine"""
+    @_builtins.property
+    def compose_files(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """relative to the project's directory; "-" for a pipe"""
+
+    @_builtins.property
+    def env_files(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """those that replaced the project's .env"""
+
+    def __init__(
+        self,
+        *,
+        repository: _builtins.str = ...,
+        path: _builtins.str = ...,
+        commit: _builtins.str = ...,
+        has_changes: _builtins.bool = ...,
+        compose_files: _abc.Iterable[_builtins.str] | None = ...,
+        env_files: _abc.Iterable[_builtins.str] | None = ...,
+        user: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["commit", b"commit", "compose_files", b"compose_files", "env_files", b"env_files", "has_changes", b"has_changes", "path", b"path", "repository", b"repository", "user", b"user"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___DeploymentOrigin: _TypeAlias = DeploymentOrigin  # noqa: Y015
 
 @_typing.final
 class RemovedServices(_message.Message):
@@ -3773,6 +3828,7 @@ class Stack(_message.Message):
     REMOVING_FIELD_NUMBER: _builtins.int
     LABELS_FIELD_NUMBER: _builtins.int
     DROPPED_FIELD_NUMBER: _builtins.int
+    FAIL_ON_FIELD_NUMBER: _builtins.int
     COLOCATE_FIELD_NUMBER: _builtins.int
     COLOCATE_BY_DEFAULT_FIELD_NUMBER: _builtins.int
     DATA_NODE_IDS_FIELD_NUMBER: _builtins.int
@@ -3798,6 +3854,10 @@ class Stack(_message.Message):
     @_builtins.property
     def dropped(self) -> Global___DroppedObjects:
         """unset if only releases up to 0.3 have deployed the stack"""
+
+    @_builtins.property
+    def fail_on(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """from the last deployment that set StackSpec.fail_on"""
 
     @_builtins.property
     def data_node_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
@@ -3829,6 +3889,7 @@ class Stack(_message.Message):
         removing: _builtins.bool = ...,
         labels: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         dropped: Global___DroppedObjects | None = ...,
+        fail_on: _abc.Iterable[_builtins.str] | None = ...,
         colocate: _builtins.bool = ...,
         colocate_by_default: _builtins.bool = ...,
         data_node_ids: _abc.Iterable[_builtins.str] | None = ...,
@@ -3839,7 +3900,7 @@ class Stack(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["backup", b"backup", "backup_status", b"backup_status", "dropped", b"dropped"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup", b"backup", "backup_directories", b"backup_directories", "backup_status", b"backup_status", "colocate", b"colocate", "colocate_by_default", b"colocate_by_default", "created_at_ms", b"created_at_ms", "data_node_ids", b"data_node_ids", "dropped", b"dropped", "id", b"id", "labels", b"labels", "name", b"name", "removing", b"removing", "revision_pins", b"revision_pins", "source", b"source", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup", b"backup", "backup_directories", b"backup_directories", "backup_status", b"backup_status", "colocate", b"colocate", "colocate_by_default", b"colocate_by_default", "created_at_ms", b"created_at_ms", "data_node_ids", b"data_node_ids", "dropped", b"dropped", "fail_on", b"fail_on", "id", b"id", "labels", b"labels", "name", b"name", "removing", b"removing", "revision_pins", b"revision_pins", "source", b"source", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -47,7 +47,7 @@ def run_cli(tmp_path: Path, *args: str, **environment: str) -> tuple[str, set[st
     [
         ("service ls", "web", 163),
         ("service ps web", "NAME", 165),
-        ("stack ls", "NAME", 169),
+        ("stack ls", "NAME", 171),
         ("get deploy", "web", 226),
     ],
 )

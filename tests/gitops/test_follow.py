@@ -105,6 +105,20 @@ async def test_a_risk_to_data_holds_a_commit_until_it_is_approved(team):
 
 
 @simulated()
+async def test_the_stacks_fail_on_holds_a_commit_and_a_revision_has_its_origin(team):
+    team.push("Add web", "services: {web: {image: 'web:1'}}\nx-swarmpy: {fail_on: warning}")
+    await team.run(FOLLOW)
+    text = "services: {web: {image: 'web:2', mac_address: '02:00:00:00:00:01'}}"
+    held = team.push("Add a key without effect", text)
+    await team.run("stack follow shop --now", 6)
+    assert await team.states() == ["succeeded", "held"]
+    await team.run(f"stack follow shop --approve {held}")
+    origin = (await team.json("stack history shop"))[-1]["origin"]
+    assert origin["commit"].startswith(held)
+    assert (origin["path"], origin["compose_files"]) == ("", ["compose.yaml"])
+
+
+@simulated()
 async def test_a_new_service_with_a_new_volume_is_not_held(team):
     team.push("Add web", WEB % 1)
     await team.run(FOLLOW)

@@ -13,6 +13,7 @@ interface Revision {
   number: number;
   at_ms: number;
   by: string;
+  origin?: string;
   reason: string;
   current: boolean;
   outcome?: Status | null;
@@ -86,6 +87,7 @@ function Entry({ revision }: { revision: Revision }) {
             {by && `${reason ? "by" : "By"} ${userName(by)} · `}
             <Time ms={revision.at_ms} />
           </div>
+          {revision.origin && <div class="muted small">From {revision.origin}</div>}
         </div>
         <Actions offers={revision.offers} />
       </div>

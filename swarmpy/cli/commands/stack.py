@@ -44,11 +44,13 @@ from swarmpy.cli.output.volumes import (
     report_removed,
     volumes_of_stack,
 )
+from swarmpy.cli.stack_context import check_context
 from swarmpy.core.model.service import (
     phase,
 )
 from swarmpy.core.stack.history import describe_outcome
 from swarmpy.core.stack.masking import mask_revisions
+from swarmpy.core.stack.origin import describe_commit, describe_origin, running_revision
 from swarmpy.pb.control_pb2 import StackSummary
 from swarmpy.pb.objects_pb2 import REVISION_OUTCOME_UNKNOWN, RevisionOutcome, StackRevision
 
@@ -135,6 +137,7 @@ def restart(words: ServicesArgument = None, *, flags: WaitFlags) -> None:
     """Restart a stack's services with rolling updates. Stopped ones start; jobs do not run."""
     with SyncClient.connect() as client:
         stack, names = _split(client, words)
+        check_context(stack)
         rows = client.run(client.client._selected(stack, names))
         if any(phase(row).is_stopped for row in rows):
             report_and_wait(client, client.start_services(*names, stack=stack), flags)
@@ -151,6 +154,7 @@ def stop(words: ServicesArgument = None, *, flags: WaitFlags) -> None:
     """Stop a stack's services and cron jobs, dependents first. Data, logs and scale are kept."""
     with SyncClient.connect() as client:
         stack, names = _split(client, words)
+        check_context(stack)
         report_and_wait(client, client.stop_services(*names, stack=stack), flags)
 
 
@@ -160,6 +164,7 @@ def start(words: ServicesArgument = None, *, flags: WaitFlags) -> None:
     """Start a stack's stopped services and their dependencies. Finished jobs do not run again."""
     with SyncClient.connect() as client:
         stack, names = _split(client, words)
+        check_context(stack)
         report_and_wait(client, client.start_services(*names, stack=stack), flags)
 
 
@@ -177,6 +182,7 @@ def rm(
     Stored variables are kept, and by default so is volume data. Unless --detach is given, the
     stacks can be deployed again when the command returns.
     """
+    check_context(*stacks)
     with SyncClient.connect() as client:
         for stack in stacks:
             rows = volumes_of_stack(client, stack) if volumes else []
@@ -202,6 +208,8 @@ _REVISION_COLUMNS: Columns[StackRevision] = {
     "REASON": lambda row: row.reason,
     "AGE": lambda row: time.age(row.created_at_ms),
     "BY": lambda row: row.deployed_by,
+    "USER": lambda row: row.origin.user,
+    "COMMIT": lambda row: describe_commit(row.origin),
     "OUTCOME": lambda row: enum_value_name(RevisionOutcome.DESCRIPTOR, row.outcome),
     "MESSAGE": describe_outcome,
 }
@@ -220,6 +228,8 @@ def history(
     if not show_values:
         mask_revisions(revisions)
     render.listing(revisions, _REVISION_COLUMNS, lambda row: str(row.number), flags)
+    if is_table and (running := running_revision(revisions)):
+        render.note(f"revision {running.number} is from {describe_origin(running.origin)}")
     for source in sources:
         from swarmpy.cli.commands.stack_follow import show_source  # noqa: PLC0415
 
@@ -291,6 +301,7 @@ def rollback(  # noqa: PLR0913  one for each flag
     Configs and secrets are rolled back too. The command waits for the services to converge.
     """
     stack = stack_or_project(name)
+    check_context(stack)
     with SyncClient.connect() as client:
         number = to or _last_good(client, stack)
         response = client.rollback_stack(

@@ -7,12 +7,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Self
-
-import typer
 
 from swarmpy import SyncClient
 from swarmpy.cli.flags import unsupported
@@ -38,21 +36,26 @@ from swarmpy.cli.output.findings import FindingPrinter, older_notes
 from swarmpy.cli.output.plan import exit_1_on_error, finish_plan, show_plan
 from swarmpy.cli.output.progress import undo_command, wait
 from swarmpy.cli.output.volumes import (
-    warn_if_renamed,
+    stacks_with_same_volumes,
 )
 from swarmpy.cli.questions import Questions
-from swarmpy.client._deployment import Deployment
-from swarmpy.core.findings.finding import is_risk
-from swarmpy.core.findings.policy import refuse, threshold
+from swarmpy.cli.stack_context import show_context
+from swarmpy.client._deployment import Deployment, needs_confirmation
+from swarmpy.core.findings.catalogue.storage import STACK_MAY_BE_RENAMED
+from swarmpy.core.findings.finding import identities
 from swarmpy.core.model.service import (
     dependency_wait,
     runs_to_completion,
     update_pause_reason,
 )
+from swarmpy.core.stack.origin import running_revision
 from swarmpy.errors import (
     CannotBePlaced,
     InvalidInput,
     InvalidManifest,
+    NotFound,
+    PermissionDenied,
+    StateConflict,
     SwarmPyError,
     Unhealthy,
 )
@@ -78,11 +81,11 @@ class Command:
     client: SyncClient
     flags: DeployFlags
     loaded: LoadedStack
-    is_named: bool
-    """Whether the command line names the stack."""
     builder: Future[Builder] | None
     printer: FindingPrinter
     questions: Questions
+    confirmed: set[tuple[object, ...]] = field(default_factory=set)
+    """The identities of the findings that the user has accepted."""
 
 
 @app.command("deploy")
@@ -105,10 +108,12 @@ def deploy(
         with exit_1_on_error(), _load(name, files, profiles, flags) as command:
             show_plan(_dry_run(command), flags, command.printer, Format.TABLE)
         return
+    show_context()
     with _load(name, files, profiles, flags) as command:
         deployment = _resolve(command)
         planned = command.client.run(deployment.plan())
-        _confirm(command, planned)
+        while _confirm(command, deployment):  # the stack may have changed during the question
+            planned = command.client.run(deployment.plan())
         if planned.needs_restore_point:
             render.note("making a restore point first; --no-backup skips it")
         _execute(command, deployment)
@@ -187,9 +192,7 @@ def _load(
             builder = _inspect_builder()
         questions = Questions(assume_yes=flags.yes or flags.dry_run)
         with call_warnings.reported_to(printer):
-            yield Command(
-                swarm.client(), flags, loaded, name is not None, builder, printer, questions
-            )
+            yield Command(swarm.client(), flags, loaded, builder, printer, questions)
 
 
 class _Swarm:
@@ -250,28 +253,30 @@ def _resolve(command: Command) -> Deployment:
         services=flags.services,
     )
     deployment = client.run(sdk._prepare(loaded, request, flags.fail_on, command.printer))
-    _check_before_build(command)
+    _check_before_build(command, deployment)
     push = partial(push_with_progress, sdk)
     built = client.run(
         prepare_images(sdk, loaded, builder=command.builder, dry_run=flags.dry_run, push=push)
     )
-    refuse(command.printer.shown, threshold(flags.fail_on))  # a build can add warnings
+    deployment.check(command.printer.shown)  # a build can add warnings
     client.run(sdk._resolve_images(deployment, loaded, built, flags.resolve_image))
     return deployment
 
 
-def _check_before_build(command: Command) -> None:
-    client, flags, loaded = command.client, command.flags, command.loaded
-    is_guessed = loaded.is_named_after_directory and not flags.dry_run
-    if loaded.builds or is_guessed or not flags.prune:
-        checks = flags.check_index, flags.allow_empty_secrets, flags.ignore_stored
-        planned = client.run(client.client._plan_unbuilt(loaded, flags.services or (), *checks))
-        if not flags.prune:
-            _refuse_to_prune(planned)
-        if is_guessed:
+def _check_before_build(command: Command, deployment: Deployment) -> None:
+    """Find the errors and ask the questions that do not need the images."""
+    flags, loaded = command.flags, command.loaded
+    if not (loaded.builds or loaded.is_named_after_directory or not flags.prune):
+        return
+    planned = command.client.run(deployment.plan(before_build=True))
+    if not flags.prune:
+        _refuse_to_prune(planned)
+    if loaded.is_named_after_directory:
+        if not flags.dry_run:
             _refuse_to_remove(planned)
-            warn_if_renamed(client, loaded.spec.name, planned.changes)
-    refuse(command.printer.shown, threshold(flags.fail_on))
+        _warn_if_renamed(command.client, deployment, planned)
+    if loaded.builds:
+        _confirm(command, deployment)
 
 
 def _dry_run(command: Command) -> DeployStackResponse:
@@ -281,11 +286,19 @@ def _dry_run(command: Command) -> DeployStackResponse:
     return planned
 
 
-def _confirm(command: Command, planned: DeployStackResponse) -> None:
-    """Ask whether to accept the plan's risks. Raises typer.Abort."""
-    has_risk = any(map(is_risk, planned.findings))
-    if has_risk and not command.questions.ask(f"Deploy {planned.stack.name}?"):
-        raise typer.Abort
+def _confirm(command: Command, deployment: Deployment) -> bool:
+    """Ask about the findings that need it, which have been printed. Return whether it has asked.
+
+    Raises:
+        StateConflict: the answer is no.
+    """
+    reasons = identities(filter(needs_confirmation, deployment.findings))
+    if reasons <= command.confirmed or not command.questions.can_ask:
+        return False
+    if not command.questions.ask(f"Deploy {command.loaded.spec.name} anyway?"):
+        raise StateConflict("nothing was deployed", remedy="swarmpy stack plan shows the changes")
+    command.confirmed.update(reasons)
+    return True
 
 
 def _execute(command: Command, deployment: Deployment) -> None:
@@ -310,8 +323,23 @@ def _report(command: Command, deployment: Deployment, response: DeployStackRespo
     client.client._report_result(deployment, loaded, response, command.flags.resolve_image)
     if any(change.action != "unchanged" for change in response.changes):
         command.printer.show(loaded.findings)
-    if not command.is_named:
-        warn_if_renamed(client, response.stack.name, response.changes)
+
+
+def _warn_if_renamed(
+    client: SyncClient, deployment: Deployment, planned: DeployStackResponse
+) -> None:
+    """Warn if a new stack, named after its directory, is the project of another stack."""
+    stack, checkout = planned.stack.name, deployment.checkout
+    names = []
+    for name in stacks_with_same_volumes(client, stack, planned.changes):
+        with suppress(NotFound, PermissionDenied):
+            running = running_revision(client.stack_revisions(name))
+            if checkout and running and client.run(checkout.was_renamed_from(running.origin)):
+                names.append(name)
+    if names:
+        deployment.report(
+            [STACK_MAY_BE_RENAMED(stack, others=" or ".join(names[:3]), name=names[0])]
+        )
 
 
 def _removed_workloads(planned: DeployStackResponse) -> list[str]:

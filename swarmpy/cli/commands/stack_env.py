@@ -15,6 +15,7 @@ from swarmpy.cli.lazy import group_app
 from swarmpy.cli.output import render
 from swarmpy.cli.output.findings import FindingPrinter
 from swarmpy.cli.output.table import Columns
+from swarmpy.cli.stack_context import check_context
 from swarmpy.errors import InvalidInput
 from swarmpy.manifest.dotenv import load_dotenv
 from swarmpy.manifest.limits import ExpansionBudget
@@ -90,6 +91,7 @@ def set_variables(
     if not values:
         raise InvalidInput("no variable was given", remedy="add NAME=VALUE or --env-file FILE")
     stack = stack_or_project(stack)
+    check_context(stack)
     with SyncClient.connect() as client:
         response = client.update_stack_variables(stack, values)
     _report(stack, sorted(values), response)
@@ -101,6 +103,7 @@ def rm(
     names: Annotated[list[str], typer.Argument(metavar="NAME...")],
 ) -> None:
     """Remove stored variables. Running services keep their values until the next deployment."""
+    check_context(stack)
     with SyncClient.connect() as client:
         response = client.update_stack_variables(stack, remove=names)
     _report(stack, names, response)

@@ -21,6 +21,7 @@ from swarmpy.cli.output.findings import FindingPrinter, older_notes
 from swarmpy.cli.output.progress import explain_interrupt, wait
 from swarmpy.cli.output.serialize import plain
 from swarmpy.cli.output.table import Columns
+from swarmpy.cli.stack_context import check_context
 from swarmpy.client._commits import until_decided, until_ready
 from swarmpy.core.findings.finding import uncoded
 from swarmpy.core.stack.git_source import (
@@ -193,6 +194,7 @@ def follow(
             else:
                 render.inspect(source, flags.output)
             return
+        check_context(stack)
         response = client.follow_stack(
             stack,
             url,

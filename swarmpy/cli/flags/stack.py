@@ -64,8 +64,9 @@ VerboseOption = Annotated[
 FailOnOption = Annotated[
     str | None,
     typer.Option(
-        metavar="risk|warning",
-        help="Change nothing, and exit with 6, if a finding is at least this severe.",
+        metavar="risk|warning|none",
+        help="Change nothing, and exit with 6, if a finding is at least this severe. "
+        "Overrides x-swarmpy.fail_on.",
     ),
 ]
 ReasonOption = Annotated[
@@ -206,7 +207,7 @@ def load_compose_files(
 
 
 def has_project() -> bool:
-    return bool(_first_default() or os.environ.get("COMPOSE_PROJECT_NAME"))
+    return bool(default_file() or os.environ.get("COMPOSE_PROJECT_NAME"))
 
 
 def stack_or_project(name: str | None) -> str:
@@ -215,7 +216,7 @@ def stack_or_project(name: str | None) -> str:
         return name
     from swarmpy.manifest.load import NAME_VARIABLE, stack_name  # noqa: PLC0415
 
-    paths = _first_default()
+    paths = default_file()
     if not (name := stack_name(paths, os.environ) if paths else os.environ.get(NAME_VARIABLE)):
         raise InvalidInput(
             "no stack was named, and this directory has no Compose file",
@@ -227,7 +228,7 @@ def stack_or_project(name: str | None) -> str:
 
 def may_have_builds(files: list[Path] | None) -> bool:
     """Guess from the text of the Compose files whether a service has a build section."""
-    for path in _given_paths(files) or _first_default():
+    for path in _given_paths(files) or default_file():
         with suppress(OSError):
             if path.is_file():  # a pipe can be read only once
                 with path.open("rb") as file:
@@ -240,13 +241,13 @@ def _given_paths(files: list[Path] | None) -> list[Path]:
     return [path for given in files or () for path in _split_paths(given)]
 
 
-def _first_default() -> list[Path]:
+def default_file() -> list[Path]:
     return [path for path in map(Path, DEFAULT_FILES) if path.is_file()][:1]
 
 
 def _default_paths() -> list[Path]:
     """Return the default file, and warn about the other files that Compose would read."""
-    paths = _first_default()
+    paths = default_file()
     overrides = [path.with_suffix(f".override{path.suffix}") for path in map(Path, DEFAULT_FILES)]
     if os.environ.get("COMPOSE_FILE"):
         render.warn("COMPOSE_FILE is not read, unlike in Docker Compose; pass each file with -c")

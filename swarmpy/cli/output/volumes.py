@@ -15,7 +15,6 @@ from swarmpy.core.findings.catalogue.nodes import (
     REMOVED_NODE_NEEDS_FAILOVER,
     REMOVED_NODE_NEEDS_RESTORE,
 )
-from swarmpy.core.findings.catalogue.storage import STACK_MAY_BE_RENAMED
 from swarmpy.core.model.events import node_name
 from swarmpy.core.model.node import is_ready
 from swarmpy.core.model.standby import standby_holder_ids
@@ -68,17 +67,18 @@ def volumes_of_stack(client: SyncClient, stack: str) -> list[Volume]:
     return [row for row in listed_volumes(client) if row.id in own or row.origin_stack == stack]
 
 
-def warn_if_renamed(client: SyncClient, stack: str, changes: Sequence[StackChange]) -> None:
-    """Warn if a new stack, named after its directory, may be another one under a new name."""
+def stacks_with_same_volumes(
+    client: SyncClient, stack: str, changes: Sequence[StackChange]
+) -> list[str]:
+    """Return the other stacks that have data under all the volume keys of a new stack."""
     new = {one.name.removeprefix(f"{stack}_") for one in changes if one.kind == "volume"}
     if not new or any(one.action != "created" for one in changes):
-        return
+        return []
     others: dict[str, set[str]] = {}
     for volume in filter(is_bound, listed_volumes(client)):
         for key in (key for key in new if volume.spec.name.endswith(f"_{key}") and volume.stack_id):
             others.setdefault(volume.spec.name.removesuffix(f"_{key}"), set()).add(key)
-    if same := sorted(name for name, keys in others.items() if keys == new and name != stack):
-        warn(STACK_MAY_BE_RENAMED(stack, others=" or ".join(same[:3]), name=same[0]))
+    return sorted(name for name, keys in others.items() if keys == new and name != stack)
 
 
 def report_removed(client: SyncClient, volumes: Iterable[Volume]) -> None:

@@ -194,6 +194,9 @@ EXTENDED_SCHEDULES: Final = _register(
         )
     },
 )
+FAIL_ON: Final = _register(
+    "fail-on", "set x-swarmpy.fail_on", fields=("StackSpec.fail_on", "Stack.fail_on")
+)
 FORWARD_AUTH: Final = _register(
     "forward-auth", "use forward authentication", fields=("HttpFilter.forward_auth",)
 )

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from typing import Final, NamedTuple
 
 from swarmpy.core.findings.finding import identities, is_risk
+from swarmpy.core.findings.policy import is_refused
 from swarmpy.pb.findings_pb2 import Finding
 
 HOLDING_WARNINGS: Final = frozenset(
@@ -13,8 +14,9 @@ HOLDING_WARNINGS: Final = frozenset(
 )
 
 
-def holds(finding: Finding) -> bool:
-    return is_risk(finding) or (finding.code in HOLDING_WARNINGS and not finding.verbose)
+def holds(finding: Finding, fail_on: Collection[str] = ()) -> bool:
+    """`fail_on` is the stack's setting."""
+    return is_risk(finding) or is_refused(finding, {*HOLDING_WARNINGS, *fail_on})
 
 
 def stored_sentence(finding: Finding) -> str:
@@ -29,7 +31,11 @@ class Approval(NamedTuple):
     sentences: Sequence[str]
 
 
-def unapproved(findings: Iterable[Finding], approvals: Sequence[Approval]) -> list[Finding]:
+def unapproved(
+    findings: Iterable[Finding],
+    approvals: Sequence[Approval],
+    holds: Callable[[Finding], bool] = holds,
+) -> list[Finding]:
     """Return the findings that hold a commit despite these approvals."""
     known = identities(one for approval in approvals for one in approval.findings)
     old = [text for one in approvals if not one.findings for text in one.sentences]

@@ -1,4 +1,4 @@
-"""Applies a user's choices to findings: the silenced codes, and the severity that is refused."""
+"""Applies a user's choices to findings: the silenced codes, and those that are refused."""
 
 from __future__ import annotations
 
@@ -20,6 +20,13 @@ SEVERITY_NAMES = {
     FINDING_SEVERITY_WARNING: "warning",
     FINDING_SEVERITY_NOTE: "note",
 }
+NOTHING = "none"
+THRESHOLDS = {
+    "risk": FINDING_SEVERITY_RISK,
+    "warning": FINDING_SEVERITY_WARNING,
+    NOTHING: FINDING_SEVERITY_UNSPECIFIED,
+}
+"""The values of --fail-on. A stack's `fail_on` can list codes too."""
 
 
 def unsilenced(findings: Iterable[Finding], silence: Collection[str]) -> list[Finding]:
@@ -31,9 +38,9 @@ def threshold(fail_on: str | None) -> FindingSeverity.ValueType:
     """Parse the value of --fail-on. Raises InvalidInput."""
     if fail_on is None:
         return FINDING_SEVERITY_UNSPECIFIED
-    if fail_on not in {"risk", "warning"}:
-        raise InvalidInput(f"invalid --fail-on {fail_on!r}: expected risk or warning")
-    return FINDING_SEVERITY_RISK if fail_on == "risk" else FINDING_SEVERITY_WARNING
+    if fail_on not in THRESHOLDS:
+        raise InvalidInput(f"invalid --fail-on {fail_on!r}: expected risk, warning or none")
+    return THRESHOLDS[fail_on]
 
 
 def at_least(findings: Iterable[Finding], severity: FindingSeverity.ValueType) -> list[Finding]:
@@ -46,12 +53,31 @@ def refuse(findings: Iterable[Finding], fail_on: FindingSeverity.ValueType) -> N
     if found := at_least(findings, fail_on):
         codes = list(dict.fromkeys(one.code for one in found if one.code))
         accept = (
-            "deploy once without --fail-on"
+            "deploy once with --fail-on none"
             if any(is_risk(one) or not one.code for one in found)
             else "list the codes under x-swarmpy.silence"
         )
         raise StateConflict(
             f"nothing was deployed: --fail-on refuses {', '.join(codes) or found[0].message}",
             remedy=f"correct the file, or {accept}; swarmpy stack plan shows all findings",
+            fields={"codes": " ".join(codes)},
+        )
+
+
+def is_refused(finding: Finding, fail_on: Collection[str]) -> bool:
+    """Return whether a stack's `fail_on` has the code of a finding, or a severity it reaches."""
+    if finding.code in fail_on:
+        return not finding.verbose
+    return any(at_least([finding], THRESHOLDS[name]) for name in fail_on if name in THRESHOLDS)
+
+
+def refuse_for_stack(findings: Iterable[Finding], fail_on: Collection[str]) -> None:
+    """Like `refuse`, for a stack's setting. Its client may not have shown the findings."""
+    if found := [one for one in findings if is_refused(one, fail_on)]:
+        codes = list(dict.fromkeys(one.code for one in found if one.code))
+        raise StateConflict(
+            "nothing was deployed: the stack's x-swarmpy.fail_on refuses "
+            f"{', '.join(codes) or 'a warning'}: {found[0].message}",
+            remedy="if this is intended, run swarmpy stack deploy --fail-on none (since 0.6)",
             fields={"codes": " ".join(codes)},
         )

@@ -44,6 +44,7 @@ def selected(spec: StackSpec, names: Iterable[str]) -> StackSpec:
     }
     part = StackSpec(name=spec.name, source=spec.source, labels=spec.labels, silence=spec.silence)
     _copy_placement(spec, part)
+    part.fail_on.extend(spec.fail_on)
     part.pausing.extend(spec.pausing)
     part.built_images.extend(spec.built_images)
     for table in _TABLES:
@@ -62,6 +63,7 @@ def _copy_placement(source: StackSpec, target: StackSpec) -> None:
 def merged(base: StackSpec, part: StackSpec) -> StackSpec:
     """Return `base` with the objects of a part, which replace those of the same name."""
     spec = deepcopy(base)
+    spec.fail_on[:] = part.fail_on
     spec.pausing[:] = part.pausing
     spec.built_images[:] = sorted({*base.built_images, *part.built_images})
     spec.name, spec.source, spec.silence[:] = part.name, part.source, part.silence

@@ -97,6 +97,19 @@ def data_warnings(change: DataChange) -> Iterator[Finding]:
         yield from _anonymous_limits(change, service)
 
 
+def kept_data_paths(change: DataChange, name: str) -> Iterator[str]:
+    """Yield the mount paths at which a workload has written data, and finds it again."""
+    after = _mounts(change.after[name], change.find_after)
+    for target, old in _mounts(change.before[name], change.find_before).items():
+        is_kept = target in after and _is_same(old, after[target])
+        if is_kept and old.data.is_written and _has_data(old):
+            yield target
+    for row in change.kept:
+        is_own = row.anonymous.workload == name and _is_needed(row)
+        if is_own and may_mount(change.after[name].spec.task, row.anonymous.target):
+            yield path_of(row.anonymous.target)
+
+
 def _programs(service: Service) -> set[str]:
     return set(map(repository_of, images_of(service.spec.task)))
 

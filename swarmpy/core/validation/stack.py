@@ -10,6 +10,8 @@ from collections.abc import Sequence
 
 from swarmpy.core.allocator.ports import addresses_overlap
 from swarmpy.core.cluster.settings import check_settings
+from swarmpy.core.findings.catalogue import fail_on_values
+from swarmpy.core.findings.policy import NOTHING
 from swarmpy.core.model.events import port_name
 from swarmpy.core.orchestrator.depends_on import check_dependency_cycles
 from swarmpy.core.validation.access import check_account, check_role, check_role_binding
@@ -52,6 +54,7 @@ STACK_SETTINGS = frozenset(
         "source",
         "labels",
         "silence",
+        "fail_on",
         "pausing",
         "colocate",
         "share_paths_with",
@@ -179,6 +182,7 @@ def stack_errors(spec: StackSpec) -> ErrorList:
     errors = ErrorList()
     errors.check_name("name", spec.name)
     _check_size(spec, errors)
+    _check_fail_on(spec, errors)
     for kind, specs in (
         ("services", spec.services),
         ("cron_jobs", spec.cron_jobs),
@@ -228,6 +232,16 @@ def _check_backup(spec: StackSpec, errors: ErrorList) -> None:
         errors.reject("command", "cannot apply to a whole stack", "set it on a named volume")
 
 
+def _check_fail_on(spec: StackSpec, errors: ErrorList) -> None:
+    values = set(spec.fail_on)
+    if values and (unknown := values.difference(fail_on_values())):
+        errors.reject(
+            "fail_on", f"has the unknown value {min(unknown)!r}", "use risk, warning or codes"
+        )
+    if NOTHING in values and len(values) > 1:
+        errors.reject("fail_on", "has none together with other values", "remove one or the other")
+
+
 def _check_size(spec: StackSpec, errors: ErrorList) -> None:
     files: list[ConfigSpec | SecretSpec] = [*spec.configs, *spec.secrets]
     data_bytes = sum(map(data_size, files))
@@ -236,7 +250,9 @@ def _check_size(spec: StackSpec, errors: ErrorList) -> None:
     # Object by object, because measuring serializes, and one long call would stall other threads.
     specs_bytes = sum(item.ByteSize() for items in lists for item in items) - data_bytes
     specs_bytes += spec.backup.ByteSize()
-    specs_bytes += StackSpec(labels=spec.labels, silence=spec.silence).ByteSize()
+    specs_bytes += StackSpec(
+        labels=spec.labels, silence=spec.silence, fail_on=spec.fail_on
+    ).ByteSize()
     specs_bytes += StackSpec(
         share_paths_with=spec.share_paths_with, pausing=spec.pausing, built_images=spec.built_images
     ).ByteSize()

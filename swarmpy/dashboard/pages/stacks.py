@@ -10,6 +10,7 @@ from swarmpy.client.client import Client
 from swarmpy.core.auth.rbac import STACK_HISTORY_RESOURCES, needed_to_deploy
 from swarmpy.core.model.service import is_job, phase, rules_of
 from swarmpy.core.stack.history import describe_outcome
+from swarmpy.core.stack.origin import describe_origin
 from swarmpy.dashboard.cache import SwarmState
 from swarmpy.dashboard.pages.commits import git_statuses
 from swarmpy.dashboard.pages.services import STATUS_REFRESH_S, changes_between, with_statuses
@@ -195,6 +196,7 @@ async def history(ctx: ViewContext) -> Json:
                 "number": revision.number,
                 "at_ms": revision.created_at_ms,
                 "by": revision.deployed_by,
+                "origin": describe_origin(revision.origin),
                 "reason": revision.reason,
                 "current": is_current,
                 "outcome": outcome_status(revision.outcome, describe_outcome(revision)),

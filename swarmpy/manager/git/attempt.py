@@ -169,6 +169,7 @@ class Attempt:
         self._objects: list[str] = []
         self._file_findings: Sequence[Finding] = ()
         self.findings: list[Finding] = []
+        self._fail_on: Sequence[str] = ()
         self.silence: Sequence[str] = ()
         self.deployment: DeployStackResponse | None = None
         self.error: SwarmPyError | None = None
@@ -205,6 +206,7 @@ class Attempt:
                 return
             await self._check_rollback(loaded, moved)
             plan = await self._deploy(loaded, dry_run=True)
+            self._fail_on = plan.fail_on
             changes = [
                 f"{_SIGNS[x.action]} {x.kind} {x.name}" for x in plan.changes if x.action in _SIGNS
             ]
@@ -212,12 +214,12 @@ class Attempt:
             self._set_findings()
             self._require_accepted()
             if await self._waits(loaded, needs_images=needs_images):
-                self._set_holds(filter(holds, self.findings))
+                self._set_holds(filter(self._holds, self.findings))
                 return
             self.deployment = await self._deploy(loaded, dry_run=False)
         except _Held:
             commit.state, commit.waits_for_image = COMMIT_STATE_HELD, not needs_images
-            self._set_holds(unapproved(self.findings, [self._lasting]))
+            self._set_holds(unapproved(self.findings, [self._lasting], self._holds))
         except (SourceChanged, NotLeader, OutcomeUnknown):
             raise
         except SwarmPyError as error:
@@ -361,13 +363,16 @@ class Attempt:
         with reported_to(self.findings.append):
             return await loaded.deploy(dry_run=dry_run)
 
+    def _holds(self, finding: Finding) -> bool:
+        return holds(finding, () if finding.code in self.silence else self._fail_on)
+
     def _set_holds(self, findings: Iterable[Finding]) -> None:
         del self._commit.holds[:]
         self._commit.holds.extend(merged(findings))
         self._commit.risks[:] = map(stored_sentence, self._commit.holds)
 
     def _require_accepted(self) -> None:
-        if self._approvals is not None and unapproved(self.findings, self._approvals):
+        if self._approvals is not None and unapproved(self.findings, self._approvals, self._holds):
             raise _Held("the commit needs an approval")
 
     def confirm(self) -> None:
@@ -411,7 +416,7 @@ class Attempt:
             return source
         if commit.deployed_at_ms:
             del source.accepted[:]
-            source.accepted.extend(filter(holds, self._file_findings))
+            source.accepted.extend(filter(self._holds, self._file_findings))
             source.accepted_risks[:] = map(stored_sentence, source.accepted)
         commits, later = list(source.commits), []
         if commit.is_earlier:  # the newest commit continues to wait

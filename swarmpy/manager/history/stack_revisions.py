@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from copy import deepcopy
 
 from swarmpy.core.container.images import common_digests, images_of
 from swarmpy.core.model.actions import SetRevisionOutcome
@@ -18,6 +19,7 @@ from swarmpy.core.stack.history import (
     restore_stack_spec,
     stack_fingerprint,
 )
+from swarmpy.core.stack.origin import without_credentials
 from swarmpy.core.stack.outcome import (
     StackState,
     Verdicts,
@@ -42,6 +44,7 @@ from swarmpy.pb.objects_pb2 import (
     REVISION_OUTCOME_IN_PROGRESS,
     REVISION_OUTCOME_SUPERSEDED,
     REVISION_OUTCOME_UNKNOWN,
+    DeploymentOrigin,
     Service,
     Stack,
     StackRevision,
@@ -116,6 +119,8 @@ def record(
             revision.image_digests.update(written.image_digests)
     revision.image_digests.update(common_digests(services))
     before = history(tx.view, stack.id)
+    origin = _origin_of(request, before)
+    revision.MergeFrom(StackRevision(origin=origin))
     changed = _restart_conversions(tx)
     revision.awaited_volume_ids.extend(changed)
     if before:
@@ -126,6 +131,7 @@ def record(
         if is_repeated and (
             is_open(last) or _has_converged(tx.view, services, planned, ctx.now_ms)
         ):
+            _update_origin(tx, last, origin)
             return before[-1].number
         if not is_good(before[-1]) and has_same_manifest(revision, before[-1]):
             revision.awaited_volume_ids.extend(before[-1].awaited_volume_ids)
@@ -151,6 +157,28 @@ def _pinned_ids(view: View, stack: Stack) -> set[str]:
     """Return the ids of the revisions that have a restore point in one of the repositories."""
     pins = stack.revision_pins
     return {pin.revision_id for pin in pins if view.repositories.by("name", pin.repository)}
+
+
+def _origin_of(request: DeployStackRequest, before: list[StackRevision]) -> DeploymentOrigin | None:
+    """Return the origin to record. A rollback has that of its target, without the user."""
+    target = next((row for row in before if row.number == request.revision), None)
+    source = request if target is None else target
+    if not source.HasField("origin"):
+        return None
+    origin = deepcopy(source.origin)
+    origin.repository = without_credentials(origin.repository)
+    origin.user = request.origin.user
+    return origin
+
+
+def _update_origin(tx: Transaction, row: StackRevision, origin: DeploymentOrigin | None) -> None:
+    """Let a repeated deployment correct the origin, so that a moved project is confirmed once."""
+    if origin is None:
+        return
+    origin.user = row.origin.user  # it belongs to `deployed_by`
+    if origin != row.origin:
+        with tx.stack_revisions.edit(row.id) as stored:
+            stored.origin.CopyFrom(origin)
 
 
 def _record_changes(

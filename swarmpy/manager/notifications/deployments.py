@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 from swarmpy.core.notifications.plan import DEPLOYED, Occurrence
 from swarmpy.core.stack.git_source import title
+from swarmpy.core.stack.origin import describe_origin
 from swarmpy.pb.git_pb2 import COMMIT_STATE_SUCCEEDED, GitCommit
 from swarmpy.pb.monitoring_pb2 import HealthProblem
 from swarmpy.pb.objects_pb2 import REVISION_OUTCOME_SUCCEEDED
@@ -28,6 +29,8 @@ def deployments(view: View) -> Iterator[Occurrence]:
                 text = (
                     f"revision {row.number}{row.reason and f' ({row.reason})'} by {row.deployed_by}"
                 )
+                if row.HasField("origin"):
+                    text += f" from {describe_origin(row.origin)}"
                 texts[row.created_at_ms] = by_revision.get(row.number, text)
         for at_ms, text in sorted(texts.items()):
             yield Occurrence(

@@ -9,6 +9,7 @@ from dataclasses import replace
 from swarmpy.core.findings.catalogue import protection, storage
 from swarmpy.core.findings.finding import demoted, is_risk
 from swarmpy.core.model.binds import all_constraints, without_files
+from swarmpy.core.model.file_versions import newest_of
 from swarmpy.core.model.service import is_current_version, rules_of
 from swarmpy.core.model.task import has_node, is_live
 from swarmpy.core.model.template_text import is_template
@@ -27,10 +28,11 @@ from swarmpy.core.storage import notes
 from swarmpy.core.storage.affinity import AffinityState, group_of
 from swarmpy.core.storage.anonymous import assign_volumes
 from swarmpy.core.storage.backups.stack_policy import with_stack_policy
-from swarmpy.core.storage.changes import DataChange, data_warnings
+from swarmpy.core.storage.changes import DataChange, data_warnings, kept_data_paths
 from swarmpy.core.storage.host_paths import Workload, locate_paths, path_uses
 from swarmpy.core.storage.model import data_of, written_keys
 from swarmpy.core.storage.other_stacks import shared_paths, shared_volume_errors
+from swarmpy.core.storage.passwords import Version, changed_passwords
 from swarmpy.core.storage.protection import is_protected, unprotected
 from swarmpy.core.storage.survey import Survey
 from swarmpy.core.storage.volumes import binding
@@ -52,6 +54,7 @@ from swarmpy.manager.storage.users import (
 from swarmpy.pb.findings_pb2 import Finding
 from swarmpy.pb.objects_pb2 import CronJob, Service, Stack, Task, Volume
 from swarmpy.pb.specs_pb2 import CONCURRENCY_POLICY_ALLOW, StackSpec, VolumeSpec
+from swarmpy.pb.types_pb2 import FileReference
 from swarmpy.rpc.call_warnings import warn
 from swarmpy.store.view import View
 
@@ -289,7 +292,26 @@ class Preview:
         kept, nodes = self._kept(), self._view.nodes.by_id()
         states = self._before, after, self._stored, self.find
         change = DataChange(*states, kept, nodes, self._updated, self._overlapping)
-        return _data_findings(self._view, change)
+        yield from _data_findings(self._view, change)
+        yield from self._changed_passwords(change)
+
+    def _changed_passwords(self, change: DataChange) -> Iterator[Finding]:
+        for name in sorted(change.before.keys() & change.after.keys() & set(change.updated)):
+            old = Version(change.before[name].spec.task, self._stored_secret)
+            new = Version(change.after[name].spec.task, self._deployed_secret)
+            for variable in changed_passwords(old, new, kept_data_paths(change, name)):
+                yield storage.INITIAL_PASSWORD_CHANGED(name, variable=variable)
+
+    def _stored_secret(self, reference: FileReference) -> bytes | None:
+        secrets = self._view.secrets
+        row = secrets.find(reference.id) or newest_of(secrets.by("family", reference.name))
+        return None if row is None else row.spec.data
+
+    def _deployed_secret(self, reference: FileReference) -> bytes | None:
+        for secret in self._spec.secrets:
+            if secret.name == reference.name:
+                return secret.data
+        return self._stored_secret(reference)
 
     def _kept(self) -> list[Volume]:
         """Return the stack's anonymous volumes, and its other data that no other stack uses."""

@@ -60,6 +60,8 @@ class Context:
     "configs" and "secrets" -> the names that the deployed stack has."""
     kept: list[tuple[str, str]] = field(default_factory=list)
     """("config" or "secret", name) of each file that keeps its deployed content."""
+    allowed_contexts: list[str] = field(default_factory=list)
+    """The value of `x-swarmpy.context`."""
     pausing: set[str] = field(default_factory=set)
     """The services with an explicit `failure_action: pause`."""
     paths: set[Path] = field(default_factory=set)

@@ -6,8 +6,9 @@ import re
 from collections.abc import Mapping
 from typing import TypeVar
 
-from swarmpy.core.findings.catalogue import RETIRED_CODES, all_kinds
+from swarmpy.core.findings.catalogue import RETIRED_CODES, all_kinds, fail_on_values
 from swarmpy.core.findings.catalogue.manifest import INACTIVE_PROFILE
+from swarmpy.core.findings.policy import NOTHING
 from swarmpy.core.model.volumes import mounted_volumes
 from swarmpy.core.validation.stack import stack_errors
 from swarmpy.core.validation.update import check_canaries_in_file
@@ -197,14 +198,18 @@ def read_stack(file: Reader, context: Context) -> StackSpec:
         routes=routes,
         pausing=sorted(context.pausing),
     )
-    return _with_settings(stack, file, volume_names)
+    return _with_settings(stack, file, volume_names, context)
 
 
-def _with_settings(stack: StackSpec, file: Reader, volume_names: dict[str, str]) -> StackSpec:
+def _with_settings(
+    stack: StackSpec, file: Reader, volume_names: dict[str, str], context: Context
+) -> StackSpec:
     """Add what the top-level `x-swarmpy` says, and finish reading the file."""
     if extension := file.section(EXTENSION):
         if extension.has("colocate"):
             stack.colocate = extension.boolean("colocate")
+        context.allowed_contexts.extend(_non_empty_list(extension, "context", "a context's name"))
+        stack.fail_on.extend(_read_fail_on(extension))
         stack.share_paths_with.extend(extension.texts("share_paths_with"))
         stack.silence.extend(_read_silence(extension))
         own = ((name, one.section(EXTENSION)) for name, one in file.sections("volumes"))
@@ -213,6 +218,27 @@ def _with_settings(stack: StackSpec, file: Reader, volume_names: dict[str, str])
         extension.done()
     file.done(REFUSED)
     return stack
+
+
+def _read_fail_on(extension: Reader) -> list[str]:
+    expected = "risk, warning, none or codes"
+    values = sorted(set(_non_empty_list(extension, "fail_on", expected)))
+    for value in values:
+        if value not in (known := fail_on_values()):
+            extension.error(
+                "fail_on", f"cannot refuse {value!r}", expected, suggest_name(value, known)
+            )
+    if NOTHING in values and len(values) > 1:
+        extension.error("fail_on", "has none together with other values")
+    return values
+
+
+def _non_empty_list(extension: Reader, key: str, expected: str) -> list[str]:
+    """Read a safeguard, which an unset variable must not turn off."""
+    values = extension.string_or_list(key)
+    if extension.has(key) and not values and extension.problems.is_clean:
+        extension.error(key, "is empty", expected)
+    return values
 
 
 def _read_silence(extension: Reader) -> list[str]:

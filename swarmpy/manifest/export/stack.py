@@ -100,7 +100,7 @@ def _extension(stack: StackSpec, volumes: dict[str, Any]) -> dict[str, Any]:
         backup["before_deploy"] = names[stack.backup.before_deploy]
     for volume in (one for one in volumes.values() if backup and "external" not in one):
         volume.setdefault("x-swarmpy", {}).setdefault("backup", False)
-    lists = {key: list(getattr(stack, key)) for key in ("silence", "share_paths_with")}
+    lists = {key: list(getattr(stack, key)) for key in ("fail_on", "silence", "share_paths_with")}
     settings = non_empty({**lists, "backup": backup})
     settings |= {"colocate": stack.colocate} if stack.HasField("colocate") else {}
     return {"x-swarmpy": settings} if settings else {}

@@ -52,6 +52,7 @@ class Reader:
         with contextlib.suppress(OSError):  # EIO is the end of a terminal's output
             while chunk := os.read(primary, 65536):
                 written += chunk
+                assert b"without input" not in written, f"{command} asks:\n{written.decode()}"
         code, output = process.wait(), pages.screen(written.decode())
         os.close(primary)
         print(f"$ {command}\n{output}", end="", flush=True)

@@ -3,6 +3,7 @@
 from importlib import import_module
 
 from swarmpy.core.findings.finding import KINDS, Kind
+from swarmpy.core.findings.policy import THRESHOLDS
 
 RETIRED_CODES = frozenset({"NameWithNetwork", "RabbitmqHostname"})
 """Released warnings that no longer occur. Files may still silence them."""
@@ -15,3 +16,8 @@ def all_kinds() -> dict[str, Kind]:
     for module in iter_modules(__path__):
         import_module(f"{__name__}.{module.name}")
     return KINDS
+
+
+def fail_on_values() -> list[str]:
+    """Return what a stack's `fail_on` can list."""
+    return [*THRESHOLDS, *(code for code, kind in all_kinds().items() if not kind.verbose)]

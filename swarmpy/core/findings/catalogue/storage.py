@@ -26,6 +26,12 @@ DATA_DIRECTORY_CHANGED = risk(
     "earlier data stays in {previous}",
     "to keep using that, restore the setting, or stop the service and move the files",
 )
+INITIAL_PASSWORD_CHANGED = risk(
+    "InitialPasswordChanged",
+    "{variable} of {object} changes, but an existing database keeps its password, so clients with "
+    "the new one cannot log in",
+    "restore the value, or change the password in the database too",
+)
 CONCURRENT_WRITERS = risk(
     "ConcurrentWriters",
     "several tasks of {object} can write to {source} at {path} at once, which corrupts a database",

@@ -40,6 +40,11 @@ ROUTE_GETS_NO_REQUESTS = warning(
     "{owner} also serves {hosts_text}; this stack gets no requests for {urls} until that route is "
     "removed, or you give this stack's route a higher priority",
 )
+LAST_HOST_REMOVED = risk(
+    "LastHostRemoved",
+    "route {object} loses its last working host, so requests for {hosts} will fail",
+    "check the file's variables; to move to a new host, first deploy with both",
+)
 HOST_RELEASED = warning(
     "HostReleased",
     "{owner} also has a route for {objects}; once this stack's route is removed, a rollback does "

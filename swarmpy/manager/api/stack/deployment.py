@@ -13,9 +13,10 @@ from typing import Any, Protocol
 
 from swarmpy.core.findings.catalogue.rollout import KUBERNETES_OBJECT_REPLACED
 from swarmpy.core.findings.finding import merged
-from swarmpy.core.findings.policy import refuse, unsilenced
+from swarmpy.core.findings.policy import NOTHING, refuse, refuse_for_stack, unsilenced
 from swarmpy.core.model.file_versions import newest_of
 from swarmpy.core.stack.manual_changes import undone_scales, with_suspensions
+from swarmpy.core.stack.origin import running_revision, validate_origin
 from swarmpy.core.stack.plan import StackPlan
 from swarmpy.core.stack.reruns import Reruns
 from swarmpy.core.storage.binds.plan import BindPlan, without_node_ids
@@ -37,9 +38,11 @@ from swarmpy.manager.api.stack.stack_warnings import (
     broken_calls,
     check_migrations,
     check_secrets,
+    concurrent_deployment,
     encrypted_values,
     hidden_ipv6_clients,
     immediate_removals,
+    lost_hosts,
     released_hosts,
     shared_hosts,
     unawaited_outcome,
@@ -84,7 +87,7 @@ from swarmpy.pb.control_pb2 import (
     StackChange,
 )
 from swarmpy.pb.findings_pb2 import Finding
-from swarmpy.pb.objects_pb2 import DroppedObjects, Stack
+from swarmpy.pb.objects_pb2 import DroppedObjects, Stack, StackRevision
 from swarmpy.pb.restore_points_pb2 import RestorePoint
 from swarmpy.pb.specs_pb2 import StackSpec
 from swarmpy.rpc.call_warnings import reported_to, warn
@@ -109,13 +112,17 @@ class ApiCall:
     findings: list[Finding] = field(default_factory=list)
     silence: Sequence[str] = ()
     starts_stopped_services: bool = True
+    stack_fail_on: Sequence[str] = ()
 
-    def record(self, tx: Transaction, result: Any) -> None:
+    def record(self, tx: Transaction, result: DeployStackResponse) -> None:
         """The stack's revision is the only record."""
+        self.stack_fail_on = result.fail_on
 
     def confirm(self) -> None:
         if not self.request.dry_run:
-            refuse(unsilenced(self.findings, self.silence), self.request.fail_on)
+            findings = unsilenced(self.findings, self.silence)
+            refuse(findings, self.request.fail_on)
+            refuse_for_stack(findings, self.stack_fail_on)
 
 
 @dataclass(frozen=True, slots=True)
@@ -178,6 +185,7 @@ async def _needs_restore_point(ctx: ManagerContext, intent: Intent) -> bool:
 async def resolve(
     ctx: ManagerContext, broker: StorageBroker | None, request: DeployStackRequest, origin: Origin
 ) -> Intent:
+    validate_origin(request.origin)
     kind = kind_of(request)
     own = kind.request
     survey = Survey()
@@ -210,6 +218,7 @@ def plan(ctx: ManagerContext, intent: Intent, tx: Transaction) -> DeployStackRes
     apply_actions(tx, route_changes(tx, stack.id), ctx.ids, ctx.now_ms)
     record_directories(tx, spec.name, binds, planned.remove_services)
     record_setting(tx, stack, spec, binds, ctx.now_ms)
+    fail_on = _record_fail_on(tx, stack, request)
     preview = preview_data(tx, spec, intent.survey)
     intent.kind.check_rest(tx.view, stack.id, spec, digests, preview)
     updated = {one.name for _, one in planned.update_services}
@@ -218,6 +227,7 @@ def plan(ctx: ManagerContext, intent: Intent, tx: Transaction) -> DeployStackRes
     stack = record_colocation(tx, stack.id, spec, preview)
     is_needed = request.dry_run or may_change_order(planned)
     forecasts = forecast_tasks(tx, stack, planned, preview, ctx.now_ms) if is_needed else []
+    revisions = stack_revisions.revisions_of(tx.view, stack.id)
     return DeployStackResponse(
         stack=stack,
         changes=planned.changes,
@@ -225,6 +235,9 @@ def plan(ctx: ManagerContext, intent: Intent, tx: Transaction) -> DeployStackRes
         forecasts=forecasts if request.dry_run else (),
         revision=number,
         needs_restore_point=plan_point(tx, request, spec, planned),
+        fail_on=fail_on,
+        base_revision=revisions[-1].number if revisions else 0,
+        running=_running(revisions),
     )
 
 
@@ -251,6 +264,27 @@ async def commit(
     if response.index == index_before:  # without a commit, nothing confirmed the leadership
         await ctx.read()
     return response
+
+
+def _record_fail_on(tx: Transaction, stack: Stack, request: DeployStackRequest) -> list[str]:
+    """Store the file's `fail_on`, and return what this deployment must not have.
+
+    The stored setting applies too, because the wrong file is one of the mistakes that it prevents.
+    """
+    if request.revision:
+        return []
+    declared = [value for value in request.spec.fail_on if value != NOTHING]
+    both = sorted({*stack.fail_on, *declared})
+    if request.spec.fail_on:
+        with tx.stacks.edit(stack.id) as edited:
+            edited.fail_on[:] = declared
+    return [] if request.fail_on or request.overrides_fail_on else both
+
+
+def _running(revisions: Sequence[StackRevision]) -> StackRevision | None:
+    if (row := running_revision(revisions)) is None:
+        return None
+    return StackRevision(number=row.number, origin=row.origin, deployed_by=row.deployed_by)
 
 
 def _stack_spec(view: View, intent: Intent) -> tuple[StackSpec, dict[str, str]]:
@@ -336,6 +370,8 @@ def _apply(
         *check_migrations(view, request, stack.id, planned, changes.ctx.now_ms),
         *shared_hosts(tx, spec, stack.id, changes.ctx.now_ms),
         *released_hosts(tx, stack.id),
+        *lost_hosts(tx, whole, stack.id),
+        *concurrent_deployment(request, revisions, planned),
         *broken_calls(view, planned),
         *unawaited_outcome(request, planned),
         *(() if request.remove_now else immediate_removals(request, planned)),

@@ -211,6 +211,7 @@ class StackChanges:
             tx.stack_revisions.delete(revision.id)
         with tx.stacks.edit(stack.id) as edited:
             edited.source = ""
+            edited.ClearField("fail_on")
         stop_following(tx, stack)
         if volumes:
             remove_stack_volumes(tx, stack.id, keep_standalone=True)

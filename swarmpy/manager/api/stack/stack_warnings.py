@@ -2,18 +2,25 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from copy import deepcopy
 
 from swarmpy.core.findings.catalogue import rollout, traffic
+from swarmpy.core.findings.catalogue.origin import CONCURRENT_DEPLOYMENT
 from swarmpy.core.findings.catalogue.storage import VOLUMES_DELETED
 from swarmpy.core.model.file_versions import newest_of
 from swarmpy.core.model.kubernetes.kubernetes_index import TEMPLATE_PATHS
 from swarmpy.core.model.references import networks_of
 from swarmpy.core.network.address_checks import has_ipv6, hides_ipv6_clients
-from swarmpy.core.routes.hosts.host_claims import ANY_HOST, common_hosts, patterns_of
+from swarmpy.core.routes.hosts.host_claims import (
+    ANY_HOST,
+    common_hosts,
+    covering_patterns,
+    patterns_of,
+)
 from swarmpy.core.routes.reports.status import match_keys, shadowed_matches
 from swarmpy.core.stack.files import check_empty_secret
+from swarmpy.core.stack.origin import describe_deployer
 from swarmpy.core.stack.plan import StackPlan
 from swarmpy.core.stack.reruns import is_running_migration
 from swarmpy.errors import InUse, StateConflict
@@ -25,7 +32,7 @@ from swarmpy.manager.queries.stack_ownership import removed_undeclared
 from swarmpy.pb.access_pb2 import AccessQuestion
 from swarmpy.pb.control_pb2 import DeployStackRequest
 from swarmpy.pb.findings_pb2 import Finding
-from swarmpy.pb.objects_pb2 import Route, Stack
+from swarmpy.pb.objects_pb2 import Route, Stack, StackRevision
 from swarmpy.pb.specs_pb2 import StackSpec
 from swarmpy.rpc.call_warnings import warn
 from swarmpy.store.transaction import Transaction
@@ -89,6 +96,52 @@ def released_hosts(tx: Transaction, stack_id: str) -> Iterator[Finding]:
             kept = {key for row in _declared_routes(tx, stack_id) for key in match_keys(row)}
             if kept.isdisjoint(match_keys(winner) & match_keys(loser)):
                 yield traffic.HOST_RELEASED(where, owner=_owner(view, loser))
+
+
+def lost_hosts(tx: Transaction, spec: StackSpec, stack_id: str) -> Iterator[Finding]:
+    """Yield a risk for each route that the stack no longer serves at any of its working hosts."""
+    view = tx.view
+    changed = (*tx.routes.removed(), *(old for old, _ in tx.routes.written() if old))
+    routes = [row for row in changed if row.stack_id == stack_id and not row.retiring]
+    if not routes:
+        return
+    declared = _declared_routes(tx, stack_id)
+    kept = {pattern for row in declared for pattern, _ in patterns_of(row.spec)}
+    narrowed = {wider for pattern in kept for wider in covering_patterns(pattern)}
+    services = {one.name for one in spec.services}
+    for row in routes:
+        backends = {one.service for one in row.spec.backends}
+        if backends and backends.isdisjoint(services) and all(x.id != row.id for x in declared):
+            continue  # it is removed with its service
+        if any(other.stack_id != stack_id for other in rivals_of(view, row)):
+            continue  # another stack has its requests, or gets them now
+        hosts = {host for host, _ in patterns_of(row.spec) if _is_working(view, row, host)}
+        covering = {wider for host in hosts for wider in covering_patterns(host)}
+        if hosts and hosts.isdisjoint(narrowed) and covering.isdisjoint(kept):
+            yield traffic.LAST_HOST_REMOVED(row.spec.name, hosts=", ".join(sorted(hosts)))
+
+
+def _is_working(view: View, route: Route, host: str) -> bool:
+    """Return whether visitors can use a host. A mistyped one never gets its ACME certificate."""
+    if host in {ANY_HOST, "localhost", "127.0.0.1"} or host.endswith(".localhost"):
+        return False
+    if not (route.spec.tls.acme and route.spec.tls.redirect):
+        return True
+    rows = (row for name in covering_patterns(host) for row in view.certificates.by("host", name))
+    return any(row.acme and row.chain_pem for row in rows)
+
+
+def concurrent_deployment(
+    request: DeployStackRequest, revisions: Sequence[StackRevision], planned: StackPlan
+) -> Iterator[Finding]:
+    """Name the revision that was added since the command's first plan."""
+    if not (request.HasField("base_revision") and revisions):
+        return
+    newest = revisions[-1]
+    is_changed = any(one.action != "unchanged" for one in planned.changes)
+    if is_changed and newest.number != request.base_revision:
+        user = describe_deployer(newest)
+        yield CONCURRENT_DEPLOYMENT(request.spec.name, revision=newest.number, user=user)
 
 
 def _declared_routes(tx: Transaction, stack_id: str) -> list[Route]:

@@ -1,0 +1,306 @@
+"""A revision records its origin, and a deployment that may be a mistake is noticed.
+
+tests/e2e/team/test_environments.py makes the mistakes on a real swarm.
+"""
+
+import json
+import os
+import re
+import sys
+from pathlib import Path
+
+import pytest
+
+from swarmpy import SyncClient
+from swarmpy.cli.questions import Questions
+from swarmpy.errors import InvalidInput, StateConflict
+from swarmpy.manager.notifications.deployments import deployments
+from swarmpy.manifest.load import load_stack
+from tests.checkouts import clone, commit, git, repository
+from tests.e2e.terminal import on_terminal
+from tests.release.checkout import environment_for, release_tree
+
+pytestmark = pytest.mark.slow
+
+URL = "https://git.example/team/shop.git"
+SHOP = """
+services:
+  web:
+    image: web:1
+    environment: {POSTGRES_PASSWORD: "${PASSWORD-one}"}
+    x-swarmpy: {ingress: {host: ["${SITE:-shop.test}"], port: 80}}
+  db:
+    image: postgres:17
+    environment: {POSTGRES_PASSWORD: "${PASSWORD-one}"}
+    volumes: ["data:/var/lib/postgresql/data"]
+volumes: {data: {}}
+"""
+BLOG = "{image: 'web:1', x-swarmpy: {ingress: {host: blog.test, port: 80}}}"
+SWARMPY = [sys.executable, "-c", "from swarmpy.cli.main import main; main()"]
+
+
+@pytest.fixture
+def shop(tmp_path, monkeypatch):
+    monkeypatch.chdir(repository(tmp_path / "shop", URL, {"compose.yaml": SHOP}))
+    monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path / "config"))
+    monkeypatch.delenv("CI", raising=False)
+    return tmp_path / "shop"
+
+
+@pytest.fixture
+def deploy(run, shop):
+    """Return a function that deploys, and returns the codes that were printed."""
+
+    def deploy(*words, code=0):
+        result = run("stack", "deploy", "-q", "--resolve-image", "never", *map(str, words))
+        assert result.exit_code == code, (result.output, result.exception)
+        return set(re.findall(r"\[(\w+)\]$", result.stderr, re.MULTILINE)) - {"DataUnprotected"}
+
+    return deploy
+
+
+@pytest.fixture
+def person(monkeypatch):
+    """Somebody answers every question with no, so that the command exits with 6."""
+    monkeypatch.setattr(Questions, "can_ask", property(lambda self: not self._assume_yes))
+    monkeypatch.setattr(Questions, "ask", lambda self, *_, **__: not self.can_ask)
+
+
+def edit(old, new):
+    path = Path("compose.yaml")
+    assert old in path.read_text()
+    path.write_text(path.read_text().replace(old, new))
+
+
+def origins(run):
+    rows = json.loads(run("stack", "history", "shop", "-o", "json").stdout)
+    return [row.get("origin") for row in rows]
+
+
+def test_the_history_and_messages_have_the_origin(run, swarm, shop, deploy, monkeypatch):
+    monkeypatch.setenv("SUDO_USER", "ann")
+    git(shop, "remote", "set-url", "origin", URL.replace("//", "//ann:token@"))
+    head = commit(shop, {"deploy/app.yaml": SHOP, "live.env": ""})
+    flags = ("-c", "deploy/app.yaml", "--env-file", "live.env", "shop")
+    deploy(*flags)
+    (shop / "live.env").write_text("PASSWORD=two")
+    deploy(*flags)
+    assert run("stack", "rollback", "shop").exit_code == 0
+    first, second, rollback = origins(run)
+    assert second == {
+        "repository": URL, "path": "deploy", "commit": head, "has_changes": True,
+        "compose_files": ["app.yaml"], "env_files": ["../live.env"], "user": "ann",
+    }  # fmt: skip
+    assert not first["has_changes"]
+    assert rollback == first | {"user": ""}
+    assert re.search(f"system:admin +ann +{head[:7]}-dirty", run("stack", "history").stdout)
+    message = swarm.call(lambda: next(deployments(swarm.store.view)))
+    assert f"git.example/team/shop/deploy at {head[:7]}" in message.problem.cause
+
+
+def test_each_mistake_needs_an_answer(run, shop, deploy, person, tmp_path, monkeypatch):
+    stale = clone(shop, tmp_path / "stale", URL)
+    commit(shop, {"other/compose.yaml": SHOP, "laptop.env": "", "more.yaml": "services: {}"})
+    fork = clone(shop, tmp_path / "wiki", URL.replace("shop", "wiki"))
+    (tmp_path / "compose.yaml").write_text(SHOP)
+    deploy()
+    before = origins(run)
+    for directory in (fork, shop / "other", tmp_path):
+        assert deploy("-c", directory / "compose.yaml", "shop", code=6) == {"ProjectChanged"}
+    assert deploy("-c", stale / "compose.yaml", "shop", code=6) == {"StaleCheckout"}
+    assert deploy("--env-file", "laptop.env", code=6) == {"FilesChanged"}
+    assert deploy("-c", "compose.yaml,more.yaml", code=6) == {"FilesChanged"}
+    monkeypatch.setenv("SITE", "localhost")
+    monkeypatch.setenv("PASSWORD", "")
+    edit("image: web:1", "build: .")  # it would fail, so the question precedes the build
+    assert deploy(code=6) == {"LastHostRemoved", "InitialPasswordChanged"}
+    assert origins(run) == before
+
+
+def test_a_change_of_origin_passes_fail_on_and_is_reported_once(shop, deploy):
+    commit(shop, {"live.env": ""})
+    deploy("--env-file", "live.env")
+    git(shop, "checkout", "-q", "HEAD~")
+    assert deploy("--fail-on", "warning") == {"FilesChanged", "StaleCheckout"}
+    assert deploy() == set()
+
+
+def test_twenty_ordinary_deployments_ask_nothing(run, deploy, person, tmp_path, monkeypatch):
+    own = tmp_path / "own" / "shop"
+    own.mkdir(parents=True)
+    monkeypatch.chdir(own)
+    Path("compose.yaml").write_text(SHOP)
+    Path(".env").write_text("")
+
+    def from_clone(name, url, *flags):
+        commit(own, {"README": name})
+        deploy("-c", clone(own, tmp_path / name, url, *flags) / "compose.yaml", "shop")
+
+    deploy()  # 1: without Git
+    deploy("--env-file", ".env")
+    repository(own, "", {})
+    deploy()
+    git(own, "remote", "add", "origin", URL)
+    deploy()
+    edit("web:1", "web:2")
+    deploy()  # 5: uncommitted
+    commit(own, {})
+    deploy("-c", "../shop/compose.yaml")
+    from_clone("ssh", "git@git.example:team/shop")
+    from_clone("shallow", "https://ci:token@git.example/team/shop/", "--depth", "1")
+    from_clone("alias", "work:team/shop.git")
+    git(own, "checkout", "-q", "-b", "feature")
+    commit(own, {"feature": ""})
+    deploy()  # 10
+    git(own, "checkout", "-q", "main")
+    git(own, "merge", "-q", "--no-ff", "--no-edit", "feature")
+    deploy()
+    git(own, "worktree", "add", "-q", "--detach", tmp_path / "tree")
+    deploy("-c", tmp_path / "tree" / "compose.yaml", "shop")
+    edit("web:2", "web:3")
+    commit(own, {})
+    deploy("--service", "web")
+    assert run("stack", "rollback").exit_code == 0
+    git(own, "reset", "-q", "--hard", "HEAD~")
+    deploy()
+    for old, new in [
+        ("host: [", "host: [new.test, "),  # 15
+        (', "${SITE:-shop.test}"', ""),
+        ("postgres:17", "postgres:17.1"),
+        ("  web:", "  front:"),
+        ("services:", f"services:\n  blog: {BLOG}"),
+        ("  blog:", "  # blog:"),  # 20
+    ]:
+        edit(old, new)
+        deploy("shop")
+
+
+@pytest.mark.parametrize(
+    ("image", "path", "variable", "is_risk"),
+    [
+        ("mysql:8", "data:/var/lib/mysql", "MYSQL_ROOT_PASSWORD", True),
+        ("own:1", "data:/var/lib/mysql", "MARIADB_PASSWORD", True),
+        ("mongo:8", "/data/db", "MONGO_INITDB_ROOT_PASSWORD", True),
+        ("redis:7", "data:/data", "POSTGRES_PASSWORD", False),
+        ("postgres:17", "data:/backups", "POSTGRES_PASSWORD", False),
+    ],
+)
+def test_only_the_servers_own_password_is_a_risk(deploy, image, path, variable, is_risk):
+    db = {"image": image, "volumes": [path], "environment": {variable: "first"}}
+    Path("compose.yaml").write_text(json.dumps({"services": {"db": db}, "volumes": {"data": {}}}))
+    deploy()
+    edit("first", "second")
+    assert ("InitialPasswordChanged" in deploy("-d")) == is_risk
+
+
+def test_a_password_is_followed_into_a_secret(deploy):
+    deploy()
+    edit(': "${PASSWORD-one}"}', "_FILE: /run/secrets/key}\n    secrets: [key]")
+    edit("services:", "secrets: {key: {file: key}}\nservices:")
+    Path("key").write_text("one\n")
+    assert "InitialPasswordChanged" not in deploy()
+    Path("key").write_text("two\n")
+    assert "InitialPasswordChanged" in deploy("--fail-on", "risk", code=6)
+
+
+def test_a_host_that_has_never_worked_can_be_corrected(deploy):
+    edit("port: 80", "port: 80, tls: acme")
+    deploy("-d")
+    edit("shop.test", "store.test")
+    assert "LastHostRemoved" not in deploy("-d")
+
+
+def test_the_stack_keeps_its_fail_on(run, shop, deploy):
+    commit(shop, {"compose.yaml": SHOP + "x-swarmpy: {fail_on: [risk, StaleCheckout, NoEffect]}"})
+    deploy()
+    assert "- StaleCheckout" in run("stack", "export").stdout
+    git(shop, "checkout", "-q", "HEAD~")
+    assert deploy("--yes", code=6) == {"StaleCheckout"}
+    assert "[StaleCheckout]" in run("stack", "plan").stderr
+    with SyncClient.connect() as client:
+        with pytest.raises(StateConflict, match="StaleCheckout"):
+            client.deploy_stack("shop", "compose.yaml")
+        deploy("--fail-on", "risk")
+        edit("shop.test", "other.test")
+        with pytest.raises(StateConflict, match="LastHostRemoved"):
+            client.deploy(load_stack([shop / "compose.yaml"], name="shop", environment={}).spec)
+    deploy("--fail-on", "none")
+    rollback = run("stack", "rollback")
+    assert (rollback.exit_code, "[LastHostRemoved]" in rollback.stderr) == (0, True)
+    Path("compose.yaml").write_text(SHOP + "x-swarmpy: {fail_on: none}")
+    edit("image: web:1", "image: web:1\n    mac_address: '02:00:00:00:00:01'")
+    assert deploy(code=6) == {"NoEffect"}
+    deploy("--fail-on", "none")
+    deploy()
+
+
+def test_invalid_settings_are_one_error(run, shop):
+    for setting, text in [
+        ("fail_on: StaleChekout", "did you mean 'StaleCheckout'"),
+        ("fail_on: [none, risk]", "together"),
+        ("fail_on: {a: b}", "fail_on"),
+        ("fail_on: []", "is empty"),
+        ("context: '${UNSET:-}'", "is empty"),
+    ]:
+        Path("compose.yaml").write_text(f"{SHOP}x-swarmpy: {{{setting}}}")
+        result = run("stack", "config")
+        assert (result.exit_code, result.stderr.count("error: ")) == (2, 1), result.stderr
+        assert text in result.stderr
+
+
+def test_commands_print_their_context_and_refuse_another(run, shop, endpoint):
+    for name in ("live-ann", "test"):
+        assert run("context", "create", name, "--host", endpoint.address).exit_code == 0
+    Path("compose.yaml").write_text(SHOP + "x-swarmpy: {context: live-*}")
+    for command in ("deploy", "restart", "rollback --to 1", "stop", "start", "rm shop"):
+        refused = run("--context", "test", "stack", *command.split())
+        assert (refused.exit_code, "allows only live-*" in refused.stderr) == (2, True), command
+        result = run("--context", "live-ann", "stack", *command.split(), "-d")
+        assert (result.exit_code, "context: live-ann\n" in result.stderr) == (0, True), command
+    with SyncClient.connect() as client, pytest.raises(InvalidInput, match="context is default"):
+        client.deploy_stack("shop", "compose.yaml")
+
+
+def test_only_the_same_project_is_told_to_keep_its_name(shop, deploy, tmp_path):
+    deploy()
+    forum = repository(tmp_path / "forum", URL.replace("shop", "forum"), {"compose.yaml": SHOP})
+    commit(shop, {"second/compose.yaml": SHOP})
+    for other in (forum, shop / "second"):
+        assert "StackMayBeRenamed" not in deploy("--dry-run", "-c", other / "compose.yaml", code=2)
+    shop.rename(tmp_path / "store")
+    assert "StackMayBeRenamed" in deploy("-d")
+
+
+def test_a_deployment_during_the_question_needs_another_answer(run, deploy):
+    deploy()
+    with on_terminal([*SWARMPY, "stack", "deploy"], os.environ | {"SITE": "a.test"}) as terminal:
+        assert "requests for shop.test will fail" in terminal.expect("Deploy shop anyway?")
+        edit("web:1", "web:hotfix")
+        deploy()
+        terminal.type("y\n")
+        assert "[ConcurrentDeployment]" in terminal.expect("Deploy shop anyway?")
+        terminal.type("\n")
+        assert terminal.process.wait(60) == 6
+    assert len(origins(run)) == 2
+
+
+@pytest.mark.long
+@pytest.mark.timeout(400)
+def test_scripts_and_the_0_5_client_finish_on_a_terminal(run, deploy):
+    def on_a_terminal(site, variables, *flags, timeout_s=60):
+        argv = [*SWARMPY, "stack", "deploy", "-q", *flags]
+        with on_terminal(argv, os.environ | variables | {"SITE": site}) as terminal:
+            return terminal.process.wait(timeout_s)
+
+    released = environment_for(release_tree("0.5.0"))
+    deploy()
+    assert on_a_terminal("a.test", {"CI": "true"}) == 0
+    assert on_a_terminal("b.test", {}, "--yes") == 0
+    assert on_a_terminal("c.test", {}, timeout_s=180) == 0  # the question expires
+    assert on_a_terminal("shop.test", released) == 0
+    assert [bool(one) for one in origins(run)] == [True, True, True, True, False]
+    Path("compose.yaml").write_text(SHOP + "x-swarmpy: {fail_on: risk}")
+    deploy()
+    Path("compose.yaml").write_text(SHOP)
+    assert on_a_terminal("shop.test", released) == 0
+    assert on_a_terminal("d.test", released) == 6
