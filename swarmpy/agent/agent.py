@@ -165,6 +165,8 @@ class Agent:
     """If None, a stopping task waits only for the requests that routers report."""
     reset_connections: ConnectionResetter | None = None
     """If None, connections to lost tasks are left to time out."""
+    name_containers: Callable[[Task], Awaitable[None]] | None = None
+    """Applies `Task.engine_names`. If None, they are ignored."""
     published_address: str = ""
     """The address that published ports listen on; empty for all addresses."""
     missing_addresses: Callable[[], Sequence[str]] = tuple
@@ -270,6 +272,7 @@ class Agent:
             host=self.private_address or self.address,
             images=self._create_images(),
             read_connections=self.read_connections,
+            name_containers=self.name_containers,
             is_held=lambda service_id: routes.is_held(service_id),  # noqa: PLW0108  # defined below
             policy_wait_reason=lambda task: routes.policy_wait_reason(task),  # noqa: PLW0108
             leases=(leases := self._create_leases(dependencies)),

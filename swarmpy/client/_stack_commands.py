@@ -17,7 +17,7 @@ from swarmpy.client.stacks import MIGRATION_TIMEOUT_S
 from swarmpy.client.wait import WAIT_S, Asked, Outcome, WaitCalls
 from swarmpy.core.findings.finding import identities, merged, uncoded
 from swarmpy.core.findings.policy import at_least, unsilenced
-from swarmpy.core.model.service import is_bare, is_job, phase, runs_to_completion
+from swarmpy.core.model.service import can_restart, phase, restarted_with
 from swarmpy.errors import CannotBePlaced, InvalidInput, StateConflict, SwarmPyError, Unhealthy
 from swarmpy.pb.control_pb2 import (
     DeployStackRequest,
@@ -183,8 +183,22 @@ class StackCommandCalls(DependencyCalls, WaitCalls, LoadedStackCalls, CronJobCal
         return SetStoppedResponse(services=await self._restart_active(rows))
 
     async def _restart_active(self, rows: Sequence[Service]) -> list[Service]:
-        lasting = (x for x in rows if not (is_job(x) or is_bare(x) or runs_to_completion(x)))
-        return [await self.restart(row.id) for row in lasting if phase(row).is_active]
+        """Restart services of one stack, and those that have `restart: true` for them."""
+        from graphlib import TopologicalSorter
+
+        names = [row.spec.name for row in rows if can_restart(row)]
+        if not names:
+            return []
+        in_stack = (await self.services(stack=rows[0].stack_id)).services
+        by_name = {row.spec.name: row for row in (*in_stack, *rows) if can_restart(row)}
+        names += restarted_with(names, [row.spec for row in by_name.values()])
+        # A restart waits only for the dependencies whose own restart has begun.
+        order = TopologicalSorter[str]()
+        for name in names:
+            order.add(name, *(one.service for one in by_name[name].spec.depends_on if one.restart))
+        return [
+            await self.restart(by_name[name].id) for name in order.static_order() if name in names
+        ]
 
     async def stack_logs(
         self,

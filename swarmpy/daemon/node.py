@@ -233,6 +233,7 @@ class Node:
             connectivity_prober=ContainerProber(),
             read_connections=server_sockets,
             reset_connections=reset_connections,
+            name_containers=runtime.name_containers,
             published_address=settings.published_on,
             metrics_address=settings.metrics_address,
             missing_addresses=addresses.missing,
@@ -280,6 +281,7 @@ class Node:
                 group.create_task(self._run_gossip(gossip, agent, addresses), name="gossip")
                 self._control_tasks += [
                     group.create_task(host.run(), name="host network"),
+                    group.create_task(runtime.watch_containers(agent.tasks), name="containers"),
                     group.create_task(self._report_serving(agent), name="serving"),
                     group.create_task(docker_api.run(), name="docker socket"),
                     group.create_task(self._export_metrics(agent), name="metrics"),

@@ -765,6 +765,7 @@ class NodeFault(_message.Message):
     CAUSE_FIELD_NUMBER: _builtins.int
     REMEDY_FIELD_NUMBER: _builtins.int
     BLOCKS_TASKS_FIELD_NUMBER: _builtins.int
+    SERVICE_ID_FIELD_NUMBER: _builtins.int
     PEER_FIELD_NUMBER: _builtins.int
     PURPOSE_FIELD_NUMBER: _builtins.int
     reason: _builtins.str
@@ -773,6 +774,8 @@ class NodeFault(_message.Message):
     remedy: _builtins.str
     blocks_tasks: _builtins.bool
     """the node cannot start tasks"""
+    service_id: _builtins.str
+    """if set, members of other namespaces do not see the fault"""
     peer: _builtins.str
     """Set for a failed path probe, whose error is `cause`: a node id; for gossip, an API address."""
     purpose: _builtins.str
@@ -784,12 +787,13 @@ class NodeFault(_message.Message):
         cause: _builtins.str = ...,
         remedy: _builtins.str = ...,
         blocks_tasks: _builtins.bool = ...,
+        service_id: _builtins.str = ...,
         peer: _builtins.str = ...,
         purpose: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["blocks_tasks", b"blocks_tasks", "cause", b"cause", "peer", b"peer", "purpose", b"purpose", "reason", b"reason", "remedy", b"remedy"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["blocks_tasks", b"blocks_tasks", "cause", b"cause", "peer", b"peer", "purpose", b"purpose", "reason", b"reason", "remedy", b"remedy", "service_id", b"service_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2848,6 +2852,26 @@ class Task(_message.Message):
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
+    @_typing.final
+    class EngineNamesEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     ID_FIELD_NUMBER: _builtins.int
     VERSION_FIELD_NUMBER: _builtins.int
     CREATED_AT_MS_FIELD_NUMBER: _builtins.int
@@ -2909,6 +2933,8 @@ class Task(_message.Message):
     DATA_WATCH_FIELD_NUMBER: _builtins.int
     SKIPS_IMAGE_HEALTH_CHECK_FIELD_NUMBER: _builtins.int
     NEEDS_FIELD_NUMBER: _builtins.int
+    CONTAINER_DEPENDENCIES_FIELD_NUMBER: _builtins.int
+    ENGINE_NAMES_FIELD_NUMBER: _builtins.int
     HEALTH_RULE_FIELD_NUMBER: _builtins.int
     MAY_MIGRATE_FIELD_NUMBER: _builtins.int
     MIGRATION_TIME_S_FIELD_NUMBER: _builtins.int
@@ -3085,6 +3111,14 @@ class Task(_message.Message):
         """The services that it depends on, also indirectly. Set only in assignments"""
 
     @_builtins.property
+    def container_dependencies(self) -> _containers.RepeatedCompositeFieldContainer[_specs_pb2.ContainerDependency]:
+        """its service's; only in assignments"""
+
+    @_builtins.property
+    def engine_names(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """its service's, if they apply; only in assignments"""
+
+    @_builtins.property
     def health_rule(self) -> _health_pb2.HealthRule:
         """set if its service has replace_unhealthy"""
 
@@ -3152,6 +3186,8 @@ class Task(_message.Message):
         data_watch: Global___DataWatch | None = ...,
         skips_image_health_check: _builtins.bool = ...,
         needs: _abc.Iterable[_builtins.str] | None = ...,
+        container_dependencies: _abc.Iterable[_specs_pb2.ContainerDependency] | None = ...,
+        engine_names: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         health_rule: _health_pb2.HealthRule | None = ...,
         may_migrate: _builtins.bool = ...,
         migration_time_s: _builtins.float = ...,
@@ -3159,7 +3195,7 @@ class Task(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_drain_timeout_s", b"_drain_timeout_s", "_fallback_port", b"_fallback_port", "_offline_restart_ban", b"_offline_restart_ban", "data_watch", b"data_watch", "drain_timeout_s", b"drain_timeout_s", "eviction", b"eviction", "fallback_port", b"fallback_port", "health_rule", b"health_rule", "metadata", b"metadata", "offline_restart_ban", b"offline_restart_ban", "one_off", b"one_off", "pod", b"pod", "previous", b"previous", "previous_listening", b"previous_listening", "spec", b"spec", "status", b"status"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_drain_timeout_s", b"_drain_timeout_s", "_fallback_port", b"_fallback_port", "_offline_restart_ban", b"_offline_restart_ban", "addresses", b"addresses", "anonymous_volumes", b"anonymous_volumes", "awaited_ports", b"awaited_ports", "bound_by", b"bound_by", "created_at_ms", b"created_at_ms", "data_watch", b"data_watch", "desired_state", b"desired_state", "drain_s", b"drain_s", "drain_timeout_s", b"drain_timeout_s", "environment", b"environment", "eviction", b"eviction", "fallback_port", b"fallback_port", "health_rule", b"health_rule", "hostname", b"hostname", "id", b"id", "image_digests", b"image_digests", "image_node_ids", b"image_node_ids", "image_platforms", b"image_platforms", "job_iteration", b"job_iteration", "last_node_id", b"last_node_id", "learns_ports", b"learns_ports", "local_volumes", b"local_volumes", "loopback_ports", b"loopback_ports", "may_force_start", b"may_force_start", "may_migrate", b"may_migrate", "metadata", b"metadata", "migration_time_s", b"migration_time_s", "name", b"name", "needs", b"needs", "needs_policies", b"needs_policies", "needs_snapshots", b"needs_snapshots", "node_id", b"node_id", "nominated_node_id", b"nominated_node_id", "offline_restart_ban", b"offline_restart_ban", "one_off", b"one_off", "pending_cause", b"pending_cause", "pending_reason", b"pending_reason", "pod", b"pod", "pod_security", b"pod_security", "ports", b"ports", "predecessor_node_id", b"predecessor_node_id", "preferred_node_ids", b"preferred_node_ids", "previous", b"previous", "previous_listening", b"previous_listening", "pushed_images", b"pushed_images", "resumes_on_node", b"resumes_on_node", "sequence", b"sequence", "service_id", b"service_id", "service_labels", b"service_labels", "service_name", b"service_name", "skips_image_health_check", b"skips_image_health_check", "slot", b"slot", "spec", b"spec", "spec_version", b"spec_version", "stack_name", b"stack_name", "start_after_ms", b"start_after_ms", "status", b"status", "stop_first", b"stop_first", "unready_since_ms", b"unready_since_ms", "updated_at_ms", b"updated_at_ms", "version", b"version", "volume_constraints", b"volume_constraints", "volume_drivers", b"volume_drivers", "volumes", b"volumes", "workload", b"workload"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_drain_timeout_s", b"_drain_timeout_s", "_fallback_port", b"_fallback_port", "_offline_restart_ban", b"_offline_restart_ban", "addresses", b"addresses", "anonymous_volumes", b"anonymous_volumes", "awaited_ports", b"awaited_ports", "bound_by", b"bound_by", "container_dependencies", b"container_dependencies", "created_at_ms", b"created_at_ms", "data_watch", b"data_watch", "desired_state", b"desired_state", "drain_s", b"drain_s", "drain_timeout_s", b"drain_timeout_s", "engine_names", b"engine_names", "environment", b"environment", "eviction", b"eviction", "fallback_port", b"fallback_port", "health_rule", b"health_rule", "hostname", b"hostname", "id", b"id", "image_digests", b"image_digests", "image_node_ids", b"image_node_ids", "image_platforms", b"image_platforms", "job_iteration", b"job_iteration", "last_node_id", b"last_node_id", "learns_ports", b"learns_ports", "local_volumes", b"local_volumes", "loopback_ports", b"loopback_ports", "may_force_start", b"may_force_start", "may_migrate", b"may_migrate", "metadata", b"metadata", "migration_time_s", b"migration_time_s", "name", b"name", "needs", b"needs", "needs_policies", b"needs_policies", "needs_snapshots", b"needs_snapshots", "node_id", b"node_id", "nominated_node_id", b"nominated_node_id", "offline_restart_ban", b"offline_restart_ban", "one_off", b"one_off", "pending_cause", b"pending_cause", "pending_reason", b"pending_reason", "pod", b"pod", "pod_security", b"pod_security", "ports", b"ports", "predecessor_node_id", b"predecessor_node_id", "preferred_node_ids", b"preferred_node_ids", "previous", b"previous", "previous_listening", b"previous_listening", "pushed_images", b"pushed_images", "resumes_on_node", b"resumes_on_node", "sequence", b"sequence", "service_id", b"service_id", "service_labels", b"service_labels", "service_name", b"service_name", "skips_image_health_check", b"skips_image_health_check", "slot", b"slot", "spec", b"spec", "spec_version", b"spec_version", "stack_name", b"stack_name", "start_after_ms", b"start_after_ms", "status", b"status", "stop_first", b"stop_first", "unready_since_ms", b"unready_since_ms", "updated_at_ms", b"updated_at_ms", "version", b"version", "volume_constraints", b"volume_constraints", "volume_drivers", b"volume_drivers", "volumes", b"volumes", "workload", b"workload"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__drain_timeout_s: _TypeAlias = _typing.Literal["drain_timeout_s"]  # noqa: Y015
     _WhichOneofArgType__drain_timeout_s: _TypeAlias = _typing.Literal["_drain_timeout_s", b"_drain_timeout_s"]  # noqa: Y015

@@ -1479,22 +1479,62 @@ class Dependency(_message.Message):
 
     SERVICE_FIELD_NUMBER: _builtins.int
     CONDITION_FIELD_NUMBER: _builtins.int
+    OPTIONAL_FIELD_NUMBER: _builtins.int
+    RESTART_FIELD_NUMBER: _builtins.int
     service: _builtins.str
     """name"""
     condition: Global___DependencyCondition.ValueType
+    optional: _builtins.bool
+    """the wait also ends when that service fails"""
+    restart: _builtins.bool
+    """a deployment that updates that service restarts this one afterwards"""
     def __init__(
         self,
         *,
         service: _builtins.str = ...,
         condition: Global___DependencyCondition.ValueType = ...,
+        optional: _builtins.bool = ...,
+        restart: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["condition", b"condition", "service", b"service"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["condition", b"condition", "optional", b"optional", "restart", b"restart", "service", b"service"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___Dependency: _TypeAlias = Dependency  # noqa: Y015
+
+@_typing.final
+class ContainerDependency(_message.Message):
+    """Delays the first start of one container of a pod until another one has reached a condition."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    CONTAINER_FIELD_NUMBER: _builtins.int
+    AWAITED_FIELD_NUMBER: _builtins.int
+    CONDITION_FIELD_NUMBER: _builtins.int
+    OPTIONAL_FIELD_NUMBER: _builtins.int
+    container: _builtins.str
+    awaited: _builtins.str
+    """the other container"""
+    condition: Global___DependencyCondition.ValueType
+    optional: _builtins.bool
+    """as in Dependency"""
+    def __init__(
+        self,
+        *,
+        container: _builtins.str = ...,
+        awaited: _builtins.str = ...,
+        condition: Global___DependencyCondition.ValueType = ...,
+        optional: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["awaited", b"awaited", "condition", b"condition", "container", b"container", "optional", b"optional"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ContainerDependency: _TypeAlias = ContainerDependency  # noqa: Y015
 
 @_typing.final
 class DockerSpec(_message.Message):
@@ -1568,6 +1608,26 @@ class ServiceSpec(_message.Message):
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
+    @_typing.final
+    class EngineNamesEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     NAME_FIELD_NUMBER: _builtins.int
     LABELS_FIELD_NUMBER: _builtins.int
     REPLICATED_FIELD_NUMBER: _builtins.int
@@ -1591,6 +1651,8 @@ class ServiceSpec(_message.Message):
     CONTAINER_NAME_FIELD_NUMBER: _builtins.int
     DOCKER_FIELD_NUMBER: _builtins.int
     REPLACE_UNHEALTHY_FIELD_NUMBER: _builtins.int
+    CONTAINER_DEPENDENCIES_FIELD_NUMBER: _builtins.int
+    ENGINE_NAMES_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """unique; in a stack "stack_service" """
     revisions_kept: _builtins.int
@@ -1647,6 +1709,14 @@ class ServiceSpec(_message.Message):
     def replace_unhealthy(self) -> _health_pb2.UnhealthyPolicy:
         """a change replaces no task"""
 
+    @_builtins.property
+    def container_dependencies(self) -> _containers.RepeatedCompositeFieldContainer[Global___ContainerDependency]:
+        """a change replaces no task"""
+
+    @_builtins.property
+    def engine_names(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """Container -> its name in the engine while it runs as the only replica. A change replaces no task."""
+
     def __init__(
         self,
         *,
@@ -1672,10 +1742,12 @@ class ServiceSpec(_message.Message):
         container_name: _builtins.str = ...,
         docker: Global___DockerSpec | None = ...,
         replace_unhealthy: _health_pb2.UnhealthyPolicy | None = ...,
+        container_dependencies: _abc.Iterable[Global___ContainerDependency] | None = ...,
+        engine_names: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_revisions_kept", b"_revisions_kept", "autoscale", b"autoscale", "bare", b"bare", "disruption", b"disruption", "docker", b"docker", "endpoint", b"endpoint", "global", b"global", "global_job", b"global_job", "job", b"job", "mode", b"mode", "replace_unhealthy", b"replace_unhealthy", "replicated", b"replicated", "replicated_job", b"replicated_job", "revisions_kept", b"revisions_kept", "rollback", b"rollback", "stateful", b"stateful", "task", b"task", "update", b"update"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_revisions_kept", b"_revisions_kept", "annotations", b"annotations", "autoscale", b"autoscale", "bare", b"bare", "container_name", b"container_name", "depends_on", b"depends_on", "disruption", b"disruption", "docker", b"docker", "endpoint", b"endpoint", "global", b"global", "global_job", b"global_job", "job", b"job", "kind", b"kind", "labels", b"labels", "mode", b"mode", "name", b"name", "no_resolve_image", b"no_resolve_image", "replace_unhealthy", b"replace_unhealthy", "replicated", b"replicated", "replicated_job", b"replicated_job", "revisions_kept", b"revisions_kept", "rollback", b"rollback", "stateful", b"stateful", "task", b"task", "update", b"update"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_revisions_kept", b"_revisions_kept", "annotations", b"annotations", "autoscale", b"autoscale", "bare", b"bare", "container_dependencies", b"container_dependencies", "container_name", b"container_name", "depends_on", b"depends_on", "disruption", b"disruption", "docker", b"docker", "endpoint", b"endpoint", "engine_names", b"engine_names", "global", b"global", "global_job", b"global_job", "job", b"job", "kind", b"kind", "labels", b"labels", "mode", b"mode", "name", b"name", "no_resolve_image", b"no_resolve_image", "replace_unhealthy", b"replace_unhealthy", "replicated", b"replicated", "replicated_job", b"replicated_job", "revisions_kept", b"revisions_kept", "rollback", b"rollback", "stateful", b"stateful", "task", b"task", "update", b"update"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__revisions_kept: _TypeAlias = _typing.Literal["revisions_kept"]  # noqa: Y015
     _WhichOneofArgType__revisions_kept: _TypeAlias = _typing.Literal["_revisions_kept", b"_revisions_kept"]  # noqa: Y015

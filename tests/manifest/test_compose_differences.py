@@ -102,23 +102,6 @@ EXAMPLES = {
         ],
     ),
     '`restart: "no"`': Example([], ["restart: 'no'"], ["restart: always"]),
-    "`depends_on` with `required: false`": Example(
-        ["depends_on: {db: {condition: service_healthy, required: false}}"],
-        [],
-        [
-            AWAIT_DB,
-            "depends_on: {db: {required: false}}",
-            "depends_on: {absent: {required: false}}",
-        ],
-    ),
-    "`depends_on` with `restart: true`": Example(
-        ["depends_on: {db: {restart: true}}"], ["depends_on: {db: {restart: false}}"], [AWAIT_DB]
-    ),
-    "`network_mode: service:NAME` with a condition on that service": Example(
-        [f"network_mode: 'service:db', {AWAIT_DB}"],
-        [],
-        ["network_mode: 'service:db', depends_on: [db]", AWAIT_DB],
-    ),
     '`network_mode: service:NAME` with `restart: "no"`': Example(
         ["network_mode: 'service:db', restart: 'no'", "pid: 'service:db', restart: 'no'"],
         [],

@@ -11,6 +11,7 @@ from swarmpy.core.container.pod_container import (
     is_done,
     termination_message,
 )
+from swarmpy.core.container.start_conditions import waiting_containers
 from swarmpy.core.container.step import ObservedState, Report
 from swarmpy.core.findings.causes import add_warnings, set_message
 from swarmpy.core.health.observation import record_health
@@ -179,7 +180,7 @@ def status_of(
     status.loopback_targets.extend(
         next(filter(None, (loopback_targets(task, entry) for entry in running)), ())
     )
-    status.message = before.volume_error or _status_message(task, statuses)
+    status.message = before.volume_error or _status_message(task, observed, statuses)
     return status
 
 
@@ -191,7 +192,9 @@ def ports_of(observed: ObservedState) -> tuple[PortBinding, ...]:
     return next(found, ())
 
 
-def _status_message(task: Task, statuses: Sequence[ContainerStatus]) -> str:
+def _status_message(
+    task: Task, observed: ObservedState, statuses: Sequence[ContainerStatus]
+) -> str:
     inits = [entry for entry in statuses if entry.init]
     ended = sum(is_done(task.spec, entry) for entry in inits)
     if ended < len(inits):
@@ -205,6 +208,8 @@ def _status_message(task: Task, statuses: Sequence[ContainerStatus]) -> str:
         for entry in statuses
         if entry.message and not entry.init and (entry.exit_code or not is_done(task.spec, entry))
     ]
+    waiting = waiting_containers(task, statuses, observed.failing_checks)
+    messages += (f"{name}: {reason}" for name, reason in waiting.items())
     return "; ".join(messages)
 
 

@@ -27,6 +27,7 @@ from swarmpy.core.container.pod_container import (
     is_restart_due,
 )
 from swarmpy.core.container.probe import ProbeKind, probe_of
+from swarmpy.core.container.start_conditions import waiting_containers
 from swarmpy.core.container.state import Container
 from swarmpy.core.container.step import (
     POST_START,
@@ -207,9 +208,10 @@ def _reconcile_containers(task: Task, observed: ObservedState, now_ms: int) -> S
     due: list[int] = []
     by_name = {status.name: status for status in statuses}
     order = start_order(task.spec)
+    waiting = waiting_containers(task, statuses, observed.failing_checks)
     for index, spec in enumerate(order):
         status = by_name[spec.name]
-        if status.init and is_done(task.spec, status):
+        if spec.name in waiting or (status.init and is_done(task.spec, status)):
             continue
         if spec.name not in observed.pod.busy and not _awaits_pid_owner(task, spec, by_name):
             step = _container_step(task, observed, spec, status, now_ms, due)

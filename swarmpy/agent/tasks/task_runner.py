@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import cached_property
@@ -118,6 +118,8 @@ class RunnerContext:
     policy_wait_reason: Callable[[Task], str] = lambda _task: ""
     leases: Leases | None = None
     """None if the node cannot fence containers."""
+    name_containers: Callable[[Task], Awaitable[None]] | None = None
+    """Applies `Task.engine_names`. If None, they are ignored."""
 
     @cached_property
     def deliveries(self) -> Deliveries:
@@ -141,6 +143,8 @@ class TaskRunner:
         """The task's files and networks are known to exist. A reboot loses them."""
         self._is_disk_failing = False
         self._was_reopened = False
+        self._named: tuple[dict[str, str], set[str]] | None = None
+        """The engine names and the running containers when names were last applied, if ever."""
         self._shutdown: asyncio.Event | None = None
         """Exists once the task is to stop for a host shutdown, and is set when it has."""
         self._wakeup = asyncio.Event()
@@ -277,6 +281,16 @@ class TaskRunner:
             self._context.runtime.remove_files(self._task.id)
             await self._context.deliveries.after_end(self._task)
 
+    async def _name_containers(self) -> None:
+        """Rename containers before their start or stop is reported."""
+        if not (self._task.engine_names or self._named) or self._context.name_containers is None:
+            return
+        running = {one.container_id for one in self._containers() if one.running}
+        current = dict(self._task.engine_names), running
+        if current != self._named:
+            self._named = current
+            await self._context.name_containers(self._task)
+
     async def _deliver(self, step: Step) -> bool:
         """Deliver the project's files before a start. Return whether the step is outdated."""
         if not isinstance(step, Start | Restart):
@@ -300,6 +314,7 @@ class TaskRunner:
         await self._observer.refresh(self._target(), has_dependencies=has_dependencies)
         if self._task.volumes and self._context.leases is not None:
             await self._context.leases.observed(self._task, self._containers())
+        await self._name_containers()
         offline = self._context.offline
         if any(container.running for container in self._containers()):
             self._is_prepared = True

@@ -14,7 +14,7 @@ Source: Kubernetes, StatefulSet, stable network identity and spec.ordinals.start
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping, Sequence
 from functools import cache
 from math import ceil, floor
 from typing import NamedTuple
@@ -431,3 +431,30 @@ def resolve_budget(budget: Budget, size: int, *, rounds_up: bool) -> int:
         return budget.count
     share = budget.ratio * size
     return ceil(share - _EPSILON) if rounds_up else floor(share + _EPSILON)
+
+
+def can_restart(service: Service) -> bool:
+    """Return whether a restart of several services includes this one: it is to keep running."""
+    runs_once = is_job(service) or is_bare(service) or runs_to_completion(service)
+    return phase(service).is_active and not runs_once
+
+
+def restarted_with(names: Iterable[str], specs: Sequence[ServiceSpec]) -> dict[str, str]:
+    """Return the other services that restart with these, also indirectly -> their dependency."""
+    restarted = list(names)
+    causes = {}
+    for name in restarted:
+        for spec in specs:
+            follows = any(one.restart and one.service == name for one in spec.depends_on)
+            if follows and spec.name not in restarted:
+                restarted.append(spec.name)
+                causes[spec.name] = name
+    return causes
+
+
+def engine_names(service: Service) -> Mapping[str, str]:
+    """Return container -> its name in the engine. Such names are shared by all namespaces."""
+    if not service.spec.engine_names or service.pod_security:
+        return {}
+    is_single = desired_replicas(service) == 1 and not is_one_off(service)
+    return service.spec.engine_names if is_single else {}

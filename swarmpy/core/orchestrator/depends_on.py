@@ -35,8 +35,10 @@ from swarmpy.core.model.service import (
 from swarmpy.core.model.slots import slots_of
 from swarmpy.core.model.task import (
     has_completed,
+    has_failed,
     is_healthy,
     is_serving,
+    is_unschedulable,
     is_working,
     occupies_slot,
     should_run,
@@ -64,7 +66,7 @@ from swarmpy.pb.specs_pb2 import (
     Dependency,
     ServiceSpec,
 )
-from swarmpy.pb.types_pb2 import TASK_STATE_RUNNING, TASK_STATE_STARTING
+from swarmpy.pb.types_pb2 import TASK_STATE_PENDING, TASK_STATE_RUNNING, TASK_STATE_STARTING
 
 ServiceByName: TypeAlias = Callable[[str], Service | None]
 TasksOf: TypeAlias = Callable[[Service], Iterable[Task]]
@@ -110,14 +112,20 @@ def is_awaited_to_completion(service: Service, dependents: Iterable[ServiceSpec]
     )
 
 
-def dependencies_of(service: Service, find: ServiceByName) -> list[Dependency]:
+def dependencies_of(
+    service: Service, find: ServiceByName, *, only_required: bool = False
+) -> list[Dependency]:
     """Return the entries of `depends_on`, followed by those of the dependencies, recursively."""
-    found = list(service.spec.depends_on)
+
+    def entries(row: Service) -> list[Dependency]:
+        return [one for one in row.spec.depends_on if not (only_required and one.optional)]
+
+    found = entries(service)
     seen = {service.spec.name}
     for dependency in found:
         if dependency.service not in seen and (other := find(dependency.service)) is not None:
             seen.add(dependency.service)
-            found += other.spec.depends_on
+            found += entries(other)
     return found
 
 
@@ -127,18 +135,20 @@ def unmet_dependencies(
     """Return the unmet entries of `depends_on` in order, or else the unmet indirect migrations.
 
     A dependency on a service with zero replicas is always met; one on a service that does not exist
-    never is.
+    never is. An optional one is also met if that service is missing or failing.
     """
 
     def is_met(dependency: Dependency) -> bool:
         other = find(dependency.service)
+        if dependency.optional and (other is None or _is_failing(other, list(tasks_of(other)))):
+            return True
         return other is not None and _is_met(service, dependency, other, tasks_of(other), node_of)
 
     direct = tuple(entry for entry in service.spec.depends_on if not is_met(entry))
     return direct or tuple(
         {
             entry.service: entry
-            for entry in dependencies_of(service, find)[len(service.spec.depends_on) :]
+            for entry in dependencies_of(service, find, only_required=True)
             if (other := find(entry.service)) is not None
             and _needs_completion(entry, other)
             and not is_met(entry)
@@ -210,7 +220,7 @@ def _unproven(
     That version does without them, so it is not replaced for one that has merely started.
     """
     serving_ms = min((task.created_at_ms for task in tasks if is_serving(task)), default=inf)
-    for other in (find(one.service) for one in service.spec.depends_on):
+    for other in (find(one.service) for one in service.spec.depends_on if not one.optional):
         if other is None or other.stack_id != service.stack_id or other.proven_version:
             continue
         verdict = verdict_of(other)
@@ -226,7 +236,7 @@ def _rolled_back(
     """Yield the dependencies that left the revision for which the service is still waiting."""
     if service.dependencies.met_version >= deployed.get(service.spec.name, 0):
         return
-    for dependency in dependencies_of(service, find):
+    for dependency in dependencies_of(service, find, only_required=True):
         name, other = dependency.service, find(dependency.service)
         if (
             other is not None
@@ -248,6 +258,20 @@ def _failure(service: Service, tasks: Sequence[Task]) -> _Failure:
     if not (message or is_job(service) or runs_to_completion(service)):
         message = _ignored_check(service, tasks)
     return _Failure(message, failing_task_id(tasks, service.spec_version) if message else "")
+
+
+def _is_failing(service: Service, tasks: Sequence[Task]) -> bool:
+    """Return whether the wait for an optional dependency ends. As in Compose, one failure does."""
+    return bool(_failure(service, tasks).message) or any(
+        has_failed(task) or unhealthy_since_ms(task) or _fits_no_node(task)
+        for task in tasks
+        if is_current_version(service, task)
+    )
+
+
+def _fits_no_node(task: Task) -> bool:
+    """A task that waits for its data to be located or handed over is still NEW."""
+    return task.status.state == TASK_STATE_PENDING and is_unschedulable(task)
 
 
 def _ignored_check(service: Service, tasks: Sequence[Task]) -> str:

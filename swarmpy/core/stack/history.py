@@ -132,6 +132,9 @@ def _as_before_0_6(revision: StackRevision) -> StackRevision:
     for spec in (*copy.spec.services, *(one.job for one in copy.spec.cron_jobs)):
         if not spec.replace_unhealthy.ByteSize():
             spec.ClearField("replace_unhealthy")
+        spec.ClearField("container_dependencies")
+        for dependency in spec.depends_on:
+            dependency.optional = dependency.restart = False
     return copy
 
 

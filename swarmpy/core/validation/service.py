@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Sequence
+from graphlib import CycleError, TopologicalSorter
 
 from swarmpy.core.model.events import port_name
 from swarmpy.core.model.protocol import SUPPORTED_PROTOCOLS_TEXT
@@ -133,6 +134,9 @@ def check_service(spec: ServiceSpec, errors: ErrorList) -> None:
     errors.check_duration("replace_unhealthy.wait_s", spec.replace_unhealthy.wait_s)
     check_updates(spec, errors)
     _check_depends_on(spec, errors)
+    _check_container_dependencies(spec, errors)
+    for name in sorted(set(spec.engine_names.values()) - {spec.container_name}):
+        errors.check_name("engine_names", name)
     check_disruption(spec.disruption, errors.under("disruption"))
     errors.check_number("task.priority", spec.task.priority, -PRIORITY_MAX, PRIORITY_MAX)
     if spec.ByteSize() > SPEC_MAX_BYTES:
@@ -167,6 +171,26 @@ def _check_depends_on(spec: ServiceSpec, errors: ErrorList) -> None:
             problem = f"is {dependency.condition}"
             expected = "started, healthy or completed"
             errors.add(f"depends_on[{i}].condition", problem, expected, "correct it")
+
+
+def _check_container_dependencies(spec: ServiceSpec, errors: ErrorList) -> None:
+    if not spec.container_dependencies:
+        return
+    field = "container_dependencies"
+    names = [container.name for container in spec.task.containers]
+    order = TopologicalSorter[str]()
+    for dependency in spec.container_dependencies:
+        order.add(dependency.container, dependency.awaited)
+        for name in sorted({dependency.container, dependency.awaited}.difference(names)):
+            errors.add(field, f"names {name!r}", f"one of {', '.join(names)}", "correct depends_on")
+        if dependency.condition not in DependencyCondition.values():
+            problem = f"has the condition {dependency.condition}"
+            errors.add(field, problem, "started, healthy or completed", "correct it")
+    try:
+        order.prepare()
+    except CycleError as cycle:
+        problem = "has a dependency cycle: " + " -> ".join(reversed(cycle.args[1]))
+        errors.add(field, problem, "a valid start order", "remove one of these dependencies")
 
 
 def _check_mode(spec: ServiceSpec, errors: ErrorList) -> None:

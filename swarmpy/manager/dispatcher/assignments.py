@@ -21,7 +21,7 @@ from swarmpy.core.model.file_versions import (
     with_own_versions,
 )
 from swarmpy.core.model.pod import follows_kubernetes_rules
-from swarmpy.core.model.service import is_job, is_one_off, runs_to_completion
+from swarmpy.core.model.service import engine_names, is_job, is_one_off, runs_to_completion
 from swarmpy.core.model.volumes import data_kind, engine_name, has_identity
 from swarmpy.core.orchestrator.depends_on import dependencies_of
 from swarmpy.core.routes.role import is_ingress_node
@@ -50,6 +50,7 @@ from swarmpy.pb.objects_pb2 import (
     RegistryCredential,
     Route,
     Secret,
+    Service,
     Task,
     Volume,
 )
@@ -137,15 +138,17 @@ def _as_assigned(task: Task, view: View) -> Task:
     service = view.services.find(task.service_id)
     volumes = filter(None, map(view.volumes.find, task.volumes.values()))
     ban = offline_restart_ban(task, service, volumes) if service else "its service was removed"
-    has_drain = service is not None and service.spec.endpoint.HasField("drain_timeout_s")
-    if not (ban or has_drain or (service and service.spec.depends_on)):
+    if not (ban or (service and _has_agent_settings(service))):
         return assigned
     copy = Task(offline_restart_ban=ban)
-    if service is not None:  # for a host shutdown
+    if service is not None:
+        copy.engine_names.update(engine_names(service))
+        copy.container_dependencies.extend(service.spec.container_dependencies)
+        # The rest is for a host shutdown.
         copy.needs[:] = sorted(
             {x.service for x in dependencies_of(service, service_lookup(view).find)}
         )
-        if has_drain:
+        if service.spec.endpoint.HasField("drain_timeout_s"):
             copy.drain_timeout_s = service.spec.endpoint.drain_timeout_s
     copy.MergeFrom(assigned)
     if ban and service is not None:
@@ -154,6 +157,13 @@ def _as_assigned(task: Task, view: View) -> Task:
             is_job(service) or is_one_off(service) or runs_to_completion(service)
         )
     return copy
+
+
+def _has_agent_settings(service: Service) -> bool:
+    """Return whether agents need settings of a service that its tasks do not store."""
+    spec = service.spec
+    has_drain = spec.endpoint.HasField("drain_timeout_s")
+    return has_drain or bool(spec.depends_on or spec.container_dependencies or spec.engine_names)
 
 
 def _without_host_paths(task: Task) -> Task:

@@ -6,6 +6,7 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 
 from swarmpy.core.model.file_versions import family_of
+from swarmpy.core.model.service import engine_names
 from swarmpy.errors import PermissionDenied, Unavailable, WrongState
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.dispatcher.assignments import config_assignment_keys
@@ -18,7 +19,7 @@ from swarmpy.manager.dispatcher.task_tokens import TaskTokens
 from swarmpy.manager.queries.deleted_files import deletes_or_restores_file
 from swarmpy.pb.dispatcher_pb2 import ManagerMessage, VolumeInventory
 from swarmpy.pb.http_pb2 import TaskTraffic
-from swarmpy.pb.objects_pb2 import Node
+from swarmpy.pb.objects_pb2 import Node, Service
 from swarmpy.pb.types_pb2 import NODE_STATE_READY
 from swarmpy.rpc.peer import Peer
 from swarmpy.store.view import View
@@ -160,7 +161,7 @@ class SessionRegistry:
             if node_id in self._sessions:
                 woken.add(node_id)
                 self._sessions[node_id].task_changed(change.id)
-        for change in changes_of(commits, "nodes", "volumes"):
+        for change in changes_of(commits, "nodes", "volumes", "services"):
             for node_id in _nodes_of(change, self._ctx.store.view) & self._sessions.keys():
                 woken.add(node_id)
                 self._sessions[node_id].refresh()
@@ -263,13 +264,25 @@ def _has_new_referenced_config(view: View, families: Collection[str]) -> bool:
 
 
 def _nodes_of(change: RowChange, view: View) -> set[str]:
-    """Return the ids of the nodes that a node or volume change affects."""
+    """Return the ids of the nodes that a change of a node, volume or service affects."""
     if change.table == "nodes":
         return {change.id}
+    if change.table == "services":
+        if not _changes_live_tasks(change.old, change.new):
+            return set()
+        return {task.node_id for task in view.tasks.by("service_id", change.id)}
     rows = list(filter(None, (change.old, change.new)))
     if rows[-1].removing:  # a later volume of its name may be waiting for the removal
         rows += view.volumes.by("name", rows[-1].spec.name)
     return {node_id for row in rows for node_id in row.node_ids}
+
+
+def _changes_live_tasks(old: Service | None, new: Service | None) -> bool:
+    """Return whether a setting has changed that agents apply without a new task."""
+    if old is None or new is None:
+        return False
+    has_new_order = old.spec.container_dependencies != new.spec.container_dependencies
+    return has_new_order or engine_names(old) != engine_names(new)
 
 
 def _managers_changed(old: Node | None, new: Node | None) -> bool:

@@ -188,14 +188,20 @@ class _Summary:
                 for closed in (() if is_down(node) else node.status.closed_ports)
                 if self._uses_port(closed) or (is_used and closed.listener == CONTAINER_DNS)
             )
+            for fault in list(shown.status.faults):
+                if fault.service_id and not self._may_read_service(fault.service_id):
+                    shown.status.faults.remove(fault)
             problems = (one._replace(remedy=ASK_ADMINISTRATOR) for one in node_problems(shown))
             self._add(problems, "node", node.id, name)
 
     def _uses_node(self, node_id: str) -> bool:
         """Return whether a task that the caller may read is, or should be, running on a node."""
         tasks = filter(occupies_slot, filter(is_live, self._view.tasks.by("node_id", node_id)))
-        services = map(self._view.services.find, {task.service_id for task in tasks})
-        return any(row and self._may_read(resource_of(row), row) for row in services)
+        return any(map(self._may_read_service, {task.service_id for task in tasks}))
+
+    def _may_read_service(self, service_id: str) -> bool:
+        row = self._view.services.find(service_id)
+        return row is not None and self._may_read(resource_of(row), row)
 
     def _uses_port(self, closed: ClosedPort) -> bool:
         return any(

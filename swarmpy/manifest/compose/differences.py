@@ -25,7 +25,7 @@ from swarmpy.core.scheduler.affinity import affinity_terms
 from swarmpy.core.scheduler.constraint import HOSTNAME
 from swarmpy.manifest.compose.files import DeclaredFile
 from swarmpy.manifest.compose.service.container import Declarations
-from swarmpy.manifest.compose.service.dependencies import CONDITIONS, read_links
+from swarmpy.manifest.compose.service.dependencies import read_links
 from swarmpy.manifest.compose.service.deploy import JOB_MODES
 from swarmpy.manifest.compose.service.shared_namespaces import joined_services
 from swarmpy.manifest.compose.service.volumes_from import has_several_tasks
@@ -35,7 +35,6 @@ from swarmpy.manifest.tree import MappingNode
 from swarmpy.pb import objects_pb2
 from swarmpy.pb.findings_pb2 import Finding
 from swarmpy.pb.specs_pb2 import (
-    DEPENDENCY_CONDITION_STARTED,
     ContainerSpec,
     NetworkSpec,
     ServiceSpec,
@@ -255,28 +254,10 @@ def _may_be_script(service: Service, project: Project) -> bool:
     return not (_SERVER_PROGRAM.search(program) or any(map(_SERVER_WORD.search, texts)))
 
 
-def _optional_dependencies(service: Service, project: Project) -> Iterator[Finding]:
-    if not isinstance(service.section.value("depends_on"), MappingNode):
-        return
-    for name, entry in service.section.sections("depends_on"):
-        can_fail = CONDITIONS.get(entry.text("condition")) not in {
-            None,
-            DEPENDENCY_CONDITION_STARTED,
-        }
-        if can_fail and name in project.services and not entry.boolean("required", default=True):
-            yield service.finding("depends_on", codes.DEPENDENCY_REQUIRED, other=name)
-
-
 def _shared_network_namespace(service: Service, project: Project) -> Iterator[Finding]:
     name = next(iter(joined_services(service.section).values()), "")
-    host = project.services.get(name)
-    if host is None:
+    if name not in project.services:
         return
-    if any(
-        entry.service == host.spec.name and entry.condition != DEPENDENCY_CONDITION_STARTED
-        for entry in service.spec.depends_on
-    ):
-        yield service.finding("depends_on", codes.CONDITION_NOT_AWAITED, other=name)
     if service.section.has("restart") and (
         service.spec.task.restart.condition == RESTART_CONDITION_NONE
     ):
@@ -415,7 +396,6 @@ CHECKS: Sequence[Callable[[Service, Project], Iterator[Finding]]] = (
     _postgres_data,
     _finished_service,
     _one_shot_service,
-    _optional_dependencies,
     _shared_network_namespace,
     _ambiguous_links,
     _generated_names,

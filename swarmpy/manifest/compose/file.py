@@ -18,7 +18,10 @@ from swarmpy.manifest.compose.files import DeclaredFile, mentioned_names, read_d
 from swarmpy.manifest.compose.networks import DEFAULT, HOST, check_addresses, read_networks
 from swarmpy.manifest.compose.routes import read_routes
 from swarmpy.manifest.compose.service.container import Declarations
-from swarmpy.manifest.compose.service.container_names import resolve_container_names
+from swarmpy.manifest.compose.service.container_names import (
+    resolve_container_names,
+    set_engine_names,
+)
 from swarmpy.manifest.compose.service.dependencies import (
     apply_links,
     check_dependencies,
@@ -178,6 +181,7 @@ def read_stack(file: Reader, context: Context) -> StackSpec:
     check_addresses(specs, networks, sections)
     services = {name: Service(name, spec, sections[name]) for name, spec in specs.items()}
     warn_of_differences(Project(context.stack, services, networks, declarations))
+    set_engine_names(file, specs, sections)
     joined = merge_into_pods(specs, sections, context)
     cron_jobs = [job for name, (_, job) in loaded.items() if job is not None and name in specs]
     cron_names = {cron_job.name for cron_job in cron_jobs}
@@ -212,6 +216,7 @@ def _with_settings(
         stack.fail_on.extend(_read_fail_on(extension))
         stack.share_paths_with.extend(extension.texts("share_paths_with"))
         stack.silence.extend(_read_silence(extension))
+        extension.value("container_names")  # read with the services
         own = ((name, one.section(EXTENSION)) for name, one in file.sections("volumes"))
         overriding = {volume_names[name] for name, one in own if one and one.has("backup")}
         read_stack_backup(extension, stack, overriding)

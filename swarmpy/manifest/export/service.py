@@ -28,7 +28,15 @@ from swarmpy.manifest.export.formatting import (
     take,
 )
 from swarmpy.pb.health_pb2 import UnhealthyPolicy
-from swarmpy.pb.specs_pb2 import CronJobSpec, NetworkAttachment, Placement, ServiceSpec, TaskSpec
+from swarmpy.pb.specs_pb2 import (
+    ContainerDependency,
+    CronJobSpec,
+    Dependency,
+    NetworkAttachment,
+    Placement,
+    ServiceSpec,
+    TaskSpec,
+)
 from swarmpy.pb.types_pb2 import PortConfig, Resources, RestartPolicy, UpdateConfig
 
 WITHOUT_KEY = frozenset({"endpoint.drain_s", "task.restart.max_delay_s"})
@@ -74,12 +82,13 @@ def export_service(spec: ServiceSpec, short: ShortName) -> tuple[dict[str, Any],
     if len(platforms) > 1:
         missing.append(f"{name}.task.placement.platforms")
     _pod(task, others, extension, short, missing)
+    _names_and_order(rest, main.name, extension["containers"])
     _policies(rest, task, extension)
     for key, field in (("drain", "drain_timeout_s"), ("hold", "hold_s")):
         if endpoint and endpoint.HasField(field):
             extension[key] = duration(getattr(endpoint, field)) or "0s"
     dependencies = {
-        item.service: {"condition": keyword_for(DEPENDENCY_CONDITIONS, item.condition)}
+        item.service: _dependency(item) | non_empty({"restart": item.restart})
         for item in take(rest, "depends_on")
     }
     extension["depends_on"] = {
@@ -264,6 +273,27 @@ def _pod(
         extension[key] = section
     restart = take(task, "container_restart")
     extension["container_restart"] = keyword_for(RESTARTS, restart) if restart else ""
+
+
+def _dependency(item: Dependency | ContainerDependency) -> dict[str, Any]:
+    keys: dict[str, Any] = {"condition": keyword_for(DEPENDENCY_CONDITIONS, item.condition)}
+    if item.optional:
+        keys["required"] = False
+    return keys
+
+
+def _names_and_order(rest: ServiceSpec, main: str, others: dict[str, Any]) -> None:
+    """Add these keys to a pod's other containers. What has no key stays in `rest`."""
+    for container, name in take(rest, "engine_names").items():
+        if container in others:
+            others[container]["container_name"] = name
+        elif (container, name) != (main, rest.container_name):
+            rest.engine_names[container] = name
+    for item in take(rest, "container_dependencies"):
+        if item.container in others:
+            others[item.container].setdefault("depends_on", {})[item.awaited] = _dependency(item)
+        else:
+            rest.container_dependencies.append(item)
 
 
 def _policies(rest: ServiceSpec, task: TaskSpec, extension: dict[str, Any]) -> None:

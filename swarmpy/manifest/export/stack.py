@@ -103,6 +103,8 @@ def _extension(stack: StackSpec, volumes: dict[str, Any]) -> dict[str, Any]:
     lists = {key: list(getattr(stack, key)) for key in ("fail_on", "silence", "share_paths_with")}
     settings = non_empty({**lists, "backup": backup})
     settings |= {"colocate": stack.colocate} if stack.HasField("colocate") else {}
+    if any(service.engine_names for service in stack.services):
+        settings["container_names"] = True
     return {"x-swarmpy": settings} if settings else {}
 
 

@@ -140,6 +140,7 @@ NODE_LABEL = "swarmpy.node"
 TASK_LABEL = "swarmpy.task"
 SERVICE_LABEL = "swarmpy.service"
 SERVICE_ID_LABEL = "com.docker.swarm.service.id"
+TASK_NAME_LABEL = "com.docker.swarm.task.name"
 SLOT_LABEL = "swarmpy.slot"
 FALLBACK_PORT_LABEL = "swarmpy.fallback_port"
 PORTS_LABEL = "swarmpy.ports"
@@ -290,7 +291,7 @@ def swarm_labels(task: Task, node_id: str) -> dict[str, str]:
         "com.docker.swarm.service.name": task.service_name,
         "com.docker.swarm.task": "",
         "com.docker.swarm.task.id": task.id,
-        "com.docker.swarm.task.name": container_name(task),
+        TASK_NAME_LABEL: container_name(task),
     } | ({STACK_LABEL: task.stack_name} if task.stack_name else {})
 
 

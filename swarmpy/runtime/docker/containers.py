@@ -231,6 +231,8 @@ class Containers:
         )
         self._ids: dict[str, dict[str, str]] | None = None
         """Container ids by task id and name; None if they must be listed again."""
+        self._copies = directory / "copies"
+        """Has an empty file for each container that has a task's labels, but is another tool's."""
         self._listing = asyncio.Lock()
         self._mounting = asyncio.Lock()
         """Held while a container starts that mounts a stack's own directory."""
@@ -308,6 +310,14 @@ class Containers:
             )
         else:
             await self._ensure_container(task, "", plan, task.spec.containers[0], dependencies)
+
+    def mark_as_copy(self, container_id: str) -> None:
+        """Keep this daemon and later ones from adopting a container because of its labels."""
+        try:
+            self._copies.mkdir(parents=True, exist_ok=True)
+            (self._copies / container_id).touch()
+        except OSError as error:
+            log.warning("container_copy_not_recorded", container=container_id, error=str(error))
 
     def warnings(self, task_id: str, name: str) -> tuple[str, ...]:
         """Return the engine's warnings about a container that this process created."""
@@ -509,7 +519,8 @@ class Containers:
         found: list[Any] = await self._engine.call(
             "list containers", lambda client: client.containers(all=True, filters=filters)
         )
-        return found
+        copies = {path.name for path in self._copies.glob("*")}
+        return [container for container in found if container["Id"] not in copies]
 
     async def _container_ids(self) -> dict[str, dict[str, str]]:
         async with self._listing:

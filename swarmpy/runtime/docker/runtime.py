@@ -15,6 +15,7 @@ from collections.abc import (
     Awaitable,
     Callable,
     Collection,
+    Iterable,
     Mapping,
     Sequence,
 )
@@ -54,10 +55,12 @@ from swarmpy.pb.storage_pb2 import DataFacts, NodeStorage
 from swarmpy.pb.types_pb2 import Platform, Resources
 from swarmpy.runtime.architecture import go_architecture
 from swarmpy.runtime.docker.client import Engine
+from swarmpy.runtime.docker.container_names import ContainerNames
 from swarmpy.runtime.docker.containers import Containers
 from swarmpy.runtime.docker.events import EventWatch
 from swarmpy.runtime.docker.exec import attach, exec_body, kill_exec, run_exec
 from swarmpy.runtime.docker.exits import ExitCauses, parse_time_s
+from swarmpy.runtime.docker.foreign_containers import ForeignContainers
 from swarmpy.runtime.docker.images.store import DockerImageStore
 from swarmpy.runtime.docker.logs import read_logs, read_runs
 from swarmpy.runtime.docker.mounts import (
@@ -93,6 +96,8 @@ from swarmpy.runtime.storage.volume_data.local import LocalVolumeData
 
 POLL_INTERVAL_S = 60.0
 """The interval at which waiters inspect a container even without an event."""
+WATCH_INTERVAL_S = 15.0
+"""Two checks for foreign containers and the node's report must fit in a minute."""
 KILL_TIMEOUT_S = 10.0
 MESSAGE_LOG_LINES, MESSAGE_LOG_BYTES = 80, 2048
 """How much of a log can become a termination message. Source: kubelet."""
@@ -126,6 +131,8 @@ class DockerRuntime:
         self.image_store = DockerImageStore(self._engine)
         self._events = EventWatch(self._engine, node_id, clock)
         self._sampler = UsageSampler(self._engine, self._containers)
+        self._names = ContainerNames(self._engine, self._containers)
+        self._foreign = ForeignContainers(self._engine, node_id, self._containers)
         self._surveyor = PathSurveyor()
         self._exits = ExitCauses(self._engine, clock)
         self._hold = DockerHold(self._engine, directory / "paused", clock)
@@ -182,7 +189,20 @@ class DockerRuntime:
             raise
 
     def faults(self) -> list[NodeFault]:
-        return self._errors.faults()
+        return [*self._errors.faults(), *self._foreign.faults, *self._names.faults]
+
+    async def name_containers(self, task: Task) -> None:
+        """Apply `Task.engine_names`. After an error, `watch_containers` tries again."""
+        with suppress(SwarmPyError):
+            await self._names.update(task)
+
+    async def watch_containers(self, tasks: Callable[[], Iterable[Task]]) -> None:
+        """Keep looking for other tools' containers, and for names that have become free."""
+        while True:
+            await self._clock.sleep(WATCH_INTERVAL_S)
+            with suppress(SwarmPyError):  # an engine that fails is reported separately
+                await self._foreign.check(tasks)
+                await self._names.rename_pending()
 
     async def disk(self) -> DiskSpace | None:
         return min(

@@ -15,7 +15,16 @@ import shutil
 import signal
 import socket
 import sys
-from collections.abc import AsyncGenerator, AsyncIterator, Collection, Iterator, Mapping, Sequence
+from collections.abc import (
+    AsyncGenerator,
+    AsyncIterator,
+    Callable,
+    Collection,
+    Iterable,
+    Iterator,
+    Mapping,
+    Sequence,
+)
 from pathlib import Path
 
 import psutil
@@ -211,6 +220,12 @@ class ProcessRuntime:
     def faults(self) -> list[NodeFault]:
         """Return none, because there is no separate engine."""
         return []
+
+    async def name_containers(self, task: Task) -> None:
+        """Do nothing, because a process has no name."""
+
+    async def watch_containers(self, tasks: Callable[[], Iterable[Task]]) -> None:
+        """Return at once, because no other tool shares this runtime."""
 
     async def disk(self) -> DiskSpace:
         self._root.mkdir(parents=True, exist_ok=True)

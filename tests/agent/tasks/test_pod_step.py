@@ -6,14 +6,18 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from swarmpy.core.container.start_conditions import waiting_containers
 from swarmpy.core.container.state import Container, Exit
 from swarmpy.core.model.pod import SANDBOX, back_off_s, container_key, needs_sandbox
+from swarmpy.pb.health_pb2 import FailingCheck
 from swarmpy.pb.objects_pb2 import Task
 from swarmpy.pb.specs_pb2 import (
     CONTAINER_RESTART_ALWAYS,
     CONTAINER_RESTART_NEVER,
     CONTAINER_RESTART_ON_FAILURE,
     CONTAINER_RESTART_UNSPECIFIED,
+    DEPENDENCY_CONDITION_COMPLETED,
+    DEPENDENCY_CONDITION_HEALTHY,
     ContainerRestart,
     ContainerSpec,
     TaskSpec,
@@ -23,6 +27,7 @@ from swarmpy.pb.types_pb2 import (
     TASK_STATE_REMOVE,
     TASK_STATE_RUNNING,
     TASK_STATE_SHUTDOWN,
+    ContainerStatus,
     ExecAction,
     Hook,
     Mount,
@@ -73,6 +78,40 @@ def test_init_containers_run_one_by_one_and_then_all_others_at_once() -> None:
     assert list(running(pod)) == ["web", "log"]
     assert pod.state == "running"
     assert pod.steps == ["prepare", "start fetch", "start migrate", "start web", "start log"]
+
+
+def test_a_container_awaits_its_condition_only_before_its_first_start() -> None:
+    pod = simulated_pod("vpn", "app", "log", restart=ALWAYS, readiness_probe=probe(period_s=1))
+    pod.task.container_dependencies.add(
+        container="app", awaited="vpn", condition=DEPENDENCY_CONDITION_HEALTHY
+    )
+    pod.results["vpn/readiness"] = "no tunnel"
+    pod.settle(5)
+    assert list(running(pod)) == ["vpn", "log"]
+    assert "app: waiting for vpn to become healthy" in pod.status.message
+    pod.results.clear()
+    pod.settle(5)
+    assert pod.state == "running"
+    pod.results["vpn/readiness"] = "no tunnel"
+    pod.exit_container("app", after_s=5)
+    assert list(running(pod)) == ["vpn", "app", "log"]
+
+
+@pytest.mark.parametrize("optional", [False, True])
+@pytest.mark.parametrize(
+    ("condition", "other", "checks"),
+    [
+        (DEPENDENCY_CONDITION_HEALTHY, {"ready": True}, [FailingCheck(container="a", since_ms=1)]),
+        (DEPENDENCY_CONDITION_COMPLETED, {"exited": True, "exit_code": 1}, []),
+    ],
+)
+def test_a_failure_ends_only_the_wait_for_an_optional_container(condition, other, checks, optional):
+    task = Task()
+    task.container_dependencies.add(
+        container="b", awaited="a", condition=condition, optional=optional
+    )
+    statuses = [ContainerStatus(name="a", run_id="1", **other), ContainerStatus(name="b")]
+    assert list(waiting_containers(task, statuses, checks)) == ([] if optional else ["b"])
 
 
 def test_a_pod_reports_its_image_digests() -> None:

@@ -306,7 +306,8 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
         "CreateServiceRequest": "dry_run",
         "UpdateCronJobRequest": "version",
         "UpdateLoadBalancerRequest": "version",
-        "Dependency": "condition",
+        "Dependency": "condition optional restart",
+        "ContainerDependency": "container awaited condition optional",
         "DisruptionBudget": "max_unavailable min_available",
         "EndpointSpec": "loopback_ports ports drain_s mode drain_timeout_s hold_s",
         "EnvironmentSource": "variable optional prefix",
@@ -371,7 +372,7 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
         "ServiceSpec": (
             "replicated global replicated_job global_job stateful bare task update rollback "
             "endpoint job revisions_kept autoscale depends_on disruption no_resolve_image "
-            "replace_unhealthy"
+            "replace_unhealthy container_dependencies engine_names"
         ),
         "UnhealthyPolicy": "wait_s never immediately",
         "StackSpec": (

@@ -5,7 +5,9 @@ from importlib import import_module
 from swarmpy.core.findings.finding import KINDS, Kind
 from swarmpy.core.findings.policy import THRESHOLDS
 
-RETIRED_CODES = frozenset({"NameWithNetwork", "RabbitmqHostname"})
+RETIRED_CODES = frozenset(
+    {"ConditionNotAwaited", "DependencyRequired", "NameWithNetwork", "RabbitmqHostname"}
+)
 """Released warnings that no longer occur. Files may still silence them."""
 
 

@@ -31,16 +31,10 @@ RESTARTED_AFTER_SUCCESS = _detail(
     "{objects}: the service is restarted even after exit code 0",
     'set restart: "no" to run it once, or restart: always if it keeps running',
 )
-DEPENDENCY_REQUIRED = warning(
-    "DependencyRequired",
-    "{objects}: the service does not start if {other} fails, despite required: false",
-    "remove the dependency if it may fail",
-)
-CONDITION_NOT_AWAITED = warning(
-    "ConditionNotAwaited",
-    "{objects}: the service starts together with {other}, whose network it shares, and does not "
-    "wait for the condition",
-    "make its command wait",
+CONTAINER_NAME_ONLY_DNS = note(
+    "ContainerNameOnlyDns",
+    "{objects}: other services resolve the name, but docker exec does not find it",
+    "to name the container too, set x-swarmpy.container_names: true at the top level",
 )
 SIDECAR_RESTARTED = warning(
     "SidecarRestarted",

@@ -44,6 +44,11 @@ REASONS: Final = {one.code: one for one in (
         fails_node=True),
     Reason("EngineError", "warning", "A node's container engine responds, but a call to it has "
         "failed with the same error at least three times, over 10 s or more."),
+    Reason("ForeignWriter", "warning", "A container that is not a task has a writable mount of "
+        "data that a running task writes, for example after `docker compose up`."),
+    Reason("ContainerCopy", "warning", "Another tool runs a copy of a task's container."),
+    Reason("ContainerNameTaken", "warning", "A task's container runs without its "
+        "`container_name`, usually because another container on its node has that name."),
     Reason("PathBroken", "critical", "Traffic between the named nodes fails because of a closed "
         "port, the path MTU, a routing rule or a sysctl. See [broken "
         "paths](../operations/troubleshooting.md#broken-paths)."),

@@ -5,10 +5,13 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from dataclasses import replace
 
+from swarmpy.core.findings.catalogue.compose import CONTAINER_NAME_ONLY_DNS
 from swarmpy.core.model.pod import CONTAINER_PREFIX
 from swarmpy.core.validation.errors import NAME
-from swarmpy.manifest.reader import Reader
+from swarmpy.manifest.problems import located
+from swarmpy.manifest.reader import EXTENSION, Reader
 from swarmpy.manifest.tree import MappingNode, Scalar, SequenceNode, Value
+from swarmpy.pb.specs_pb2 import ServiceSpec
 
 SERVICE_PREFIX = "service:"
 REFERENCES = {
@@ -31,6 +34,24 @@ def read_container_name(service: Reader) -> str:
         service.warn_ignored({"container_name": f"{name!r} is not a valid name; {reason}"})
         return ""
     return name
+
+
+def set_engine_names(
+    file: Reader, specs: Mapping[str, ServiceSpec], sections: Mapping[str, Reader]
+) -> None:
+    """Apply `x-swarmpy.container_names` to the services. If it is not set, add a note about it."""
+    extension = file.section(EXTENSION)
+    is_set = extension is not None and extension.has("container_names")
+    is_enabled = extension is not None and extension.boolean("container_names")
+    for name, spec in specs.items():
+        if not is_enabled:
+            spec.ClearField("engine_names")  # those of a pod's other containers
+        elif spec.container_name:
+            spec.engine_names[name] = spec.container_name
+        if spec.container_name and not is_set:
+            section = sections[name]
+            note = CONTAINER_NAME_ONLY_DNS(section.path_of("container_name"))
+            file.problems.findings.append(located(note, section.position_of("container_name")))
 
 
 def unknown_container(text: str) -> str:

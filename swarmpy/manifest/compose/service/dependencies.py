@@ -25,10 +25,6 @@ CONDITIONS = {
     "service_completed_successfully": DEPENDENCY_CONDITION_COMPLETED,
 }
 
-NO_RESTART = (
-    "a service is not restarted when a dependency is updated; "
-    "run swarmpy service update --force if it cannot reconnect"
-)
 EXTERNAL_HINT = "for a service of another stack, use x-swarmpy: {depends_on: {STACK_SERVICE: {}}}"
 
 
@@ -39,22 +35,41 @@ def read_dependencies(
 
     An optional dependency is kept only if it is in `services`, the ones that will be deployed.
     """
-    found: dict[str, Dependency] = {}
-    if isinstance(service.value("depends_on"), SequenceNode):
-        found = {name: Dependency() for name in service.texts("depends_on")}
-    else:
-        for name, section in service.sections("depends_on"):
-            condition = section.choice("condition", CONDITIONS, DEPENDENCY_CONDITION_STARTED)
-            is_required = section.boolean("required", default=True)
-            section.warn_ignored({"restart": NO_RESTART}, harmless=not section.boolean("restart"))
-            section.done()
-            if is_required or name in services:
-                found[name] = Dependency(condition=condition)
+    found = {
+        name: dependency
+        for name, dependency in read_depends_on(service).items()
+        if name in services or not dependency.optional
+    }
     for name, _ in read_links(service):
         found.setdefault(name, Dependency())
     for name, item in found.items():
         item.service = context.stored_name(name)
     return [*found.values(), *_external_dependencies(service)]
+
+
+def read_depends_on(section: Reader) -> dict[str, Dependency]:
+    """Return the entries of `depends_on` by their names in the file. Their `service` is not set."""
+    if isinstance(section.value("depends_on"), SequenceNode):
+        return {name: Dependency() for name in section.texts("depends_on")}
+    found = {}
+    for name, entry in section.sections("depends_on"):
+        found[name] = Dependency(
+            condition=entry.choice("condition", CONDITIONS, DEPENDENCY_CONDITION_STARTED),
+            optional=not entry.boolean("required", default=True),
+            restart=entry.boolean("restart"),
+        )
+        entry.done()
+    return found
+
+
+def add_container_dependencies(
+    spec: ServiceSpec, container: str, awaited: Mapping[str, Dependency]
+) -> None:
+    """Make one container of a pod wait for others. An update restarts all of them anyway."""
+    for name, entry in awaited.items():
+        spec.container_dependencies.add(
+            container=container, awaited=name, condition=entry.condition, optional=entry.optional
+        )
 
 
 def _external_dependencies(service: Reader) -> list[Dependency]:

@@ -192,7 +192,7 @@ def read_extension(
     _read_replace_unhealthy(section, spec)
     if section.has("revisions_kept"):
         spec.revisions_kept = section.integer("revisions_kept")
-    read_pod(section, spec.task, read_container)
+    read_pod(section, spec, read_container)
     _read_docker_socket(section, spec)
     read_placement(section, spec.task.placement, services)
     _read_priority_and_disruption(section, spec)

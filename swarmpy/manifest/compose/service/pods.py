@@ -21,6 +21,11 @@ import re
 from collections.abc import Callable
 from typing import TypeAlias
 
+from swarmpy.manifest.compose.service.container_names import read_container_name
+from swarmpy.manifest.compose.service.dependencies import (
+    add_container_dependencies,
+    read_depends_on,
+)
 from swarmpy.manifest.reader import Reader
 from swarmpy.manifest.tree import MappingNode
 from swarmpy.pb.specs_pb2 import (
@@ -29,7 +34,7 @@ from swarmpy.pb.specs_pb2 import (
     CONTAINER_RESTART_ON_FAILURE,
     CONTAINER_RESTART_UNSPECIFIED,
     ContainerSpec,
-    TaskSpec,
+    ServiceSpec,
 )
 from swarmpy.pb.types_pb2 import (
     ExecAction,
@@ -57,8 +62,9 @@ REFUSED = {
 _HTTP = re.compile(r"(?:(https?)://)?:?(\d{1,5})(/\S*)?")
 
 
-def read_pod(section: Reader, task: TaskSpec, read_container: ReadContainer) -> None:
-    """Apply the pod settings of `x-swarmpy` to `task`."""
+def read_pod(section: Reader, spec: ServiceSpec, read_container: ReadContainer) -> None:
+    """Apply the pod settings of `x-swarmpy` to `spec`."""
+    task = spec.task
     _read_probes_and_hooks(section, task.containers[0])
     for key, target in (
         ("containers", task.containers),
@@ -68,6 +74,9 @@ def read_pod(section: Reader, task: TaskSpec, read_container: ReadContainer) -> 
             container = read_container(name, reader)
             _read_probes_and_hooks(reader, container)
             _read_resources(reader, container)
+            add_container_dependencies(spec, name, read_depends_on(reader))
+            if engine_name := read_container_name(reader):
+                spec.engine_names[name] = engine_name
             reader.done(REFUSED)
             target.append(container)
     task.container_restart = section.choice(

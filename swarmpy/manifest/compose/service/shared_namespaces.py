@@ -6,13 +6,18 @@ of `vpn`. The containers of a pod always share their network and IPC namespaces.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
+from copy import deepcopy
 from graphlib import CycleError, TopologicalSorter
 
 from swarmpy.core.findings.catalogue.manifest import SHARED_TASK
 from swarmpy.manifest.compose.context import Context
 from swarmpy.manifest.compose.networks import HOST
 from swarmpy.manifest.compose.service.container_names import SERVICE_PREFIX
+from swarmpy.manifest.compose.service.dependencies import (
+    add_container_dependencies,
+    read_depends_on,
+)
 from swarmpy.manifest.problems import suggest_name
 from swarmpy.manifest.reader import Reader
 from swarmpy.pb.specs_pb2 import (
@@ -61,6 +66,10 @@ def merge_into_pods(
         if key != "network_mode":
             what += " and also shares its network, so they must listen on different ports"
         section.problems.warn(section.position_of(key), section.path_of(key), what, SHARED_TASK)
+    for name, host in host_of.items():
+        entries = read_depends_on(sections[name]).items()
+        in_pod = {other: entry for other, entry in entries if host_of.get(other, other) == host}
+        add_container_dependencies(specs[host], name, in_pod)
     hosts = {context.stored_name(name): specs[host].name for name, host in host_of.items()}
     for spec in specs.values():
         _redirect_dependencies(spec, hosts)
@@ -112,16 +121,23 @@ def _has_same_mode(spec: ServiceSpec, other: ServiceSpec, context: Context) -> b
 
 def _redirect_dependencies(spec: ServiceSpec, hosts: Mapping[str, str]) -> None:
     """Replace each dependency on a moved service with one on the service that hosts it."""
-    moved = [dependency for dependency in spec.depends_on if dependency.service in hosts]
-    if not moved:
-        return
-    kept = {entry.service: entry for entry in spec.depends_on if entry.service not in hosts}
-    for dependency in moved:
-        host = hosts[dependency.service]
-        if host != spec.name:
-            kept.setdefault(host, Dependency(service=host, condition=dependency.condition))
-    del spec.depends_on[:]
-    spec.depends_on.extend(kept.values())
+    entries = sorted(map(deepcopy, spec.depends_on), key=lambda entry: entry.service in hosts)
+    if any(entry.service in hosts for entry in entries):
+        for entry in entries:
+            entry.service = hosts.get(entry.service, entry.service)
+        del spec.depends_on[:]
+        _add_dependencies(spec, entries)
+
+
+def _add_dependencies(spec: ServiceSpec, entries: Iterable[Dependency]) -> None:
+    """Add dependencies on other services. Of two on the same one, the first sets the condition."""
+    for entry in entries:
+        known = next((one for one in spec.depends_on if one.service == entry.service), None)
+        if known is not None:
+            known.optional &= entry.optional
+            known.restart |= entry.restart
+        elif entry.service != spec.name:
+            spec.depends_on.append(entry)
 
 
 def _move(name: str, moved: ServiceSpec, host: ServiceSpec, context: Context) -> None:
@@ -132,6 +148,7 @@ def _move(name: str, moved: ServiceSpec, host: ServiceSpec, context: Context) ->
     container.limits.CopyFrom(moved.task.limits)
     container.reservations.CopyFrom(moved.task.reservations)
     host.task.containers.append(container)
+    host.engine_names.update(moved.engine_names)
     host.task.init_containers.extend(moved.task.init_containers)
     host.endpoint.ports.extend(moved.endpoint.ports)
     host.endpoint.loopback_ports.extend(moved.endpoint.loopback_ports)
@@ -147,7 +164,6 @@ def _move(name: str, moved: ServiceSpec, host: ServiceSpec, context: Context) ->
     for attachment in host.task.networks:
         if attachment.network != context.stored_name(HOST):
             attachment.aliases.append(name)
-    known = {host.name, *(entry.service for entry in host.depends_on)}
-    host.depends_on.extend(entry for entry in moved.depends_on if entry.service not in known)
+    _add_dependencies(host, moved.depends_on)
     if host.task.container_restart == CONTAINER_RESTART_UNSPECIFIED:
         host.task.container_restart = CONTAINER_RESTART_ALWAYS

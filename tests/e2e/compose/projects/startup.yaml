@@ -24,4 +24,4 @@ services:
 - {in: slow, run: "touch /tmp/ready && echo ready", prints: ready}
 - {in: proxy, run: "get $(cat /tmp/upstream) | cut -d' ' -f1", prints: slow}
 - {in: proxy, run: "get rare | cut -d' ' -f1", prints: rare}
-- {in: optional, run: echo runs, prints: runs, swarm: not running, warning: "despite required: false"}
+- {in: optional, run: echo runs, prints: runs}
