@@ -51,13 +51,14 @@ EXPECTED_VIEWS = {
     **rows("view", "previous_run", task="NS-task"),
     **rows("view", "logs", target="NS_web"),
     **rows("view", "cron_job", name="NS_nightly"),
+    **rows("view", "restore_points", name="NS"),
     **rows("edit", "stack_source", name="NS"),
     **rows(CLUSTER, "nodes node node_map node_usage node_what_if audit registries", id="w1"),
 }
 CONTENT = {"content:": "eA=="}
 EXPECTED_ACTIONS = {
     **rows("edit", "plan_stack deploy_stack", name="NS", text=TEXT, index="1"),
-    **rows("edit", "roll_back_stack remove_stack", name="NS", revision=1),
+    **rows("edit", "roll_back_stack remove_stack back_up_stack", name="NS", revision=1),
     **rows("edit", "approve_commit pause_git stop_stack", name="NS", commit="abcdef0"),
     **rows(
         "edit",

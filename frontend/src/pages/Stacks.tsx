@@ -2,6 +2,7 @@ import { Pencil, Plus } from "lucide";
 import { Actions, type Offer } from "../components/Actions";
 import { Card, Facts, Icon, Notice, ObjectPage, Page, Time } from "../components/basics";
 import { Commits, History } from "../components/History";
+import { type BackupSummary, RestorePoints } from "../components/RestorePoints";
 import { Replicas, type Status, StatusBadge } from "../components/status";
 import { type Column, PagedTable } from "../components/Table";
 import { Tabs } from "../components/Tabs";
@@ -30,6 +31,7 @@ interface StackDetail extends StackRow {
   can_read_logs: boolean;
   offers: Offer[];
   has_history: boolean;
+  backup: BackupSummary | null;
   follows_git: boolean;
   notices: Status[];
 }
@@ -159,6 +161,11 @@ function Stack({ id }: { id: string }) {
                 id: "history",
                 label: "History",
                 render: () => <History view="stack_history" id={stack.id} />,
+              },
+              stack.backup !== null && {
+                id: "restore-points",
+                label: "Restore points",
+                render: () => stack.backup && <RestorePoints {...stack.backup} />,
               },
             ]}
           />

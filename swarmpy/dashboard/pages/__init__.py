@@ -18,6 +18,7 @@ from swarmpy.dashboard.pages import (
     overview,
     registries,
     resources,
+    restore_points,
     services,
     stacks,
     tasks,
@@ -28,6 +29,7 @@ VIEWS: Mapping[str, View | Stream] = {
     **overview.VIEWS,
     **stacks.VIEWS,
     **commits.VIEWS,
+    **restore_points.VIEWS,
     **editor.VIEWS,
     **services.VIEWS,
     **tasks.VIEWS,
@@ -45,6 +47,7 @@ VIEWS: Mapping[str, View | Stream] = {
 ACTIONS: Mapping[str, Action] = {
     **stacks.ACTIONS,
     **commits.ACTIONS,
+    **restore_points.ACTIONS,
     **editor.ACTIONS,
     **services.ACTIONS,
     **nodes.ACTIONS,

@@ -13,6 +13,7 @@ from swarmpy.core.stack.history import describe_outcome
 from swarmpy.core.stack.origin import describe_origin
 from swarmpy.dashboard.cache import SwarmState
 from swarmpy.dashboard.pages.commits import git_statuses
+from swarmpy.dashboard.pages.restore_points import backup_summary
 from swarmpy.dashboard.pages.services import STATUS_REFRESH_S, changes_between, with_statuses
 from swarmpy.dashboard.status import Status, outcome_status, replicas_of, worst_of
 from swarmpy.dashboard.views import Field, Json, Offer, Params, View, ViewContext, paged, permitted
@@ -125,6 +126,7 @@ async def stack(ctx: ViewContext) -> Json:
         "can_read_logs": await ctx.permissions.allows(read_logs),
         "offers": await permitted(ctx, found.name, offers),
         "has_history": is_compose and may_read_history,
+        "backup": await backup_summary(ctx, found),
         "follows_git": any(one.name == found.name for one in sources),
     }
 

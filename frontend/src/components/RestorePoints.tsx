@@ -1,0 +1,48 @@
+// The restore points of a stack.
+import { capitalize } from "../format";
+import { Actions, type Offer } from "./Actions";
+import { Notice, Time } from "./basics";
+import { type Column, PagedTable } from "./Table";
+
+export interface BackupSummary {
+  name: string;
+  /** The newest restore point. The list is loaded again when it changes. */
+  last_id: string;
+  error: string;
+  offers: Offer[];
+}
+
+interface RestorePoint {
+  id: string;
+  at_ms: number;
+  trigger: string;
+  revision: number;
+  data: string[];
+}
+
+const COLUMNS: Column<RestorePoint>[] = [
+  { title: "ID", cell: (row) => <code>{row.id}</code> },
+  { title: "Time", cell: (row) => <Time ms={row.at_ms} /> },
+  { title: "Trigger", cell: (row) => capitalize(row.trigger) },
+  { title: "Revision", cell: (row) => row.revision, optional: true },
+  { title: "Data", cell: (row) => row.data.join(", "), optional: true },
+];
+
+export function RestorePoints({ name, last_id, error, offers }: BackupSummary) {
+  return (
+    <>
+      {error && (
+        <Notice tone="warn" title="The volumes are backed up separately">
+          <p>{capitalize(error)}</p>
+        </Notice>
+      )}
+      <PagedTable
+        label="Restore points"
+        view="restore_points"
+        params={{ name, last_id }}
+        columns={COLUMNS}
+        filters={<Actions offers={offers} />}
+      />
+    </>
+  );
+}
