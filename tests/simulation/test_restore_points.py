@@ -25,6 +25,7 @@ from swarmpy.testing.simulation import Swarm
 from swarmpy.testing.virtual_loop import run
 from tests.simulation.test_backups import BackupSite
 from tests.simulation.test_bind_mounts import Shop
+from tests.simulation.test_drill import Saved
 
 TWO_NODES = """
 services:
@@ -142,24 +143,14 @@ def simulate(tmp_path):
     return simulate
 
 
-@pytest.mark.parametrize("waits_for_all", [True, pytest.param(False, marks=pytest.mark.long)])
-def test_a_node_resumes_only_after_all_have_paused(simulate, monkeypatch, waits_for_all):
-    barrier = NodeCapture._barrier
-
-    async def without_waiting(self, step):
-        self._confirmed[steps.CAPTURE_STEP_PAUSED].set()
-        await barrier(self, step)
-
-    if not waits_for_all:
-        monkeypatch.setattr(NodeCapture, "_barrier", without_waiting)
-
+def test_a_node_resumes_only_after_all_have_paused(simulate):
     async def scenario(site):
         running = site.swarm.running_on()
         site.swarm.slow("m1", "w2", 0.8)
         made = await site.backup()
         [point] = site.points()
         assert (point.id, point.at_ms, point.revision) == (made.id, made.at_ms, 1)
-        assert site.is_of_one_instant(point) == waits_for_all
+        assert site.is_of_one_instant(point)
         assert (site.pauses("app"), site.pauses("db"), site.swarm.running_on()) == (1, 1, running)
 
     simulate(scenario, saved())
@@ -281,7 +272,8 @@ def test_volumes_are_saved_separately_while_a_node_has_the_previous_release(simu
 
 
 @pytest.mark.long
-def test_a_slow_upload_delays_no_other_volume_and_its_set_survives_retention(simulate):
+@pytest.mark.parametrize("is_manual", [False, True])
+def test_a_slow_upload_stops_no_other_volume_and_its_set_survives_retention(simulate, is_manual):
     async def scenario(site):
         engine = site.swarm.hosts["w1"].backup_engine
         upload = engine.backup
@@ -291,12 +283,16 @@ def test_a_slow_upload_delays_no_other_volume_and_its_set_survives_retention(sim
             return await upload(*arguments)
 
         engine.backup = slow_upload
-        await site.swarm.run_for(70)
+        manual = (
+            asyncio.create_task(site.create(pb.RESTORE_POINT_TRIGGER_MANUAL)) if is_manual else None
+        )
+        await site.swarm.run_for(69)
         newest_ms = site.view.volumes.resolve("shop_rows").backup.snapshot_at_ms
         await site.swarm.run_for(10)
         [point] = site.points()
         assert site.is_of_one_instant(point)
-        assert newest_ms > point.at_ms + 50_000
+        assert newest_ms > point.at_ms + 30_000
+        assert manual is None or manual.result().id == point.id
 
     simulate(scenario, saved(schedule="@every 20s", keep={"last": 1}))
 
@@ -400,3 +396,28 @@ def test_points_outlast_their_stack_and_expire_when_it_is_deployed_again(simulat
         assert site.counts() == {"shop_media": 1, "shop_rows": 1}
 
     simulate(scenario, text)
+
+
+@pytest.mark.slow
+def test_a_drill_verifies_the_newest_point_also_behind_later_snapshots(simulate, tmp_path):
+    found = []
+
+    async def scenario(site):
+        await site.backup()
+        await site.swarm.run_for(20)
+        found.extend([Saved(site.swarm.world.repositories, site.recovery_key), *site.points()])
+
+    simulate(scenario, saved())
+    repository, point = found
+    member = repository.snapshot
+
+    def drill():
+        return repository.drill(tmp_path)["restore point of shop"]
+
+    assert (drill().result, drill().snapshot_id, drill().note) == ("verified", point.id, "")
+    repository.add(member, "later", 1, point="interrupted")
+    assert (drill().result, "different instants" in drill().note) == ("verified", True)
+    del repository.bucket.files[member.id]
+    assert drill().result == "failed"
+    del repository.bucket.snapshots[member.id]
+    assert drill().result == "missing"

@@ -10,6 +10,7 @@ from swarmpy.core.model.clock_steps import is_in_future
 from swarmpy.core.model.events import format_utc_time
 from swarmpy.core.orchestrator.cron import parse
 from swarmpy.core.status.problem import Problem
+from swarmpy.core.storage.backups.schedule import busy_reason
 from swarmpy.core.storage.backups.transfers import pause_limit_s
 from swarmpy.pb.backups_pb2 import BackupPolicy, BackupStatus, Repository
 from swarmpy.pb.monitoring_pb2 import SEVERITY_CRITICAL, SEVERITY_WARNING
@@ -53,9 +54,10 @@ def _pause_problems(policy: BackupPolicy, status: BackupStatus) -> Iterator[Prob
 
 
 def restore_point_problems(stack: Stack, members: Collection[Volume]) -> Iterator[Problem]:
-    """Yield a problem if the first retry has failed too, unless a member reports its own."""
+    """Yield a problem if the first retry has failed too, unless a member's state explains it."""
     status = stack.backup_status
-    if status.failures > 1 and members and not any(row.backup.error for row in members):
+    is_explained = any(row.backup.error or busy_reason(row) for row in members)
+    if status.failures > 1 and members and not is_explained:
         cause = f"its volumes are backed up separately, and not at one instant: {status.error}"
         retry = f"try it now: swarmpy stack backup {stack.name}"
         yield Problem(SEVERITY_WARNING, "RestorePointFailed", cause, status.remedy or retry)

@@ -49,6 +49,7 @@ from swarmpy.core.storage.recovery.volume_restore import (
     is_output,
     matching_snapshot,
 )
+from swarmpy.core.storage.restore_points.tags import point_selector, restore_points
 from swarmpy.daemon.bootstrap import PreparedNode
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.daemon.keys.key_choice import KeyOptions
@@ -62,7 +63,8 @@ from swarmpy.manager.auth.namespaces import Namespaces
 from swarmpy.pb.backups_pb2 import Repository, RepositoryAccess, VolumeRestore
 from swarmpy.pb.images_pb2 import PushedImage
 from swarmpy.pb.keys_pb2 import BackupContent
-from swarmpy.pb.objects_pb2 import Volume
+from swarmpy.pb.objects_pb2 import Stack, Volume
+from swarmpy.pb.restore_points_pb2 import RestorePoint
 from swarmpy.runtime.storage.restic.engine import Restic
 from swarmpy.security.backup_file import EncryptedBackup
 from swarmpy.security.operator_keys import RECOVERY_KEY
@@ -185,6 +187,28 @@ class SavedSwarm:
         listed = await self._listing(volume.restore.repository)
         own = _having(listed, volume_selector(volume.restore.source))
         return matching_snapshot(own, volume, self.view.cluster.id)
+
+    async def newest_point(self, stack: Stack) -> tuple[RestorePoint, list[Snapshot]]:
+        """Return a stack's newest restore point in the chosen history, and its members' snapshots.
+
+        Raises:
+            NoSnapshot: there is none.
+            SwarmPyError: its repository cannot be read.
+        """
+        by_name = {row.name: row for row in self.view.repositories}
+        names = (stack.backup_status.repository, stack.backup.policy.repository)
+        repository = next((by_name[name] for name in names if name in by_name), self.repository)
+        tags = {**point_selector(stack.name), "swarm": self.view.cluster.id}
+        snapshots = {
+            one.id: one
+            for one in _having(await self._listing(repository.name), tags)
+            if one.tags.get("owner") == repository.owner_id or one.at_ms <= self._start_ms
+            if not 0 < self.source.not_after_ms < one.at_ms
+        }
+        points = restore_points(snapshots.values(), repository.name)
+        if not points:
+            raise NoSnapshot(f"repository {repository.name} has no complete set of its snapshots")
+        return points[-1], [snapshots[member.snapshot.id] for member in points[-1].members]
 
     async def image_snapshots(self, image: PushedImage) -> list[Snapshot]:
         """Return an image's snapshots, newest first. All have the same content."""

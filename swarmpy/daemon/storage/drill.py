@@ -19,6 +19,7 @@ from typing import Final, Literal, TypeAlias
 
 from swarmpy.agent.images.layers import LayerDirectory
 from swarmpy.core.model.volumes import describe
+from swarmpy.core.stack.history import restore_stack_spec
 from swarmpy.core.storage.backups.repositories import local_path
 from swarmpy.core.storage.backups.snapshots import OUTPUT_FILE, ROOT_TAG, Snapshot
 from swarmpy.core.storage.recovery.lost_hosts import unrecorded_paths, unsaved_reason
@@ -28,7 +29,8 @@ from swarmpy.daemon.restore.repository_restore import RestoreSource, SavedSwarm
 from swarmpy.errors import InvalidInput, PermissionDenied, StorageFull, SwarmPyError, WrongState
 from swarmpy.pb.backups_pb2 import RepositoryAccess
 from swarmpy.pb.images_pb2 import PushedImage
-from swarmpy.pb.objects_pb2 import Volume
+from swarmpy.pb.objects_pb2 import Stack, Volume
+from swarmpy.pb.restore_points_pb2 import RestorePoint
 from swarmpy.runtime.disk_space import RESERVE_BYTES, disk_space
 from swarmpy.runtime.storage.restic.engine import Restic
 from swarmpy.runtime.storage.volume_data.staging import remove_tree
@@ -97,6 +99,9 @@ class Drill:
             await self._plan_image(image)
         for row in sorted(view.volumes, key=describe):
             await self._plan_volume(row)
+        for stack in sorted(view.stacks, key=lambda row: row.name):
+            if stack.HasField("backup"):
+                await self._plan_point(stack)
         for name, reason in unrecorded_paths(view.volumes, (*view.services, *view.cron_jobs)):
             self._findings.append(Finding(name, "not_saved", reason))
         self._require_room()
@@ -141,6 +146,56 @@ class Drill:
             await self._measure(finding, access, snapshot)
             needed_bytes = 0 if is_output(snapshot) else finding.size_bytes
             self._queue(finding, partial(self._verify_volume, access, snapshot), needed_bytes)
+
+    async def _plan_point(self, stack: Stack) -> None:
+        """A stack that has had no restore point yet gets no finding; its volumes have their own."""
+        saved = self._saved
+        recorded_ms = stack.backup_status.snapshot_at_ms
+        has_repository = bool(saved.view.repositories.by("name", stack.backup_status.repository))
+        if saved.source.not_after_ms or not has_repository:
+            recorded_ms = 0  # that point may have expired, or its repository was removed
+        with self._recording(finding := self._add(f"restore point of {stack.name}")):
+            try:
+                point, snapshots = await saved.newest_point(stack)
+            except NoSnapshot:
+                if recorded_ms:
+                    raise
+                self._findings.remove(finding)
+                return
+            if point.at_ms < recorded_ms:
+                raise NoSnapshot(f"{stack.backup_status.snapshot_id} has lost a snapshot")
+            access = saved.access_to(point.repository)
+            measured = {one.snapshot_id: one.size_bytes for one in self._findings}
+            sizes = [
+                measured[one.id]
+                if one.id in measured
+                else await saved.engine.size_bytes(access, one.id)
+                for one in snapshots
+            ]
+            finding.snapshot_id = point.id
+            finding.at_ms = point.at_ms
+            finding.size_bytes = sum(sizes)
+            self._queue(finding, partial(self._verify_point, point, snapshots), max(sizes))
+
+    async def _verify_point(
+        self, point: RestorePoint, snapshots: list[Snapshot], directory: Path
+    ) -> str:
+        """Verify the revision, and the members that have not been verified as volumes."""
+        view = self._saved.view
+        access = self._saved.access_to(point.repository)
+        verified = {one.snapshot_id for one in self._findings if one.result == "verified"}
+        remaining = [one for one in snapshots if one.id not in verified]
+        for snapshot in remaining:
+            with _directory_in(directory) as empty:
+                await self._verify_volume(access, snapshot, empty)
+        notes = []
+        if remaining:
+            notes.append("a restore of the swarm uses later snapshots, from different instants")
+        if (revision := view.stack_revisions.find(point.revision_id)) is None:
+            notes.append(f"the state lacks its revision {point.revision}, so it has only the data")
+        else:
+            restore_stack_spec(revision, view.configs.find, view.secrets.find)
+        return "; ".join(notes)
 
     async def _verify_volume(
         self, access: RepositoryAccess, snapshot: Snapshot, directory: Path

@@ -126,7 +126,8 @@ class NodeBackups:
                     await locks.enter_async_context(self._reading(volume))
                 self._captured.update(await capture.run(self._engine()))
             await capture.report_success()
-            await stream.receive()
+            while await stream.receive() is not None:
+                pass
         finally:
             for volume_id, captured in list(self._captured.items()):
                 if captured.capture_id == capture_id:

@@ -47,17 +47,13 @@ def planned_status(
     return status
 
 
-def schedule_text(policy: BackupPolicy) -> str:
-    return f"{policy.schedule} {policy.time_zone}".strip()
-
-
 def set_schedule(
     status: BackupStatus, policy: BackupPolicy | None, obstacle: SwarmPyError | None, now_ms: int
 ) -> None:
     """Change a status so that it follows a policy's schedule, or none."""
     correct_times(status, now_ms)
     is_scheduled = policy is not None
-    schedule = "" if policy is None else schedule_text(policy)
+    schedule = "" if policy is None else f"{policy.schedule} {policy.time_zone}".strip()
     if status.schedule != schedule:
         status.schedule, status.scheduled_since_ms = schedule, now_ms if is_scheduled else 0
     if is_scheduled and obstacle is not None:

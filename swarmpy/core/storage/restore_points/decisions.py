@@ -10,7 +10,7 @@ from typing import Final
 from swarmpy.core.model.task import is_live
 from swarmpy.core.model.volumes import backup_obstacle, is_per_node
 from swarmpy.core.stack.history import is_good
-from swarmpy.core.storage.backups.schedule import due_at_ms, schedule_text
+from swarmpy.core.storage.backups.schedule import due_at_ms
 from swarmpy.core.storage.backups.transfers import pause_limit_s
 from swarmpy.errors import TimedOut
 from swarmpy.pb.objects_pb2 import Stack, StackRevision, Task, Volume
@@ -46,8 +46,6 @@ def outside_reason(stack: Stack, volume: Volume) -> str:
 def awaits_set(stack: Stack, member: Volume, now_ms: int) -> bool:
     """Return whether a member leaves its scheduled backup to the stack's next set."""
     status = stack.backup_status
-    if status.schedule != schedule_text(stack.backup.policy):
-        return True  # the stack's schedule is about to start
     due_ms = due_at_ms(stack.backup.policy, status)
     if due_ms is None:
         return False

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Mapping
 from contextlib import AsyncExitStack
+from typing import Final
 
 from swarmpy.core.cluster.capabilities import RESTORE_POINTS, require_capability
 from swarmpy.core.storage.backups.repositories import find_repository
@@ -29,6 +30,9 @@ from swarmpy.pb.restore_points_pb2 import (
 from swarmpy.pb.volume_archive_pb2 import CaptureJob
 from swarmpy.store.transaction import Transaction
 from swarmpy.task_group import raising_first_error
+
+SCHEDULED_WAIT_S: Final = 30.0
+"""The members wait for a scheduled set, so it waits only this long for the backup of one."""
 
 
 class SetAttempt:
@@ -73,6 +77,7 @@ class SetAttempt:
         volumes = self._members.values()
         async with AsyncExitStack() as resources:
             async with self._attempts.unless_overtaken(volumes, self._repository, self._hold_id):
+                await self._wait_for_running_backups()
                 locks = await self._lock_members(resources)
                 jobs = self._jobs()
                 async with self._attempts.node_slots(jobs):
@@ -105,6 +110,17 @@ class SetAttempt:
                 continue  # the volume's status and events have the reason
             saved.append(key)
         return saved
+
+    async def _wait_for_running_backups(self) -> None:
+        """Hold no lock meanwhile, which would delay the backups of the other members."""
+        is_scheduled = self._point.trigger == RESTORE_POINT_TRIGGER_SCHEDULE
+        for key, volume in self._members.items():
+            try:
+                async with asyncio.timeout(SCHEDULED_WAIT_S if is_scheduled else None):
+                    async with self._attempts.volume_lock(volume):
+                        pass
+            except TimeoutError:
+                raise InUse(f"an earlier backup of {key} is still running") from None
 
     async def _lock_members(self, resources: AsyncExitStack) -> dict[str, AsyncExitStack]:
         """Return each member's lock by key, so that it can be released after its own upload."""

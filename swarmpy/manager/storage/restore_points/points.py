@@ -128,7 +128,6 @@ class RestorePoints:
         if all(busy_reason(member) or member.backup.is_blocked for member in members):
             await ctx.clock.sleep(POSTPONE_S)
             return
-        started_ms = ctx.now_ms
         failure: SwarmPyError | None = predicted_failure(stack, members)
         if failure is None:
             try:
@@ -137,7 +136,7 @@ class RestorePoints:
                 failure = error
         if failure is not None:
             log.warning("restore_point_failed", stack=stack.name, error=failure.message)
-            await ctx.write(partial(self._record_failure, stack.id, failure, started_ms))
+            await ctx.write(partial(self._record_failure, stack.id, failure))
 
     def _planned(self, stack: Stack) -> BackupStatus:
         status = deepcopy(stack.backup_status)
@@ -164,13 +163,12 @@ class RestorePoints:
             event = stack_event(before, "RestorePointCreated", message)
             apply_actions(tx, [event], ctx.ids, ctx.now_ms)
 
-    def _record_failure(
-        self, stack_id: str, error: SwarmPyError, started_ms: int, tx: Transaction
-    ) -> None:
+    def _record_failure(self, stack_id: str, error: SwarmPyError, tx: Transaction) -> None:
         ctx = self._ctx
         before = tx.view.stacks.get(stack_id)
         with tx.stacks.edit(stack_id) as stack:
-            record_attempt(stack.backup_status, error, started_ms, ctx.now_ms)
+            # The schedule counts from the failure, so that the members' backups precede a retry.
+            record_attempt(stack.backup_status, error, ctx.now_ms, ctx.now_ms)
             if isinstance(error, PauseTooLong):
                 stack.backup_status.paused_s = pause_limit_s(stack.backup.policy)
         if error.message != before.backup_status.error:

@@ -1,0 +1,85 @@
+"""The stored tags of restore points, their retention, and the revision that they name."""
+
+import json
+from pathlib import Path
+
+import pytest
+
+from swarmpy.core.storage.backups.snapshots import Snapshot
+from swarmpy.core.storage.restore_points.decisions import revision_that_ran
+from swarmpy.core.storage.restore_points.retention import kept_member_ids, unneeded_pins
+from swarmpy.core.storage.restore_points.tags import member_tags, restore_points, trigger_name
+from swarmpy.pb.backups_pb2 import BackupPolicy
+from swarmpy.pb.objects_pb2 import Stack, StackRevision, Task
+
+GOLDEN = json.loads((Path(__file__).parent / "golden/point-tags-1.json").read_text())
+
+
+def snapshot_set(number, trigger="schedule", keys="ab"):
+    tags = GOLDEN | {
+        "point": f"p{number}",
+        "point-size": "2",
+        "point-at-ms": str(number),
+        "point-trigger": trigger,
+        "point-revision-id": f"r{number}",
+        "trigger": "schedule" if trigger == "schedule" else "manual",
+    }
+    return [Snapshot(f"{x}{number}", number, tags | {"point-key": x, "volume": x}) for x in keys]
+
+
+def test_format_1_is_read_and_written():
+    [point] = restore_points([Snapshot("s", 1000, GOLDEN | {"volume": "/a%2C b"})], "main")
+    [member] = point.members
+    assert (point.id, point.stack, point.at_ms, point.paused_s) == ("p1", "shop", 1500, 0.25)
+    assert (trigger_name(point), point.revision, point.revision_id) == ("upgrade", 7, "r7")
+    assert (member.key, member.volume, member.snapshot.id) == ("./a, b", "/a, b", "s")
+    assert member_tags(point, member.key) == GOLDEN
+
+
+@pytest.mark.parametrize(
+    "change",
+    [{"point-size": "2"}, {"point-format": "2"}, {"point-revision": "-1"}, {"point-trigger": "x"}],
+)
+def test_an_incomplete_or_unreadable_set_is_no_restore_point(change):
+    snapshots = [Snapshot(key, 1000, GOLDEN | {"volume": "a"} | change) for key in ("s", "copy")]
+    assert restore_points(snapshots, "main") == []
+
+
+def test_points_stay_whole_and_each_trigger_is_counted_separately():
+    triggers = ["upgrade", "upgrade", "restore", "manual", "schedule", "schedule", "schedule"]
+    snapshots = [one for item in enumerate(triggers) for one in snapshot_set(*item)]
+    snapshots += [*snapshot_set(7, keys="a"), *snapshot_set(8, keys="a")]
+    kept = kept_member_ids(snapshots, {"shop": BackupPolicy(keep={"last": 1})}, {"b4"})
+    assert kept == {"a8", *(f"{key}{number}" for key in "ab" for number in (1, 2, 3, 4, 6))}
+
+
+def test_a_pin_is_released_only_without_a_point_and_after_a_later_one():
+    stack = Stack(name="shop")
+    for number in range(1, 5):
+        stack.revision_pins.add(revision_id=f"r{number}", repository="main", at_ms=number)
+    stack.revision_pins.add(revision_id="r0", repository="other")
+    snapshots = [*snapshot_set(1), *snapshot_set(3), *snapshot_set(99)]
+    released = unneeded_pins([stack], "main", snapshots, now_ms=10)
+    assert [pin.revision_id for _, pin in released] == ["r2"]
+
+
+@pytest.mark.parametrize(
+    ("outcome", "task_state", "current_version", "expected"),
+    [
+        ("SUCCEEDED", "PENDING", 2, 2),
+        ("IN_PROGRESS", "PENDING", 2, 1),
+        ("IN_PROGRESS", "RUNNING", 2, 2),
+        ("FAILED", "FAILED", 2, 2),
+        ("FAILED", "FAILED", 3, 1),
+    ],
+)
+def test_a_revision_counts_from_its_first_task_until_its_rollback(
+    outcome, task_state, current_version, expected
+):
+    revisions = [
+        StackRevision(number=1, spec_versions={"db": 1}),
+        StackRevision(number=2, spec_versions={"db": 2}, outcome=f"REVISION_OUTCOME_{outcome}"),
+    ]
+    status = {"state": f"TASK_STATE_{task_state}", "started_at_ms": int(task_state != "PENDING")}
+    task = Task(service_name="db", spec_version=2, status=status)
+    assert revision_that_ran(revisions, {"db": current_version}, [task]).number == expected
