@@ -47,5 +47,7 @@ def test_each_flag_is_an_argument_of_the_call(command):
     known = {*inspect.signature(getattr(Client, name)).parameters, *TERMINAL_FLAGS, *DOCKER_FLAGS}
     if "secrets" in known:
         known.update(GitSecrets.DESCRIPTOR.fields_by_name)
-    flags = {one.name for one in COMMANDS[command].params if one.param_type_name == "option"}
+    options = [one for one in COMMANDS[command].params if one.param_type_name == "option"]
+    # A flag with its own row in the guide is another call.
+    flags = {one.name for one in options if f"| `stack {command} {one.opts[0]}` |" not in GUIDE}
     assert {flag for flag in flags - known if ARGUMENTS.get(flag) not in known} == set()
