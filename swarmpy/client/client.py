@@ -10,6 +10,7 @@ from types import TracebackType
 from typing import TYPE_CHECKING, Self
 
 from swarmpy.client._stack_commands import StackCommandCalls
+from swarmpy.client._stack_restores import StackRestoreCalls
 from swarmpy.client.accounts import AccountCalls
 from swarmpy.client.address import selected_context
 from swarmpy.client.backups import BackupCalls
@@ -47,6 +48,7 @@ class Client(
     RegistryCalls,
     LoadBalancerCalls,
     RouteCalls,
+    StackRestoreCalls,
     VolumeRestoreCalls,
     VolumeMoveCalls,
     VolumeArchiveCalls,

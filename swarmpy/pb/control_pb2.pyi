@@ -20,6 +20,7 @@ from swarmpy.pb import http_pb2 as _http_pb2
 from swarmpy.pb import images_pb2 as _images_pb2
 from swarmpy.pb import objects_pb2 as _objects_pb2
 from swarmpy.pb import specs_pb2 as _specs_pb2
+from swarmpy.pb import stack_restore_pb2 as _stack_restore_pb2
 from swarmpy.pb import types_pb2 as _types_pb2
 import builtins as _builtins
 import sys
@@ -2691,6 +2692,38 @@ class StackChange(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___StackChange: _TypeAlias = StackChange  # noqa: Y015
+
+@_typing.final
+class RestoreStackResponse(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    RESTORE_FIELD_NUMBER: _builtins.int
+    CHANGES_FIELD_NUMBER: _builtins.int
+    OBSTACLES_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def restore(self) -> _stack_restore_pb2.StackRestore: ...
+    @_builtins.property
+    def changes(self) -> _containers.RepeatedCompositeFieldContainer[Global___StackChange]:
+        """those of its revision, including the secrets that revert"""
+
+    @_builtins.property
+    def obstacles(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """why it is refused without allow_incomplete"""
+
+    def __init__(
+        self,
+        *,
+        restore: _stack_restore_pb2.StackRestore | None = ...,
+        changes: _abc.Iterable[Global___StackChange] | None = ...,
+        obstacles: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["restore", b"restore"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["changes", b"changes", "obstacles", b"obstacles", "restore", b"restore"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RestoreStackResponse: _TypeAlias = RestoreStackResponse  # noqa: Y015
 
 @_typing.final
 class FieldChange(_message.Message):

@@ -17,6 +17,7 @@ from swarmpy.pb import objects_pb2 as swarmpy_dot_pb_dot_objects__pb2
 from swarmpy.pb import reboot_pb2 as swarmpy_dot_pb_dot_reboot__pb2
 from swarmpy.pb import restore_points_pb2 as swarmpy_dot_pb_dot_restore__points__pb2
 from swarmpy.pb import sso_pb2 as swarmpy_dot_pb_dot_sso__pb2
+from swarmpy.pb import stack_restore_pb2 as swarmpy_dot_pb_dot_stack__restore__pb2
 from swarmpy.pb import stack_variables_pb2 as swarmpy_dot_pb_dot_stack__variables__pb2
 from swarmpy.pb import standby_pb2 as swarmpy_dot_pb_dot_standby__pb2
 from swarmpy.pb import storage_pb2 as swarmpy_dot_pb_dot_storage__pb2
@@ -458,6 +459,16 @@ class ControlStub:
                 '/swarmpy.v1.Control/CancelVolumeRestore',
                 request_serializer=swarmpy_dot_pb_dot_backups__pb2.CancelVolumeRestoreRequest.SerializeToString,
                 response_deserializer=swarmpy_dot_pb_dot_objects__pb2.Volume.FromString,
+                _registered_method=True)
+        self.RestoreStack = channel.unary_unary(
+                '/swarmpy.v1.Control/RestoreStack',
+                request_serializer=swarmpy_dot_pb_dot_stack__restore__pb2.RestoreStackRequest.SerializeToString,
+                response_deserializer=swarmpy_dot_pb_dot_control__pb2.RestoreStackResponse.FromString,
+                _registered_method=True)
+        self.CancelStackRestore = channel.unary_unary(
+                '/swarmpy.v1.Control/CancelStackRestore',
+                request_serializer=swarmpy_dot_pb_dot_stack__restore__pb2.CancelStackRestoreRequest.SerializeToString,
+                response_deserializer=swarmpy_dot_pb_dot_stack__restore__pb2.StackRestore.FromString,
                 _registered_method=True)
         self.BackupVolume = channel.unary_stream(
                 '/swarmpy.v1.Control/BackupVolume',
@@ -1283,6 +1294,19 @@ class ControlServicer:
         raise NotImplementedError('Method not implemented!')
 
     def CancelVolumeRestore(self, request, context):
+        """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def RestoreStack(self, request, context):
+        """Starts to restore a stack's data and revision. The leader continues it; see Stack.restore.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def CancelStackRestore(self, request, context):
         """Missing associated documentation comment in .proto file."""
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -2121,6 +2145,16 @@ def add_ControlServicer_to_server(servicer, server):
                     servicer.CancelVolumeRestore,
                     request_deserializer=swarmpy_dot_pb_dot_backups__pb2.CancelVolumeRestoreRequest.FromString,
                     response_serializer=swarmpy_dot_pb_dot_objects__pb2.Volume.SerializeToString,
+            ),
+            'RestoreStack': grpc.unary_unary_rpc_method_handler(
+                    servicer.RestoreStack,
+                    request_deserializer=swarmpy_dot_pb_dot_stack__restore__pb2.RestoreStackRequest.FromString,
+                    response_serializer=swarmpy_dot_pb_dot_control__pb2.RestoreStackResponse.SerializeToString,
+            ),
+            'CancelStackRestore': grpc.unary_unary_rpc_method_handler(
+                    servicer.CancelStackRestore,
+                    request_deserializer=swarmpy_dot_pb_dot_stack__restore__pb2.CancelStackRestoreRequest.FromString,
+                    response_serializer=swarmpy_dot_pb_dot_stack__restore__pb2.StackRestore.SerializeToString,
             ),
             'BackupVolume': grpc.unary_stream_rpc_method_handler(
                     servicer.BackupVolume,
@@ -4630,6 +4664,60 @@ class Control:
             '/swarmpy.v1.Control/CancelVolumeRestore',
             swarmpy_dot_pb_dot_backups__pb2.CancelVolumeRestoreRequest.SerializeToString,
             swarmpy_dot_pb_dot_objects__pb2.Volume.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def RestoreStack(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarmpy.v1.Control/RestoreStack',
+            swarmpy_dot_pb_dot_stack__restore__pb2.RestoreStackRequest.SerializeToString,
+            swarmpy_dot_pb_dot_control__pb2.RestoreStackResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def CancelStackRestore(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarmpy.v1.Control/CancelStackRestore',
+            swarmpy_dot_pb_dot_stack__restore__pb2.CancelStackRestoreRequest.SerializeToString,
+            swarmpy_dot_pb_dot_stack__restore__pb2.StackRestore.FromString,
             options,
             channel_credentials,
             insecure,

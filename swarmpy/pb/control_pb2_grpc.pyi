@@ -21,6 +21,7 @@ from swarmpy.pb import objects_pb2 as _objects_pb2
 from swarmpy.pb import reboot_pb2 as _reboot_pb2
 from swarmpy.pb import restore_points_pb2 as _restore_points_pb2
 from swarmpy.pb import sso_pb2 as _sso_pb2
+from swarmpy.pb import stack_restore_pb2 as _stack_restore_pb2
 from swarmpy.pb import stack_variables_pb2 as _stack_variables_pb2
 from swarmpy.pb import standby_pb2 as _standby_pb2
 from swarmpy.pb import storage_pb2 as _storage_pb2
@@ -152,6 +153,9 @@ class ControlStub:
     RestoreSnapshot: _grpc.UnaryUnaryMultiCallable[_backups_pb2.RestoreSnapshotRequest, _objects_pb2.Volume]
     """Starts to restore a volume from a repository. The leader continues it; see Volume.restore."""
     CancelVolumeRestore: _grpc.UnaryUnaryMultiCallable[_backups_pb2.CancelVolumeRestoreRequest, _objects_pb2.Volume]
+    RestoreStack: _grpc.UnaryUnaryMultiCallable[_stack_restore_pb2.RestoreStackRequest, _control_pb2.RestoreStackResponse]
+    """Starts to restore a stack's data and revision. The leader continues it; see Stack.restore."""
+    CancelStackRestore: _grpc.UnaryUnaryMultiCallable[_stack_restore_pb2.CancelStackRestoreRequest, _stack_restore_pb2.StackRestore]
     BackupVolume: _grpc.UnaryStreamMultiCallable[_volume_archive_pb2.BackupVolumeRequest, _volume_archive_pb2.VolumeArchiveEvent]
     """Streams a volume's data as an archive. Its tasks are stopped meanwhile, unless it is `live`."""
     RestoreVolume: _grpc.StreamStreamMultiCallable[_volume_archive_pb2.RestoreVolumeFrame, _volume_archive_pb2.VolumeArchiveEvent]
@@ -363,6 +367,9 @@ class ControlAsyncStub(ControlStub):
     RestoreSnapshot: _aio.UnaryUnaryMultiCallable[_backups_pb2.RestoreSnapshotRequest, _objects_pb2.Volume]  # type: ignore[assignment]
     """Starts to restore a volume from a repository. The leader continues it; see Volume.restore."""
     CancelVolumeRestore: _aio.UnaryUnaryMultiCallable[_backups_pb2.CancelVolumeRestoreRequest, _objects_pb2.Volume]  # type: ignore[assignment]
+    RestoreStack: _aio.UnaryUnaryMultiCallable[_stack_restore_pb2.RestoreStackRequest, _control_pb2.RestoreStackResponse]  # type: ignore[assignment]
+    """Starts to restore a stack's data and revision. The leader continues it; see Stack.restore."""
+    CancelStackRestore: _aio.UnaryUnaryMultiCallable[_stack_restore_pb2.CancelStackRestoreRequest, _stack_restore_pb2.StackRestore]  # type: ignore[assignment]
     BackupVolume: _aio.UnaryStreamMultiCallable[_volume_archive_pb2.BackupVolumeRequest, _volume_archive_pb2.VolumeArchiveEvent]  # type: ignore[assignment]
     """Streams a volume's data as an archive. Its tasks are stopped meanwhile, unless it is `live`."""
     RestoreVolume: _aio.StreamStreamMultiCallable[_volume_archive_pb2.RestoreVolumeFrame, _volume_archive_pb2.VolumeArchiveEvent]  # type: ignore[assignment]
@@ -1057,6 +1064,21 @@ class ControlServicer(metaclass=_abc_1.ABCMeta):
         request: _backups_pb2.CancelVolumeRestoreRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_objects_pb2.Volume, _abc.Awaitable[_objects_pb2.Volume]]: ...
+
+    @_abc_1.abstractmethod
+    def RestoreStack(
+        self,
+        request: _stack_restore_pb2.RestoreStackRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_control_pb2.RestoreStackResponse, _abc.Awaitable[_control_pb2.RestoreStackResponse]]:
+        """Starts to restore a stack's data and revision. The leader continues it; see Stack.restore."""
+
+    @_abc_1.abstractmethod
+    def CancelStackRestore(
+        self,
+        request: _stack_restore_pb2.CancelStackRestoreRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_stack_restore_pb2.StackRestore, _abc.Awaitable[_stack_restore_pb2.StackRestore]]: ...
 
     @_abc_1.abstractmethod
     def BackupVolume(

@@ -22,6 +22,7 @@ from swarmpy.pb import reboot_pb2 as _reboot_pb2
 from swarmpy.pb import restore_points_pb2 as _restore_points_pb2
 from swarmpy.pb import specs_pb2 as _specs_pb2
 from swarmpy.pb import sso_pb2 as _sso_pb2
+from swarmpy.pb import stack_restore_pb2 as _stack_restore_pb2
 from swarmpy.pb import standby_pb2 as _standby_pb2
 from swarmpy.pb import types_pb2 as _types_pb2
 from swarmpy.pb import volume_move_pb2 as _volume_move_pb2
@@ -3510,6 +3511,7 @@ class StackRevision(_message.Message):
     AWAITED_VOLUME_IDS_FIELD_NUMBER: _builtins.int
     FAILURE_FIELD_NUMBER: _builtins.int
     ROLLBACK_FIELD_NUMBER: _builtins.int
+    HAS_RESTORED_DATA_FIELD_NUMBER: _builtins.int
     ROLLED_BACK_FIELD_NUMBER: _builtins.int
     REMOVED_FIELD_NUMBER: _builtins.int
     HAD_SUCCEEDED_FIELD_NUMBER: _builtins.int
@@ -3529,6 +3531,8 @@ class StackRevision(_message.Message):
     """the user; empty for older revisions"""
     requested_at_ms: _builtins.int
     """set if the deployment had to wait for a migration"""
+    has_restored_data: _builtins.bool
+    """by a restore, so no automatic rollback goes back beyond it"""
     rolled_back: _builtins.bool
     """by a user, so it is no default target of another rollback"""
     had_succeeded: _builtins.bool
@@ -3594,13 +3598,14 @@ class StackRevision(_message.Message):
         awaited_volume_ids: _abc.Iterable[_builtins.str] | None = ...,
         failure: Global___DeploymentFailure | None = ...,
         rollback: Global___StackRollback | None = ...,
+        has_restored_data: _builtins.bool = ...,
         rolled_back: _builtins.bool = ...,
         removed: Global___RemovedServices | None = ...,
         had_succeeded: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["failure", b"failure", "origin", b"origin", "removed", b"removed", "rollback", b"rollback", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["awaited_volume_ids", b"awaited_volume_ids", "config_ids", b"config_ids", "created_at_ms", b"created_at_ms", "deployed_by", b"deployed_by", "failure", b"failure", "had_succeeded", b"had_succeeded", "id", b"id", "image_digests", b"image_digests", "number", b"number", "origin", b"origin", "outcome", b"outcome", "outcome_message", b"outcome_message", "reason", b"reason", "removed", b"removed", "requested_at_ms", b"requested_at_ms", "rollback", b"rollback", "rolled_back", b"rolled_back", "secret_ids", b"secret_ids", "spec", b"spec", "spec_versions", b"spec_versions", "stack_id", b"stack_id", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["awaited_volume_ids", b"awaited_volume_ids", "config_ids", b"config_ids", "created_at_ms", b"created_at_ms", "deployed_by", b"deployed_by", "failure", b"failure", "had_succeeded", b"had_succeeded", "has_restored_data", b"has_restored_data", "id", b"id", "image_digests", b"image_digests", "number", b"number", "origin", b"origin", "outcome", b"outcome", "outcome_message", b"outcome_message", "reason", b"reason", "removed", b"removed", "requested_at_ms", b"requested_at_ms", "rollback", b"rollback", "rolled_back", b"rolled_back", "secret_ids", b"secret_ids", "spec", b"spec", "spec_versions", b"spec_versions", "stack_id", b"stack_id", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -3872,6 +3877,8 @@ class Stack(_message.Message):
     BACKUP_DIRECTORIES_FIELD_NUMBER: _builtins.int
     BACKUP_STATUS_FIELD_NUMBER: _builtins.int
     REVISION_PINS_FIELD_NUMBER: _builtins.int
+    RESTORE_FIELD_NUMBER: _builtins.int
+    LAST_RESTORE_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     version: _builtins.int
     created_at_ms: _builtins.int
@@ -3913,6 +3920,12 @@ class Stack(_message.Message):
 
     @_builtins.property
     def revision_pins(self) -> _containers.RepeatedCompositeFieldContainer[_restore_points_pb2.RevisionPin]: ...
+    @_builtins.property
+    def restore(self) -> _stack_restore_pb2.StackRestore:
+        """it has not finished, and no command changes the stack"""
+
+    @_builtins.property
+    def last_restore(self) -> _stack_restore_pb2.StackRestore: ...
     def __init__(
         self,
         *,
@@ -3933,10 +3946,12 @@ class Stack(_message.Message):
         backup_directories: _abc.Iterable[_builtins.str] | None = ...,
         backup_status: _backups_pb2.BackupStatus | None = ...,
         revision_pins: _abc.Iterable[_restore_points_pb2.RevisionPin] | None = ...,
+        restore: _stack_restore_pb2.StackRestore | None = ...,
+        last_restore: _stack_restore_pb2.StackRestore | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["backup", b"backup", "backup_status", b"backup_status", "dropped", b"dropped"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["backup", b"backup", "backup_status", b"backup_status", "dropped", b"dropped", "last_restore", b"last_restore", "restore", b"restore"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup", b"backup", "backup_directories", b"backup_directories", "backup_status", b"backup_status", "colocate", b"colocate", "colocate_by_default", b"colocate_by_default", "created_at_ms", b"created_at_ms", "data_node_ids", b"data_node_ids", "dropped", b"dropped", "fail_on", b"fail_on", "id", b"id", "labels", b"labels", "name", b"name", "removing", b"removing", "revision_pins", b"revision_pins", "source", b"source", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup", b"backup", "backup_directories", b"backup_directories", "backup_status", b"backup_status", "colocate", b"colocate", "colocate_by_default", b"colocate_by_default", "created_at_ms", b"created_at_ms", "data_node_ids", b"data_node_ids", "dropped", b"dropped", "fail_on", b"fail_on", "id", b"id", "labels", b"labels", "last_restore", b"last_restore", "name", b"name", "removing", b"removing", "restore", b"restore", "revision_pins", b"revision_pins", "source", b"source", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -293,6 +293,7 @@ SCHEMAS: tuple[Schema, ...] = (
         {
             "name": lambda stack: (stack.name,),
             "removing": lambda stack: ("yes",) if stack.removing else (),
+            "has_restore": lambda stack: ("yes",) if stack.HasField("restore") else (),
         },
     ),
     Schema(

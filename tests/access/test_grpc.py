@@ -125,6 +125,7 @@ EXPECTED = {
     **rows("edit", "UpdateStackVariables", lambda ns: {"stack": ns, "values": {"A": "b"}}),
     **rows("view", "ListRestorePoints", lambda ns: {"stack": ns}),
     **rows("edit", "BackupStack", lambda ns: {"stack": ns}),
+    **rows("edit", "RestoreStack CancelStackRestore", lambda ns: {"stack": ns}),
     **rows("edit", "SetStopped", lambda ns: {"stack": ns, "stopped": True}),
     **rows("edit", "RemoveStack", lambda ns: {"stack": ns, "volumes": True}),
     **rows(

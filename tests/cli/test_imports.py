@@ -45,10 +45,10 @@ def run_cli(tmp_path: Path, *args: str, **environment: str) -> tuple[str, set[st
 @pytest.mark.parametrize(
     ("command", "expected", "budget"),
     [
-        ("service ls", "web", 163),
-        ("service ps web", "NAME", 165),
-        ("stack ls", "NAME", 171),
-        ("get deploy", "web", 226),
+        ("service ls", "web", 165),
+        ("service ps web", "NAME", 167),
+        ("stack ls", "NAME", 173),
+        ("get deploy", "web", 228),
     ],
 )
 def test_a_listing_loads_only_what_it_needs(

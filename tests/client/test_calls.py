@@ -16,6 +16,7 @@ from swarmpy.errors import (
     NotFound,
     StorageCorrupt,
     Unavailable,
+    WrongState,
 )
 from swarmpy.manifest.load import load_stack_text
 from swarmpy.pb.access_pb2 import AccessQuestion
@@ -454,8 +455,8 @@ async def test_repositories(client: Client, swarm: ServedSwarm) -> None:
     assert await client.repositories() == []
 
 
-@calls("BackupStack ListRestorePoints")
-async def test_restore_points(client: Client) -> None:
+@calls("BackupStack ListRestorePoints RestoreStack CancelStackRestore")
+async def test_restore_points(client: Client, swarm: ServedSwarm) -> None:
     await client.add_repository("offsite", "/backups", "hush")
     spec = StackSpec(name="shop", services=[web("shop_web")])
     spec.volumes.add(name="shop_data", scope="VOLUME_SCOPE_PINNED")
@@ -465,6 +466,13 @@ async def test_restore_points(client: Client) -> None:
     point = await client.backup_stack("shop")
     assert [member.key for member in point.members] == ["data"]
     assert [listed.id for listed in await client.restore_points("shop")] == [point.id]
+    done = (await client.restore_stack("shop", force=True)).restore
+    assert (done.point_id, bool(done.undo_point_id)) == (point.id, True)
+    swarm.simulation.world.repositories["/backups"].transfer_s = 3600
+    started = (await client.restore_stack("shop", force=True, wait=False)).restore
+    assert (await client.cancel_stack_restore("shop")).id == started.id
+    with pytest.raises(WrongState, match="cancelled"):
+        await anext(client.follow_stack_restore("shop", started.id))
 
 
 @calls("DeployStack ListStacks ListStackRevisions GetStack RemoveStack")

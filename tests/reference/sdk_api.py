@@ -27,7 +27,8 @@ SECTIONS = {
     "Services and tasks": "services cron_jobs tasks",
     "Configs, secrets and networks": "dependencies routes load_balancers",
     "Images and registries": "images registries",
-    "Volumes and backups": "volumes volume_moves volume_archives volume_restores backups storage",
+    "Volumes and backups": "volumes volume_moves volume_archives volume_restores backups "
+    "_stack_restores storage",
     "The swarm and its nodes": "cluster nodes notifications",
     "Users and access": "accounts",
     "Kubernetes and Docker objects": "objects docker_semantics",

@@ -24,7 +24,7 @@ DOCKER_FLAGS = {"prune", "with_registry_auth"}
 ARGUMENTS = {
     "no_build": "build", "to": "revision", "since": "since_ms", "every": "interval_s",
     "pre_releases": "skip_pre_releases", "env_rm": "unset_variables", "env_files": "variables",
-    "token_file": "token", "host_key": "host_keys", "unset": "secrets",
+    "token_file": "token", "host_key": "host_keys", "unset": "secrets", "at": "not_after_ms",
     **dict.fromkeys(("now", "pause", "resume", "stop"), "action"),
 }  # fmt: skip
 

@@ -61,6 +61,7 @@ app = group_app(
         "swarmpy.cli.commands.stack_follow",
         "swarmpy.cli.commands.stack_env",
         "swarmpy.cli.commands.stack_backup",
+        "swarmpy.cli.commands.stack_restore",
     ),
 )
 _COLUMNS: Columns[StackSummary] = {

@@ -417,6 +417,11 @@ STACK_BACKUPS: Final = _register(
 VOLUME_HOLDS: Final = _register(
     "volume-holds", "back up, restore or hold a volume", fields=("Volume.hold",)
 )
+STACK_RESTORES: Final = _register(
+    "stack-restores",
+    "restore a stack",
+    fields=("Stack.restore", "Stack.last_restore", "StackRevision.has_restored_data"),
+)
 VOLUME_MOVES: Final = _register("volume-moves", "move a volume", fields=("Volume.move",))
 VOLUME_STANDBYS: Final = _register(
     "volume-standbys",

@@ -101,7 +101,9 @@ def rollback_target(revisions: Sequence[StackRevision]) -> StackRevision | None:
     stack's, the oldest first.
     """
     for revision in reversed(revisions[:-1]):
-        if is_good(revision) and not (revision.rolled_back or _is_same(revision, revisions[-1])):
+        if is_good(revision) and not (
+            revision.rolled_back or is_same_deployment(revision, revisions[-1])
+        ):
             return revision
     return None
 
@@ -109,9 +111,9 @@ def rollback_target(revisions: Sequence[StackRevision]) -> StackRevision | None:
 def mark_rolled_back(revisions: Sequence[StackRevision], number: int) -> None:
     """Mark what a rollback to `number` rejects. Undoing an earlier rollback rejects nothing."""
     target = next((row for row in revisions if row.number == number), None)
-    if target and not (target.rolled_back or _is_same(target, revisions[-1])):
+    if target and not (target.rolled_back or is_same_deployment(target, revisions[-1])):
         for row in revisions:
-            row.rolled_back |= _is_same(row, revisions[-1])
+            row.rolled_back |= is_same_deployment(row, revisions[-1])
 
 
 def describe_outcome(revision: StackRevision) -> str:
@@ -120,7 +122,7 @@ def describe_outcome(revision: StackRevision) -> str:
     return "; ".join(filter(None, (mark, revision.outcome_message, summary)))
 
 
-def _is_same(a: StackRevision, b: StackRevision) -> bool:
+def is_same_deployment(a: StackRevision, b: StackRevision) -> bool:
     is_same_file = has_same_manifest(_as_before_0_6(a), _as_before_0_6(b))
     return is_same_file and a.image_digests == b.image_digests
 

@@ -189,7 +189,8 @@ def reconcile(
         one, task = row.anonymous, by_id.get(row.anonymous.task_id)
         node, changed = nodes.get(owner_id(row)), deepcopy(row)
         is_named, is_in_use = row.spec.name in mounted_by_name, row.engine_name in named
-        is_unused = task is None and not (is_in_use or is_named or is_moving(row))
+        is_busy = is_moving(row) or row.HasField("hold")
+        is_unused = task is None and not (is_in_use or is_named or is_busy)
         is_wanted = not one.superseded and any(may_mount(spec, one.target) for spec in specs)
         if is_named and not (is_in_use or is_wanted):
             changed.ClearField("anonymous")  # from now on, it is an ordinary volume

@@ -35,6 +35,7 @@ from swarmpy.daemon.state_lock import lock_state_dir
 from swarmpy.errors import WrongState
 from swarmpy.ids import IdSource
 from swarmpy.manager.removal import record_node_removal
+from swarmpy.manager.storage.stack_restore.transitions import release
 from swarmpy.pb.keys_pb2 import BackupContent
 from swarmpy.pb.objects_pb2 import ManagerStatus, Node, NodeStatus
 from swarmpy.pb.specs_pb2 import NodeSpec
@@ -79,6 +80,7 @@ def _force_new_cluster(manager: OfflineManager) -> list[str]:
     lost = sorted(set(members) - {node_id})
     tx = Transaction(store.view)
     _remove_nodes(tx, lost)
+    _forget_stack_restores(tx, store.view)
     _keep_volume_copies(tx, store.view)
     entry = _entry(tx)
     forget_assignments(manager.settings)
@@ -195,6 +197,16 @@ def initial_snapshot(
     store.apply(index, _entry(tx))
     members = {node_id: Voter(settings.raft_address)}
     return Snapshot(index, content.term + 1, members, store.as_bytes())
+
+
+def _forget_stack_restores(tx: Transaction, view: View) -> None:
+    """They may have finished since, and must not replace newer data. What they stopped stays so."""
+    for stack in view.stacks.by("has_restore", "yes"):
+        error = WrongState(
+            "the swarm was restored from a state that was saved during the restore",
+            remedy=f"choose a restore point: swarmpy stack backup {stack.name} --list",
+        )
+        release(tx, stack, error, stack.updated_at_ms)
 
 
 def _this_node(settings: Settings, node_id: str) -> Node:

@@ -41,6 +41,7 @@ from swarmpy.manager.notifications.api import Receivers
 from swarmpy.manager.storage.backups.api import Repositories, VolumeSnapshots
 from swarmpy.manager.storage.recovery.api import VolumeRestores
 from swarmpy.manager.storage.restore_points.api import StackBackups
+from swarmpy.manager.storage.stack_restore.api import StackRestores
 from swarmpy.manager.storage.volumes.archives import VolumeArchives
 
 
@@ -76,5 +77,6 @@ def control_handlers(
         SingleSignOn(ctx),
         VolumeMoves(ctx),
         VolumeRestores(ctx, leader_state),
+        StackRestores(ctx, leader_state),
         Audit(ctx, transport),
     ]

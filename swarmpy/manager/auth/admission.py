@@ -30,6 +30,7 @@ from swarmpy.manager.auth.scope import Cluster, Requirement, Scope
 from swarmpy.manager.auth.users import member_permissions
 from swarmpy.manager.kubernetes.interface import KubernetesBackend
 from swarmpy.manager.storage.leases.admission import require_fence
+from swarmpy.manager.storage.stack_restore.admission import protect_restores
 from swarmpy.pb.control_pb2 import (
     ApplyObjectsRequest,
     CreateCronJobRequest,
@@ -91,11 +92,12 @@ def admit(
         PermissionDenied: the caller lacks a permission, or a Pod Security Standard, a quota or a
             limit range is violated.
         InvalidInput: a namespace has an invalid pod security label.
+        InUse: a command changes a stack that is being restored.
     """
     call = CALLER.get()
     rights = None if call is None else call.authorize(tx.view)
     if call is None or rights is None or rights.allows(EVERYTHING):
-        result = decide(tx)
+        result = _decide(tx, decide)
         cluster = Cluster(tx)
         enforce_pod_security(cluster, is_administrator=True)
         _warn_of_nested_namespaces(cluster)
@@ -106,7 +108,7 @@ def admit(
             require_fence(tx)
         return result
     try:
-        result = decide(tx)
+        result = _decide(tx, decide)
     except (NotFound, InvalidInput):
         _hide_foreign_objects(Cluster(Transaction(tx.view)), rights, call.request)
         raise
@@ -126,6 +128,13 @@ def admit(
     require_fence(tx)
     if kubernetes is not None:
         enforce_quotas(cluster, kubernetes)
+    return result
+
+
+def _decide(tx: Transaction, decide: Callable[[Transaction], T]) -> T:
+    result = decide(tx)
+    if RPC.get():
+        protect_restores(tx)
     return result
 
 

@@ -234,6 +234,21 @@ def _for_restore_snapshot(view: View, request: Any) -> Iterator[AccessQuestion]:
         )
 
 
+def _to_replace_stack_data(view: View, request: Any) -> Iterator[AccessQuestion]:
+    name = _stack_name(view, request.stack)
+    yield from needed_to_deploy(name)
+    yield AccessQuestion(verb="create", resource="persistentvolumeclaims/restore", namespace=name)
+
+
+def _for_restore_stack(view: View, request: Any) -> Iterator[AccessQuestion]:
+    """The handler checks each volume and the revision, which only the repository can name."""
+    yield from _to_replace_stack_data(view, request)
+    if request.source:
+        yield AccessQuestion(
+            verb="create", resource="persistentvolumeclaims/backup", namespace=request.source
+        )
+
+
 def _to_read_snapshot(view: View, request: Any) -> Iterator[AccessQuestion]:
     with suppress(NotFound):
         if data_kind(find_volume(view, request.volume)).is_host_path:
@@ -666,6 +681,8 @@ REQUIRED_PERMISSIONS: Mapping[str, PermissionRule] = {
     "BackupVolume": _on_volume_data("backup"),
     "RestoreSnapshot": _for_restore_snapshot,
     "CancelVolumeRestore": _on_volume_data("restore"),
+    "RestoreStack": _for_restore_stack,
+    "CancelStackRestore": _to_replace_stack_data,
     "DownloadBackupOutput": _to_read_snapshot,
     "SnapshotVolume": _on_volume_data("backup"),
     "ListVolumeSnapshots": _for_list_snapshots,

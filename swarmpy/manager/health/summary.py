@@ -151,6 +151,7 @@ class _Summary:
         self.add_volumes(services)
         self.add_restore_points()
         self.add_repositories()
+        self.add_stack_restores()
         self.add_receivers()
         self.add_git_sources()
         self.add_waiting_workloads()
@@ -359,6 +360,16 @@ class _Summary:
                 )
                 problem = Problem(SEVERITY_WARNING, "ReceiverFailing", error, remedy)
                 self._add([problem], "receiver", row.id, row.name)
+
+    def add_stack_restores(self) -> None:
+        for stack in self._view.stacks.by("has_restore", "yes"):
+            restore = stack.restore
+            question = AccessQuestion(verb="list", resource="deployments", namespace=stack.name)
+            if restore.error and restore.stopped_ids and self._allows([question]):
+                cause = f"it is stopped for a restore, which is being retried: {restore.error}"
+                remedy = restore.remedy or "swarmpy node ls"
+                problem = Problem(SEVERITY_CRITICAL, "StackRestoreBlocked", cause, remedy)
+                self._add([problem], "stack", stack.id, stack.name, stack.name)
 
     def add_git_sources(self) -> None:
         """A failed commit is named in the problems of its services, if they have any."""

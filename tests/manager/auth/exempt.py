@@ -97,6 +97,9 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
         "CancelVolumeRestoreRequest": "volume",
         "DownloadBackupOutputRequest": "volume repository snapshot_id not_after_ms",
         "BackupStackRequest": "stack",
+        "RestoreStackRequest": "stack point_id not_after_ms source data_only allow_incomplete "
+        "force dry_run",
+        "CancelStackRestoreRequest": "stack",
         "SnapshotVolumeRequest": "volume repository",
         "RestoreVolumeFrame": "volume force data end cancel",
         "ExecRequest": "task_id container",

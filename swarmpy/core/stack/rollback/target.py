@@ -45,11 +45,11 @@ def rollback_base(revisions: Sequence[StackRevision], verdicts: Verdicts) -> Sta
     """Return the revision before those that fail with the newest. `revisions` are oldest first.
 
     That is the newest good one, unless a later one has been rolled back already, or has failed
-    only through a service that it did not change.
+    only through a service that it did not change. It is never one from before a restore.
     """
     base = revisions[max(len(revisions) - 2, 0)]
     for before, revision in reversed(list(pairwise(revisions[:-1]))):
-        if is_good(revision) or has_rolled_back(revision):
+        if is_good(revision) or has_rolled_back(revision) or revision.has_restored_data:
             break
         if not _has_only_foreign_failure(revision, before, verdicts):
             base = before

@@ -298,6 +298,7 @@ def _stack_spec(view: View, intent: Intent) -> tuple[StackSpec, dict[str, str]]:
     if not intent.kind.sets_backups:
         file = intent.kind.file or request.spec
         copy_setting(next(iter(view.stacks.by("name", spec.name)), file), spec)
+    spec = intent.kind.with_current_settings(view, spec)
     validate_stack(spec)
     return spec, digests
 

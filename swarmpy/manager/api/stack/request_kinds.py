@@ -34,6 +34,10 @@ class WholeFile:
         """Bring a spec up to date that was resolved before the transaction."""
         return spec
 
+    def with_current_settings(self, view: View, spec: StackSpec) -> StackSpec:
+        """Return the spec with what has to stay as it is deployed now."""
+        return spec
+
     def scope(
         self, view: View, stack_id: str, spec: StackSpec, pruning: Pruning
     ) -> tuple[StackSpec, Pruning]:

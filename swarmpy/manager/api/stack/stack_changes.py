@@ -188,6 +188,7 @@ class StackChanges:
         If other stacks use any of its objects, this raises before anything is stopped.
         """
         planned = self._plan(StackSpec(name=stack.name), stack.id, PRUNE_ALL)
+        self._end_restore(stack)
         with self.tx.stacks.edit(stack.id) as edited:
             edited.removing = True
         _mark_removing(self.tx, planned)
@@ -209,6 +210,7 @@ class StackChanges:
             current_state(view, nothing, stack.id, pruning), tasks=(), retained_file_ids=()
         )
         planned = plan(nothing, stack.id, current, self.ctx.ids.new_id, pruning.accepts)
+        self._end_restore(stack)
         _write(self.ctx, tx, planned, stack.id, self.reason, NO_DIGESTS)
         for revision in view.stack_revisions.by("stack_id", stack.id):
             tx.stack_revisions.delete(revision.id)
@@ -229,6 +231,12 @@ class StackChanges:
             if not (row.removing or is_derived(row)):
                 reclaim_volume(self.tx, row)
         warn_of_erased_volumes(self.tx, stack)
+
+    def _end_restore(self, stack: Stack) -> None:
+        if stack.HasField("restore"):
+            from swarmpy.manager.storage.stack_restore import transitions  # noqa: PLC0415  seldom used
+
+            transitions.end_for_removal(self.tx, stack, self.ctx.now_ms)
 
     def _plan(self, spec: StackSpec, stack_id: str, pruning: Pruning) -> StackPlan:
         current = current_state(self.tx.view, spec, stack_id, pruning, self.created_networks)

@@ -171,6 +171,7 @@ def _expired(view: View, repository: Repository, snapshots: Sequence[Snapshot]) 
         for volume in view.volumes
         for snapshot_id in (volume.backup.snapshot_id, volume.restore.snapshot_id)
     }
+    needed.update(one.snapshot.id for stack in view.stacks for one in stack.restore.volumes)
     prefixes = tuple(needed - {""})
     kept = {snapshot.id for snapshot in snapshots if snapshot.id.startswith(prefixes)}
     expired: list[str] = []

@@ -16,7 +16,7 @@ import structlog
 from swarmpy.core.model.events import format_utc_time, node_display_name, volume_event
 from swarmpy.core.model.node import is_ready
 from swarmpy.core.model.standby import wanted_storage
-from swarmpy.core.model.volumes import ANY_IDENTITY, is_moving, is_per_node
+from swarmpy.core.model.volumes import is_moving, is_per_node
 from swarmpy.core.storage.backups.repositories import find_repository
 from swarmpy.core.storage.backups.snapshots import SHORT_ID_LENGTH, Snapshot, volume_selector
 from swarmpy.core.storage.hostnames import restored_hostnames
@@ -27,19 +27,18 @@ from swarmpy.core.storage.recovery.volume_restore import (
     is_final,
     origin_stack,
 )
-from swarmpy.core.storage.volumes.archive import DOWNLOAD, RESTORE_PREFIX
+from swarmpy.core.storage.volumes.archive import DOWNLOAD
 from swarmpy.errors import AlreadyExists, InUse, NotFound, SwarmPyError, Unavailable, wire_name
-from swarmpy.interfaces.transfer import TransferStream
 from swarmpy.manager.auth.namespaces import Namespaces
 from swarmpy.manager.brokers.transfer import TransferBroker
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.apply_actions import apply_actions
+from swarmpy.manager.storage.recovery.download import Download
 from swarmpy.manager.storage.volumes.controllers import cluster_state
 from swarmpy.manager.storage.volumes.holds import Hold, hold_volume
 from swarmpy.manager.storage.volumes.restored import record_not_restored, record_restored
-from swarmpy.pb.backups_pb2 import SnapshotSource
+from swarmpy.pb.backups_pb2 import SnapshotSource, VolumeRestore
 from swarmpy.pb.objects_pb2 import Node, Volume
-from swarmpy.pb.volume_archive_pb2 import VolumeArchiveStart
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
 
@@ -94,7 +93,7 @@ class RestoreJob:
             self._transfers.open(node.id, DOWNLOAD, row.id) as stream,
             hold_volume(ctx, row.id, "restore", node_id=only_on, live=True) as hold,
         ):
-            await self._transfer(row, node, source, stream, hold)
+            await self._transfer(row, node, source, Download(stream), hold)
 
     async def _find_snapshot(self, row: Volume) -> Snapshot:
         snapshot = await find_snapshot(self._ctx, row)
@@ -124,30 +123,21 @@ class RestoreJob:
         return node
 
     async def _transfer(
-        self, row: Volume, node: Node, source: SnapshotSource, stream: TransferStream, hold: Hold
+        self, row: Volume, node: Node, source: SnapshotSource, download: Download, hold: Hold
     ) -> None:
-        """The frames are described in agent/storage/volumes/archives.py."""
         was_committing = row.restore.is_committing
-        start = VolumeArchiveStart(
-            volume=row,
-            force=row.restore.force or was_committing,
-            staging_id=f"{RESTORE_PREFIX}{hold.owner_id}",
-            source=source,
-        )
-        await stream.send(start.SerializeToString())
-        await _receive(stream)
+        await download.start(row, source, hold.owner_id, force=row.restore.force or was_committing)
         await self._edit(_clear_error)
         # Tasks keep running on existing data, but none may fill an empty volume meanwhile.
         if not row.restore.force:
             await hold.stop_tasks()
-        await _receive(stream)
+        await download.wait_until_staged()
         await hold.stop_tasks()
         await hold.wait_until_stopped()
         await hold.check()
         await self._set_committing(row, is_committing=True)
-        await stream.send(b"")
         try:
-            identity = (await _receive(stream)).decode() or ANY_IDENTITY
+            identity = await download.commit()
         except (InUse, AlreadyExists):  # the node refuses before it changes anything
             await self._set_committing(row, is_committing=was_committing)
             raise
@@ -176,11 +166,7 @@ class RestoreJob:
                 backup = volume.backup
                 backup.snapshot_id, backup.repository = restore.snapshot_id, restore.repository
                 backup.snapshot_at_ms = restore.snapshot_at_ms
-        origin = (
-            f"snapshot {restore.snapshot_id[:SHORT_ID_LENGTH]} of "
-            f"{format_utc_time(restore.snapshot_at_ms)} in {restore.repository}"
-        )
-        record_restored(ctx, tx, row, node, identity, origin)
+        record_restored(ctx, tx, row, node, identity, describe_snapshot(restore))
 
     async def _record_error(self, error: SwarmPyError) -> None:
         """End the restore, or store the reason for a retry."""
@@ -227,6 +213,13 @@ async def find_snapshot(ctx: ManagerContext, row: Volume, *, is_output: bool = F
     return choose_snapshot(snapshots, row, ctx.store.view.cluster.id, is_output=is_output)
 
 
+def describe_snapshot(restore: VolumeRestore) -> str:
+    return (
+        f"snapshot {restore.snapshot_id[:SHORT_ID_LENGTH]} of "
+        f"{format_utc_time(restore.snapshot_at_ms)} in {restore.repository}"
+    )
+
+
 def _clear_error(volume: Volume) -> None:
     volume.restore.error = volume.restore.remedy = volume.restore.error_class = ""
 
@@ -235,10 +228,3 @@ def _finish(volume: Volume, now_ms: int) -> None:
     volume.last_restore.CopyFrom(volume.restore)
     volume.last_restore.finished_at_ms = now_ms
     volume.ClearField("restore")
-
-
-async def _receive(stream: TransferStream) -> bytes:
-    frame = await stream.receive()
-    if frame is None:
-        raise Unavailable("the volume's node ended the transfer early")
-    return frame

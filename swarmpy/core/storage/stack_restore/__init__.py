@@ -1,0 +1,1 @@
+"""Decides what the restore of a stack returns to."""

@@ -1,0 +1,124 @@
+"""Selects the snapshots of a stack's restore, and the revision that belongs to them."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from typing import NamedTuple
+
+from swarmpy.core.stack.history import is_good
+from swarmpy.errors import Ambiguous, NotFound
+from swarmpy.pb.backups_pb2 import VolumeSnapshot
+from swarmpy.pb.objects_pb2 import StackRevision
+from swarmpy.pb.restore_points_pb2 import RestorePoint, RestorePointMember
+from swarmpy.pb.stack_restore_pb2 import RestoreStackRequest
+
+
+class Owner(NamedTuple):
+    """Identifies this swarm's snapshots in a repository that others may write to as well."""
+
+    swarm_id: str
+    owner_ids: Collection[str]
+
+    def trust(self, snapshot: VolumeSnapshot) -> tuple[bool, bool]:
+        """Rank its own snapshots above those of a copy of it, and those above another swarm's."""
+        return snapshot.owner_id in self.owner_ids, snapshot.swarm_id == self.swarm_id
+
+
+def select_point(
+    points: Sequence[RestorePoint], request: RestoreStackRequest, owner: Owner
+) -> RestorePoint | None:
+    """Return the newest of the most trusted points that match.
+
+    Raises:
+        Ambiguous: the id matches several, or only several other swarms have any.
+    """
+    found = [
+        point
+        for point in points
+        if point.id.startswith(request.point_id) and not 0 < request.not_after_ms < point.at_ms
+    ]
+    if request.point_id and len(found) > 1:
+        raise Ambiguous(
+            f"several restore points or snapshots match {request.point_id!r}",
+            remedy="give more characters of the id",
+        )
+    swarm_ids = {point.members[0].snapshot.swarm_id for point in found}
+    if len(swarm_ids) > 1 and owner.swarm_id not in swarm_ids:
+        raise Ambiguous(
+            "several other swarms have backups of a stack with this name",
+            remedy="choose one by its id; see swarmpy stack backup --list",
+        )
+    return max(found, key=lambda x: (owner.trust(x.members[0].snapshot), x.at_ms), default=None)
+
+
+def select_snapshots(
+    snapshots: Sequence[RestorePointMember], request: RestoreStackRequest, owner: Owner
+) -> RestorePoint | None:
+    """Return each volume's newest snapshot, up to the one that matches, in the form of a point.
+
+    The result has the id and the time of that snapshot, and no trigger. Raises as `select_point`.
+    """
+    single = [
+        RestorePoint(id=member.snapshot.id, at_ms=member.snapshot.at_ms, members=[member])
+        for member in snapshots
+    ]
+    selected = select_point(single, request, owner)
+    if selected is None:
+        return None
+    last = selected.members[0].snapshot
+    # Each of this swarm's repositories has its own owner id.
+    owner_ids = owner.owner_ids if last.owner_id in owner.owner_ids else {last.owner_id}
+    newest = {
+        member.key: member
+        for member in sorted(snapshots, key=lambda member: member.snapshot.at_ms)
+        if member.snapshot.owner_id in owner_ids and member.snapshot.at_ms <= last.at_ms
+    }
+    members = [newest[key] for key in sorted(newest)]
+    return RestorePoint(id=last.id, at_ms=last.at_ms, members=members)
+
+
+def oldest_data_ms(point: RestorePoint) -> int:
+    if point.trigger:
+        return point.at_ms
+    return min(member.snapshot.at_ms for member in point.members)
+
+
+def revision_for(point: RestorePoint, revisions: Sequence[StackRevision]) -> StackRevision:
+    """Return the revision that belongs to a point's data. `revisions` are oldest first.
+
+    Raises:
+        NotFound: the history does not have it.
+    """
+    if point.trigger:
+        found = next((row for row in revisions if row.id == point.revision_id), None)
+        problem = f"the stack's history no longer has the revision of restore point {point.id}"
+    else:
+        found = _revision_during(oldest_data_ms(point), point.at_ms, revisions)
+        problem = "the stack's history has no revision that ran at the time of all these snapshots"
+    if found is None:
+        raise NotFound(
+            problem,
+            remedy="choose another time, or deploy the file that belongs to the data and add "
+            "--data-only",
+        )
+    return found
+
+
+def _revision_during(
+    start_ms: int, end_ms: int, revisions: Sequence[StackRevision]
+) -> StackRevision | None:
+    earlier = [row for row in revisions if row.created_at_ms <= end_ms]
+    if not earlier or earlier[-1].created_at_ms > start_ms:
+        return None
+    later = revisions[len(earlier) :]
+    has_gap = bool(later) and later[0].number != earlier[-1].number + 1
+    return None if has_gap else _after_rollback(earlier[-1], revisions)
+
+
+def _after_rollback(revision: StackRevision, revisions: Sequence[StackRevision]) -> StackRevision:
+    """An automatic rollback adds no revision. A service that it kept may have converted data."""
+    restored = revision.rollback.restored
+    is_partial = any(entry.name not in restored for entry in revision.rollback.services)
+    if is_good(revision) or is_partial or not restored:
+        return revision
+    return next((row for row in revisions if row.number == max(restored.values())), revision)

@@ -1,0 +1,1 @@
+"""Restores all data of a stack together with its revision."""
