@@ -40,3 +40,5 @@ secrets:
 
 volumes:
   prometheus:
+x-swarmpy:
+  resolve_image: changed  # a moved tag upgrades nothing

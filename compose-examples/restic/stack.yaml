@@ -13,3 +13,5 @@ volumes:
   data:
     x-swarmpy:
       backup: {schedule: "${BACKUP_SCHEDULE:-@hourly}", keep: {hourly: 24, daily: 14}}
+x-swarmpy:
+  resolve_image: changed  # a moved tag upgrades nothing

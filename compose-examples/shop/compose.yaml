@@ -20,3 +20,5 @@ services:
       start_period: 1m
 volumes:
   data:
+x-swarmpy:
+  resolve_image: changed  # a moved tag upgrades nothing

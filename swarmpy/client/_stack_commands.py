@@ -44,7 +44,7 @@ class StackCommandCalls(DependencyCalls, WaitCalls, LoadedStackCalls, CronJobCal
         dry_run: bool = False,
         reason: str = "",
         check_index: int = 0,
-        resolve_image: str = "always",
+        resolve_image: str | None = None,
         allow_empty_secrets: bool = False,
         remove_now: bool = False,
         take_over: bool = False,
@@ -113,9 +113,9 @@ class StackCommandCalls(DependencyCalls, WaitCalls, LoadedStackCalls, CronJobCal
             built = await prepare_images(self, loaded, builder=builder, dry_run=dry_run)
             deployment.check(found)  # a build can add warnings
             await self._resolve_images(deployment, loaded, built, resolve_image)
+            deployment.report(one.finding() for one in await self._moved_tags(request, loaded))
             response = await deployment.run(MIGRATION_TIMEOUT_S)
-            self._report_result(deployment, loaded, response, resolve_image)
-        response.image_digests.update(request.image_digests)
+            self._report_result(deployment, loaded, response)
         response.ClearField("findings")
         response.findings.extend(merged(found))
         for one in () if on_finding else at_least(response.findings, FINDING_SEVERITY_WARNING):

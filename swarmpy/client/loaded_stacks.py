@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from copy import deepcopy
 from pathlib import Path
@@ -11,9 +11,14 @@ from typing import TYPE_CHECKING, Protocol
 from swarmpy.client._stack_variables import StackVariableCalls
 from swarmpy.client.images import ImageCalls
 from swarmpy.client.stacks import MIGRATION_TIMEOUT_S, StackCalls
-from swarmpy.errors import InvalidInput, WrongState
+from swarmpy.errors import InvalidInput, NotFound, PermissionDenied, WrongState
 from swarmpy.pb.binds_pb2 import BindSource
-from swarmpy.pb.control_pb2 import DeployStackRequest, DeployStackResponse, ObjectName
+from swarmpy.pb.control_pb2 import (
+    DeployStackRequest,
+    DeployStackResponse,
+    ObjectName,
+    ResolveImagesResponse,
+)
 from swarmpy.pb.findings_pb2 import Finding
 from swarmpy.pb.specs_pb2 import StackSpec
 
@@ -21,6 +26,7 @@ if TYPE_CHECKING:
     from swarmpy.client._deployment import Deployment
     from swarmpy.core.container.images import ImageBuild
     from swarmpy.core.stack.builds import BuiltImages
+    from swarmpy.core.stack.image_choice import MovedTag
 
 
 class _LoadedStack(Protocol):
@@ -58,7 +64,7 @@ class LoadedStackCalls(StackVariableCalls, ImageCalls, StackCalls):
         dry_run: bool = False,
         reason: str = "",
         check_index: int = 0,
-        resolve_image: str = "always",
+        resolve_image: str | None = None,
         allow_empty_secrets: bool = False,
         remove_now: bool = False,
         take_over: bool = False,
@@ -96,11 +102,13 @@ class LoadedStackCalls(StackVariableCalls, ImageCalls, StackCalls):
         deployment = await self._prepare(loaded, request, fail_on, on_finding)
         await self._resolve_images(deployment, loaded, built, resolve_image)
         if image_digests is not None:
+            request.ClearField("keepable_images")
             request.image_digests.clear()
             request.image_digests.update(image_digests)
+        if on_finding:
+            deployment.report(one.finding() for one in await self._moved_tags(request, loaded))
         response = await deployment.run(migration_timeout_s)
-        response.image_digests.update(request.image_digests)
-        self._report_result(deployment, loaded, response, resolve_image)
+        self._report_result(deployment, loaded, response)
         return response
 
     async def _prepare(
@@ -135,14 +143,17 @@ class LoadedStackCalls(StackVariableCalls, ImageCalls, StackCalls):
         deployment: Deployment,
         loaded: _LoadedStack,
         built: BuiltImages | None,
-        resolve_image: str,
+        resolve_image: str | None,
     ) -> None:
         """Add the built images and the digests of the other tags to the deployment's request."""
+        from swarmpy.core.container.images import RESOLVE_MODES  # noqa: PLC0415
         from swarmpy.core.findings.catalogue import client as codes  # noqa: PLC0415
         from swarmpy.core.stack.builds import BuiltImages, apply_lookups, disable_pinning  # noqa: PLC0415
+        from swarmpy.core.stack.image_choice import followed_images, keepable_images  # noqa: PLC0415
         from swarmpy.core.stack.selection import merged, selected  # noqa: PLC0415
 
-        if resolve_image not in {"always", "changed", "never"}:
+        mode = loaded.spec.resolve_image if resolve_image is None else resolve_image
+        if resolve_image not in {None, *RESOLVE_MODES}:
             raise InvalidInput(
                 f"invalid resolve_image {resolve_image!r}: expected always, changed or never"
             )
@@ -152,37 +163,68 @@ class LoadedStackCalls(StackVariableCalls, ImageCalls, StackCalls):
             deployment.report([codes.IMAGES_NOT_BUILT()])
         spec = selected(loaded.spec, services) if services else deepcopy(loaded.spec)
         built = built or BuiltImages()
-        if resolve_image == "never":
+        if mode == "never":
             disable_pinning(spec)
-        found = await self.resolve_stack_images(
-            spec, only_changed=resolve_image == "changed", skip=built.private
-        )
-        apply_lookups(spec, found, built, mode=resolve_image, dry_run=request.dry_run)
+        followed = followed_images(spec, (one.image for one in loaded.builds))
+        if mode == "changed" and resolve_image is None:  # the flag has no exceptions
+            found = await self._resolve_followed(spec, followed, built.private)
+            apply_lookups(spec, found, built, mode="always", dry_run=request.dry_run)
+        else:
+            found = await self.resolve_stack_images(
+                spec, only_changed=mode == "changed", skip=built.private
+            )
+            apply_lookups(spec, found, built, mode=mode or "always", dry_run=request.dry_run)
         deployment.report(
             codes.TAG_NOT_RESOLVED(x, detail=found.errors[x]) for x in sorted(found.errors)
         )
         request.spec.CopyFrom(merged(loaded.spec, spec) if services else spec)
         request.image_digests.update(found.digests)
+        if mode != "always":
+            request.keepable_images[:] = keepable_images(found, followed)
+
+    async def _resolve_followed(
+        self, spec: StackSpec, followed: set[str], skip: Collection[str]
+    ) -> ResolveImagesResponse:
+        """Keep the running digests, except those of `followed` and of pushed images."""
+        found = await self.resolve_stack_images(spec, only_changed=True, skip={*followed, *skip})
+        found.digests.update({name: one.content_id for name, one in found.pushed.items()})
+        newest = await self.resolve_images(sorted(followed.difference(skip)), namespace=spec.name)
+        found.MergeFrom(newest)
+        return found
+
+    async def _moved_tags(
+        self, request: DeployStackRequest, loaded: _LoadedStack
+    ) -> list[MovedTag]:
+        """Return the tags that would give data another image, except those that the file builds."""
+        from swarmpy.core.stack.image_choice import moved_tags  # noqa: PLC0415
+        from swarmpy.core.stack.selection import selected  # noqa: PLC0415
+
+        built = {one.image for one in loaded.builds}
+        digests = {image: one for image, one in request.image_digests.items() if image not in built}
+        if not digests:
+            return []
+        try:
+            deployed = await self.stack(request.spec.name)
+        except (NotFound, PermissionDenied):
+            return []
+        spec = selected(request.spec, request.services) if request.services else request.spec
+        return moved_tags(spec, digests, deployed.services, deployed.tasks)
 
     @staticmethod
     def _report_result(
         deployment: Deployment,
         loaded: _LoadedStack,
         response: DeployStackResponse,
-        resolve_image: str,
     ) -> None:
-        """Report what only the client can conclude from a response."""
+        """Add the digests to a response, and report what only the client can conclude from it."""
         from swarmpy.core.findings.catalogue import client as codes  # noqa: PLC0415
+        from swarmpy.core.stack.image_choice import with_digests  # noqa: PLC0415
 
         names = [one.name for one in loaded.bind_sources if one.name]
         if names and not response.planned_binds:
             deployment.report([codes.FILES_NOT_SENT(*names)])
-        if deployment.request.reads_findings and resolve_image == "always":
-            own = {one.image for one in loaded.builds}
-            moved = _moved_tags_with_data(deployment.request.spec, response)
-            deployment.report(
-                codes.TAG_MOVED(name, image=image) for name, image in moved if image not in own
-            )
+        digests = with_digests(deployment.request.image_digests, response.node_digests)
+        response.image_digests.update(digests)
 
     async def _refuse_stored(self, loaded: _LoadedStack) -> None:
         from swarmpy.core.stack.stored_inputs import refuse_stored, used_stored_files  # noqa: PLC0415
@@ -195,18 +237,3 @@ class LoadedStackCalls(StackVariableCalls, ImageCalls, StackCalls):
                 if source.name == stack:
                     files += used_stored_files(source, loaded.implicit_paths)
         refuse_stored(stack, stored & loaded.implicit_variables, files)
-
-
-def _moved_tags_with_data(
-    spec: StackSpec, response: DeployStackResponse
-) -> Iterator[tuple[str, str]]:
-    """Yield (service, image) if a moved tag gives a service with data a new image."""
-    from swarmpy.core.stack.spec_diff import moved_tag  # noqa: PLC0415
-
-    tasks = {one.name: one.task for one in spec.services}
-    for change in response.changes:
-        for image in filter(None, map(moved_tag, change.fields)):
-            from swarmpy.core.storage.model import written_keys  # noqa: PLC0415  slow to import
-
-            if change.name in tasks and written_keys(tasks[change.name]):
-                yield change.name, image

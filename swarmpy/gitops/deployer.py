@@ -18,8 +18,9 @@ from swarmpy.core.container.images import always_pulled, images_of, replace_imag
 from swarmpy.core.findings.catalogue.git import OVERRIDE_NOT_READ
 from swarmpy.core.findings.catalogue.manifest import UNUSED_VARIABLE
 from swarmpy.core.model.volumes import mount_sources
-from swarmpy.core.stack.builds import BuiltImages, apply_lookups, lookup_request
+from swarmpy.core.stack.builds import BuiltImages, apply_lookups, disable_pinning, lookup_request
 from swarmpy.core.stack.git_source import content_hash, short_id, title
+from swarmpy.core.stack.image_choice import keepable_images, with_digests
 from swarmpy.core.stack.selection import selected
 from swarmpy.errors import InvalidInput, InvalidManifest, NotFound
 from swarmpy.gitops.builds.inputs import resolve_builds, without_documents
@@ -128,6 +129,8 @@ class GitDeployer:
             unbuilt = await confined(
                 partial(resolve_builds, source, checkout, loaded, stored.values(), built or {})
             )
+        if loaded.spec.resolve_image == "never":
+            disable_pinning(loaded.spec)
         spec, inputs = loaded.spec, deepcopy(loaded.spec)
         for image in {image for task in stack_tasks(spec) for image in images_of(task)}:
             replace_image(inputs, image, without_documents(image))
@@ -275,9 +278,15 @@ class _ComposeCommit:
             deployed = (await call("ListServices", ListServicesRequest(stack=spec.name))).services
             if spec.cron_jobs:
                 jobs = (await call("ListCronJobs", ListCronJobsRequest(stack=spec.name))).cron_jobs
+        if spec.resolve_image == "always":
+            deployed, jobs = [], []
         unbuilt = _placeholders(self.unbuilt)
         request, kept = lookup_request(spec, unbuilt, deployed, [one.cron_job for one in jobs])
         found: ResolveImagesResponse = await call("ResolveImages", request)
+        if spec.resolve_image == "changed":
+            kept.update(
+                {name: one.content_id for name, one in found.pushed.items() if name in kept}
+            )
         found.digests.update(kept | {name: pin for name, pin in self.commit.images.items() if pin})
         return found
 
@@ -300,7 +309,9 @@ class _ComposeCommit:
             ignore_stored=True,
             knows_stack_variables=True,
         )
+        if request.spec.resolve_image != "always":
+            request.keepable_images[:] = keepable_images(found, self.commit.images)
         apply_lookups(request.spec, found, BuiltImages(), mode="changed", dry_run=dry_run)
         response: DeployStackResponse = await self.calls.call("DeployStack", request)
-        response.image_digests.update(found.digests)
+        response.image_digests.update(with_digests(found.digests, response.node_digests))
         return response

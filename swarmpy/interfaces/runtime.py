@@ -318,6 +318,12 @@ class Runtime(Protocol):
         Each comes with its identity. Raises EngineUnavailable.
         """
 
+    async def image_digests(self, images: Sequence[str], namespace: str) -> Mapping[str, str]:
+        """Return the digest of each of these tags that is present and that the namespace may run.
+
+        It is "" for an image without one, such as a local build. Raises EngineUnavailable.
+        """
+
     async def survey(self, keys: Sequence[str]) -> Mapping[str, DataFacts]:
         """Return what each host path or volume name holds here. One that is omitted is unknown.
 

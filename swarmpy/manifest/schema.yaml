@@ -233,5 +233,6 @@ x-swarmpy closed - SwarmPy's settings for this stack:
   context: text|text[] - The contexts in which commands may change the stack. A name can have * as a wildcard.
   fail_on: text|text[] - Refuses deployments with a risk, a warning or one of these codes. The stack keeps the setting until a file changes it, and none removes it.
   container_names: boolean - Gives the running container of a single replica its container_name in the engine.
+  resolve_image: enum(always,changed,never) - The default for --resolve-image. With changed, running images keep their digests, unless they are built, pushed to the swarm or always pulled.
   share_paths_with: text[] - The stacks whose host paths or volumes this one also writes to on purpose.
   silence: text[] - The codes of warnings and notes that are not reported.

@@ -2561,6 +2561,7 @@ class DeployStackRequest(_message.Message):
     BASE_REVISION_FIELD_NUMBER: _builtins.int
     IGNORE_STORED_FIELD_NUMBER: _builtins.int
     KNOWS_STACK_VARIABLES_FIELD_NUMBER: _builtins.int
+    KEEPABLE_IMAGES_FIELD_NUMBER: _builtins.int
     reason: _builtins.str
     """recorded with each revision"""
     revision: _builtins.int
@@ -2619,6 +2620,12 @@ class DeployStackRequest(_message.Message):
 
     @_builtins.property
     def origin(self) -> _objects_pb2.DeploymentOrigin: ...
+    @_builtins.property
+    def keepable_images(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The images of image_digests whose newest version nobody has asked for. If one is the first to use
+        existing data, it gets the digest that its tag has on that data's node.
+        """
+
     def __init__(
         self,
         *,
@@ -2645,10 +2652,11 @@ class DeployStackRequest(_message.Message):
         base_revision: _builtins.int | None = ...,
         ignore_stored: _builtins.bool = ...,
         knows_stack_variables: _builtins.bool = ...,
+        keepable_images: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_base_revision", b"_base_revision", "base_revision", b"base_revision", "origin", b"origin", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_base_revision", b"_base_revision", "backup_first", b"backup_first", "base_revision", b"base_revision", "bind_sources", b"bind_sources", "check_index", b"check_index", "dry_run", b"dry_run", "fail_on", b"fail_on", "ignore_stored", b"ignore_stored", "image_digests", b"image_digests", "keep_content", b"keep_content", "knows_stack_variables", b"knows_stack_variables", "origin", b"origin", "overrides_fail_on", b"overrides_fail_on", "reads_findings", b"reads_findings", "reads_outcome", b"reads_outcome", "reason", b"reason", "refuse_emptied_secrets", b"refuse_emptied_secrets", "remove_now", b"remove_now", "revision", b"revision", "rollback_on_failure", b"rollback_on_failure", "services", b"services", "spec", b"spec", "take_over", b"take_over", "waiting_since_ms", b"waiting_since_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_base_revision", b"_base_revision", "backup_first", b"backup_first", "base_revision", b"base_revision", "bind_sources", b"bind_sources", "check_index", b"check_index", "dry_run", b"dry_run", "fail_on", b"fail_on", "ignore_stored", b"ignore_stored", "image_digests", b"image_digests", "keep_content", b"keep_content", "keepable_images", b"keepable_images", "knows_stack_variables", b"knows_stack_variables", "origin", b"origin", "overrides_fail_on", b"overrides_fail_on", "reads_findings", b"reads_findings", "reads_outcome", b"reads_outcome", "reason", b"reason", "refuse_emptied_secrets", b"refuse_emptied_secrets", "remove_now", b"remove_now", "revision", b"revision", "rollback_on_failure", b"rollback_on_failure", "services", b"services", "spec", b"spec", "take_over", b"take_over", "waiting_since_ms", b"waiting_since_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__base_revision: _TypeAlias = _typing.Literal["base_revision"]  # noqa: Y015
     _WhichOneofArgType__base_revision: _TypeAlias = _typing.Literal["_base_revision", b"_base_revision"]  # noqa: Y015
@@ -2850,6 +2858,26 @@ class DeployStackResponse(_message.Message):
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
     @_typing.final
+    class NodeDigestsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    @_typing.final
     class AwaitedVolumesEntry(_message.Message):
         DESCRIPTOR: _descriptor.Descriptor
 
@@ -2880,6 +2908,7 @@ class DeployStackResponse(_message.Message):
     BIND_NOTES_FIELD_NUMBER: _builtins.int
     PLANNED_BINDS_FIELD_NUMBER: _builtins.int
     IMAGE_DIGESTS_FIELD_NUMBER: _builtins.int
+    NODE_DIGESTS_FIELD_NUMBER: _builtins.int
     DEPLOYED_AT_MS_FIELD_NUMBER: _builtins.int
     REVISION_FIELD_NUMBER: _builtins.int
     AWAITED_VOLUMES_FIELD_NUMBER: _builtins.int
@@ -2924,7 +2953,11 @@ class DeployStackResponse(_message.Message):
 
     @_builtins.property
     def image_digests(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
-        """set by the SDK's deploy_loaded: the digests it sent"""
+        """set by the SDK's deploy_loaded: the digests that run"""
+
+    @_builtins.property
+    def node_digests(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """what keepable_images got instead; "": not pinned"""
 
     @_builtins.property
     def awaited_volumes(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]:
@@ -2956,6 +2989,7 @@ class DeployStackResponse(_message.Message):
         bind_notes: _abc.Iterable[_builtins.str] | None = ...,
         planned_binds: _builtins.bool = ...,
         image_digests: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        node_digests: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         deployed_at_ms: _builtins.int = ...,
         revision: _builtins.int = ...,
         awaited_volumes: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
@@ -2967,7 +3001,7 @@ class DeployStackResponse(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["running", b"running", "stack", b"stack"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["awaited_volumes", b"awaited_volumes", "base_revision", b"base_revision", "bind_notes", b"bind_notes", "changes", b"changes", "deployed_at_ms", b"deployed_at_ms", "fail_on", b"fail_on", "findings", b"findings", "forecasts", b"forecasts", "has_findings", b"has_findings", "image_digests", b"image_digests", "index", b"index", "kept_content", b"kept_content", "needs_restore_point", b"needs_restore_point", "planned_binds", b"planned_binds", "revision", b"revision", "running", b"running", "services", b"services", "stack", b"stack", "volume_notes", b"volume_notes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["awaited_volumes", b"awaited_volumes", "base_revision", b"base_revision", "bind_notes", b"bind_notes", "changes", b"changes", "deployed_at_ms", b"deployed_at_ms", "fail_on", b"fail_on", "findings", b"findings", "forecasts", b"forecasts", "has_findings", b"has_findings", "image_digests", b"image_digests", "index", b"index", "kept_content", b"kept_content", "needs_restore_point", b"needs_restore_point", "node_digests", b"node_digests", "planned_binds", b"planned_binds", "revision", b"revision", "running", b"running", "services", b"services", "stack", b"stack", "volume_notes", b"volume_notes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -2195,12 +2195,15 @@ class StackSpec(_message.Message):
     SHARE_PATHS_WITH_FIELD_NUMBER: _builtins.int
     PAUSING_FIELD_NUMBER: _builtins.int
     BUILT_IMAGES_FIELD_NUMBER: _builtins.int
+    RESOLVE_IMAGE_FIELD_NUMBER: _builtins.int
     BACKUP_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     source: _builtins.str
     """the manifest's text, kept for display"""
     colocate: _builtins.bool
     """its services prefer one node; unset: Stack.colocate_by_default"""
+    resolve_image: _builtins.str
+    """x-swarmpy.resolve_image: "always", "changed", "never" or empty"""
     @_builtins.property
     def services(self) -> _containers.RepeatedCompositeFieldContainer[Global___ServiceSpec]: ...
     @_builtins.property
@@ -2277,11 +2280,12 @@ class StackSpec(_message.Message):
         share_paths_with: _abc.Iterable[_builtins.str] | None = ...,
         pausing: _abc.Iterable[_builtins.str] | None = ...,
         built_images: _abc.Iterable[_builtins.str] | None = ...,
+        resolve_image: _builtins.str = ...,
         backup: _backups_pb2.StackBackup | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_colocate", b"_colocate", "backup", b"backup", "colocate", b"colocate"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_colocate", b"_colocate", "accounts", b"accounts", "backup", b"backup", "built_images", b"built_images", "colocate", b"colocate", "configs", b"configs", "cron_jobs", b"cron_jobs", "fail_on", b"fail_on", "labels", b"labels", "load_balancers", b"load_balancers", "name", b"name", "network_policies", b"network_policies", "networks", b"networks", "pausing", b"pausing", "role_bindings", b"role_bindings", "roles", b"roles", "routes", b"routes", "secrets", b"secrets", "services", b"services", "share_paths_with", b"share_paths_with", "silence", b"silence", "source", b"source", "volumes", b"volumes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_colocate", b"_colocate", "accounts", b"accounts", "backup", b"backup", "built_images", b"built_images", "colocate", b"colocate", "configs", b"configs", "cron_jobs", b"cron_jobs", "fail_on", b"fail_on", "labels", b"labels", "load_balancers", b"load_balancers", "name", b"name", "network_policies", b"network_policies", "networks", b"networks", "pausing", b"pausing", "resolve_image", b"resolve_image", "role_bindings", b"role_bindings", "roles", b"roles", "routes", b"routes", "secrets", b"secrets", "services", b"services", "share_paths_with", b"share_paths_with", "silence", b"silence", "source", b"source", "volumes", b"volumes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__colocate: _TypeAlias = _typing.Literal["colocate"]  # noqa: Y015
     _WhichOneofArgType__colocate: _TypeAlias = _typing.Literal["_colocate", b"_colocate"]  # noqa: Y015

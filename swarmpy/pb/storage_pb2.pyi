@@ -257,10 +257,14 @@ class StorageRequest(_message.Message):
     SURVEY_FIELD_NUMBER: _builtins.int
     LIST_POOLS_FIELD_NUMBER: _builtins.int
     REMOVE_POOL_FIELD_NUMBER: _builtins.int
+    INSPECT_IMAGES_FIELD_NUMBER: _builtins.int
+    IMAGE_NAMESPACE_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     measure: _builtins.bool
     """also determine sizes, which reads every volume and writable layer"""
     list_pools: _builtins.bool
+    image_namespace: _builtins.str
+    """the one that would run them"""
     @_builtins.property
     def remove_task_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """terminated tasks whose containers to remove"""
@@ -285,6 +289,10 @@ class StorageRequest(_message.Message):
     def remove_pool(self) -> Global___StoredPool:
         """as the node has listed it"""
 
+    @_builtins.property
+    def inspect_images(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """tagged names; a node before 0.6 lists its storage instead"""
+
     def __init__(
         self,
         *,
@@ -299,10 +307,12 @@ class StorageRequest(_message.Message):
         survey: _abc.Iterable[_builtins.str] | None = ...,
         list_pools: _builtins.bool = ...,
         remove_pool: Global___StoredPool | None = ...,
+        inspect_images: _abc.Iterable[_builtins.str] | None = ...,
+        image_namespace: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["remove_pool", b"remove_pool"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["compare_files", b"compare_files", "create_paths", b"create_paths", "id", b"id", "inspect_paths", b"inspect_paths", "list_pools", b"list_pools", "measure", b"measure", "measure_data", b"measure_data", "remove_image_ids", b"remove_image_ids", "remove_pool", b"remove_pool", "remove_task_ids", b"remove_task_ids", "survey", b"survey"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["compare_files", b"compare_files", "create_paths", b"create_paths", "id", b"id", "image_namespace", b"image_namespace", "inspect_images", b"inspect_images", "inspect_paths", b"inspect_paths", "list_pools", b"list_pools", "measure", b"measure", "measure_data", b"measure_data", "remove_image_ids", b"remove_image_ids", "remove_pool", b"remove_pool", "remove_task_ids", b"remove_task_ids", "survey", b"survey"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -474,6 +484,26 @@ class StorageReport(_message.Message):
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
+    @_typing.final
+    class ImageDigestsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     REQUEST_ID_FIELD_NUMBER: _builtins.int
     STORAGE_FIELD_NUMBER: _builtins.int
     REMOVED_TASK_IDS_FIELD_NUMBER: _builtins.int
@@ -485,6 +515,7 @@ class StorageReport(_message.Message):
     DATA_BYTES_FIELD_NUMBER: _builtins.int
     SURVEY_FIELD_NUMBER: _builtins.int
     POOLS_FIELD_NUMBER: _builtins.int
+    IMAGE_DIGESTS_FIELD_NUMBER: _builtins.int
     request_id: _builtins.str
     incomplete: _builtins.bool
     """the time limit ended the removal early"""
@@ -514,6 +545,10 @@ class StorageReport(_message.Message):
 
     @_builtins.property
     def pools(self) -> _containers.RepeatedCompositeFieldContainer[Global___StoredPool]: ...
+    @_builtins.property
+    def image_digests(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """those of inspect_images that it has; "": no digest"""
+
     def __init__(
         self,
         *,
@@ -528,10 +563,11 @@ class StorageReport(_message.Message):
         data_bytes: _builtins.int = ...,
         survey: _abc.Mapping[_builtins.str, Global___DataFacts] | None = ...,
         pools: _abc.Iterable[Global___StoredPool] | None = ...,
+        image_digests: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["storage", b"storage"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["compared_files", b"compared_files", "data_bytes", b"data_bytes", "errors", b"errors", "incomplete", b"incomplete", "paths", b"paths", "pools", b"pools", "removed_image_ids", b"removed_image_ids", "removed_task_ids", b"removed_task_ids", "request_id", b"request_id", "storage", b"storage", "survey", b"survey"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["compared_files", b"compared_files", "data_bytes", b"data_bytes", "errors", b"errors", "image_digests", b"image_digests", "incomplete", b"incomplete", "paths", b"paths", "pools", b"pools", "removed_image_ids", b"removed_image_ids", "removed_task_ids", b"removed_task_ids", "request_id", b"request_id", "storage", b"storage", "survey", b"survey"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

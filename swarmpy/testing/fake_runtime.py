@@ -407,6 +407,14 @@ class FakeRuntime:
     ) -> list[tuple[AnonymousVolumeReport, str]]:
         return await self._mounts.anonymous_volumes.reports(names)
 
+    async def image_digests(self, images: Sequence[str], namespace: str) -> Mapping[str, str]:
+        self._check_available()
+        found = {}
+        for stored in self.images.values():
+            digest = next((name.partition("@")[2] for name in stored.names if "@" in name), "")
+            found.update({image: digest for image in images if image in stored.names})
+        return found
+
     async def survey(self, keys: Sequence[str]) -> Mapping[str, DataFacts]:
         return await self._mounts.survey(keys)
 

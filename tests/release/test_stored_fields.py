@@ -33,6 +33,8 @@ SAFE_TO_IGNORE: dict[str, str] = {
     "BackupStatus.paused_s": "it does not report long pauses",
     "ClosedPort.conflict": "it chooses the remedy from the text, as in that release",
     "DeployStackRequest.knows_stack_variables": "only a followed stack has variables there",
+    "DeployStackRequest.keepable_images": "the registry's image runs, as in that release",
+    "StackSpec.resolve_image": "the client applies it",
     "DeployStackRequest.base_revision": "it reports no concurrent deployment",
     "DeployStackRequest.origin": "the revision has no origin, as with an older client",
     "DeployStackRequest.overrides_fail_on": "no stack can have the setting",

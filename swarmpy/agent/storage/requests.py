@@ -30,6 +30,8 @@ async def serve_storage_request(
     is_query = request.survey or request.inspect_paths or request.measure_data
     if is_query or request.create_paths or request.compare_files:
         return await _serve_paths(runtime, request)
+    if request.inspect_images:
+        return await _serve_images(runtime, request)
     if request.list_pools or request.HasField("remove_pool"):
         return await _serve_pools(runtime, request)
     report = StorageReport(request_id=request.id)
@@ -39,6 +41,16 @@ async def serve_storage_request(
         except (SwarmPyError, OSError) as error:
             report.errors.append(str(error))
         return report
+    return await _remove(runtime, clock, status_of, request)
+
+
+async def _remove(
+    runtime: Runtime,
+    clock: Clock,
+    status_of: Callable[[str], TaskStatus | None],
+    request: StorageRequest,
+) -> StorageReport:
+    report = StorageReport(request_id=request.id)
     terminated = [
         task_id
         for task_id in request.remove_task_ids
@@ -62,6 +74,14 @@ async def serve_storage_request(
                 log.info("pruned", kind=kind, id=object_id)
                 removed.append(object_id)
     return report
+
+
+async def _serve_images(runtime: Runtime, request: StorageRequest) -> StorageReport:
+    try:
+        digests = await runtime.image_digests(request.inspect_images, request.image_namespace)
+    except (SwarmPyError, OSError) as error:
+        return StorageReport(request_id=request.id, errors=[str(error)])
+    return StorageReport(request_id=request.id, image_digests=digests)
 
 
 async def _serve_paths(runtime: Runtime, request: StorageRequest) -> StorageReport:

@@ -69,6 +69,7 @@ if TYPE_CHECKING:
     from concurrent.futures import Future
 
     from swarmpy.core.stack.builds import Builder
+    from swarmpy.core.stack.image_choice import MovedTag
     from swarmpy.manifest.load import LoadedStack
 
 app = command_app()
@@ -260,7 +261,27 @@ def _resolve(command: Command) -> Deployment:
     )
     deployment.check(command.printer.shown)  # a build can add warnings
     client.run(sdk._resolve_images(deployment, loaded, built, flags.resolve_image))
+    for moved in client.run(sdk._moved_tags(request, loaded)):
+        if moved.image not in request.keepable_images or _wants_upgrade(command, moved):
+            deployment.report([moved.finding()])
+        elif moved.running_digest:
+            request.image_digests[moved.image] = moved.running_digest
+        else:  # without a digest, each service keeps what it runs
+            del request.image_digests[moved.image]
     return deployment
+
+
+def _wants_upgrade(command: Command, moved: MovedTag) -> bool:
+    """Ask whether data should get a tag's new image. A script always gets it."""
+    if not command.questions.can_ask:
+        return True
+    services = ", ".join(moved.services)
+    render.note(
+        f"The tag {moved.image} has moved. Its new image may change the data of {services}."
+    )
+    render.note("Answer no to keep the running image and deploy the rest.")
+    render.note("To always keep it, add this to the file: x-swarmpy: {resolve_image: changed}")
+    return command.questions.ask(f"Upgrade {services}?", default=False)
 
 
 def _check_before_build(command: Command, deployment: Deployment) -> None:
@@ -320,7 +341,7 @@ def _execute(command: Command, deployment: Deployment) -> None:
 
 def _report(command: Command, deployment: Deployment, response: DeployStackResponse) -> None:
     client, loaded = command.client, command.loaded
-    client.client._report_result(deployment, loaded, response, command.flags.resolve_image)
+    client.client._report_result(deployment, loaded, response)
     if any(change.action != "unchanged" for change in response.changes):
         command.printer.show(loaded.findings)
 

@@ -11,19 +11,20 @@ from swarmpy.cli.output import render
 from swarmpy.pb.control_pb2 import ResolveImagesResponse
 
 ResolveImageOption = Annotated[
-    str,
+    str | None,
     typer.Option(
         metavar="always|changed|never",
         help="Query the registry to resolve image digests: for every tag, only for tags "
         "that are new to the stack, or never. With never, each node resolves the "
-        "tag itself.",
+        "tag itself. Default: x-swarmpy.resolve_image, or else always.",
     ),
 ]
 
 
-def check_mode(mode: str) -> None:
+def check_mode(mode: str | None) -> None:
     """Raise typer.BadParameter unless `mode` is a value of --resolve-image."""
-    parse_choice(dict.fromkeys(("always", "changed", "never"), True), mode, "--resolve-image")
+    if mode is not None:
+        parse_choice(dict.fromkeys(("always", "changed", "never"), True), mode, "--resolve-image")
 
 
 def digests_of(response: ResolveImagesResponse) -> dict[str, str]:

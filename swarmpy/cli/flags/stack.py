@@ -116,7 +116,7 @@ class DeployFlags(WaitFlags):
         bool,
         typer.Option("--dry-run", help="Show the plan without deploying, like swarmpy stack plan."),
     ] = False
-    resolve_image: ResolveImageOption = "always"
+    resolve_image: ResolveImageOption = None
     prune: Annotated[bool, typer.Option("--prune/--no-prune", hidden=True)] = True
     """Objects missing from the manifest are always removed; false refuses to remove workloads."""
     with_registry_auth: Annotated[bool, typer.Option("--with-registry-auth", hidden=True)] = False
@@ -150,7 +150,7 @@ class PlanFlags:
     """Flags of `stack plan` and `stack diff`."""
 
     services: ServiceOption = None
-    resolve_image: ResolveImageOption = "always"
+    resolve_image: ResolveImageOption = None
     no_build: NoBuildOption = False
     ignore_stored: IgnoreStoredOption = False
     verbose: VerboseOption = False

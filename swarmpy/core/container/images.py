@@ -133,6 +133,8 @@ def images_of(task: TaskSpec) -> Iterator[str]:
         yield container.image
 
 
+RESOLVE_MODES = ("always", "changed", "never")
+"""The values of `--resolve-image` and of a stack's `x-swarmpy.resolve_image`."""
 NO_DIGESTS: Mapping[str, str] = {}
 
 

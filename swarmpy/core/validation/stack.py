@@ -10,6 +10,7 @@ from collections.abc import Sequence
 
 from swarmpy.core.allocator.ports import addresses_overlap
 from swarmpy.core.cluster.settings import check_settings
+from swarmpy.core.container.images import RESOLVE_MODES
 from swarmpy.core.findings.catalogue import fail_on_values
 from swarmpy.core.findings.policy import NOTHING
 from swarmpy.core.model.events import port_name
@@ -60,6 +61,7 @@ STACK_SETTINGS = frozenset(
         "share_paths_with",
         "backup",
         "built_images",
+        "resolve_image",
     }
 )
 BATCH_MAX = 1000
@@ -182,6 +184,7 @@ def stack_errors(spec: StackSpec) -> ErrorList:
     errors = ErrorList()
     errors.check_name("name", spec.name)
     _check_size(spec, errors)
+    _check_resolve_image(spec, errors)
     _check_fail_on(spec, errors)
     for kind, specs in (
         ("services", spec.services),
@@ -240,6 +243,11 @@ def _check_fail_on(spec: StackSpec, errors: ErrorList) -> None:
         )
     if NOTHING in values and len(values) > 1:
         errors.reject("fail_on", "has none together with other values", "remove one or the other")
+
+
+def _check_resolve_image(spec: StackSpec, errors: ErrorList) -> None:
+    if spec.resolve_image not in {"", *RESOLVE_MODES}:
+        errors.reject("resolve_image", "has an unknown value", "use always, changed or never")
 
 
 def _check_size(spec: StackSpec, errors: ErrorList) -> None:

@@ -16,6 +16,7 @@ from swarmpy.core.container.cleanup import (
     prunable_containers,
     unused_images,
 )
+from swarmpy.core.container.images import is_digest
 from swarmpy.core.model.events import node_display_name
 from swarmpy.core.model.node import is_ready
 from swarmpy.core.model.task import is_terminated
@@ -156,6 +157,22 @@ class StorageBroker:
                 for node in nodes
             }
             survey.facts[key] = {node_id: one for node_id, one in found.items() if one is not None}
+
+    async def image_digests(
+        self, node_ids: Collection[str], images: Sequence[str], namespace: str
+    ) -> dict[str, dict[str, str]]:
+        """Return, by node id, the digests of the tags that it may have; "" for an unknown one."""
+        request = StorageRequest(inspect_images=images, image_namespace=namespace)
+        reports = await self._send(dict.fromkeys(sorted(node_ids), request), SURVEY_TIMEOUT_S)
+        found = {}
+        for node_id, report in reports.items():
+            is_older_version = report.HasField("storage")
+            if report.errors or is_older_version:
+                found[node_id] = dict.fromkeys(images, "")
+            else:
+                digests = report.image_digests.items()
+                found[node_id] = {image: one if is_digest(one) else "" for image, one in digests}
+        return found
 
     async def measure(self, keys: Collection[str]) -> dict[str, int]:
         """Return the bytes that each node has in these host paths and volumes, if any."""

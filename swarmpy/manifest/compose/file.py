@@ -6,6 +6,7 @@ import re
 from collections.abc import Mapping
 from typing import TypeVar
 
+from swarmpy.core.container.images import RESOLVE_MODES
 from swarmpy.core.findings.catalogue import RETIRED_CODES, all_kinds, fail_on_values
 from swarmpy.core.findings.catalogue.manifest import INACTIVE_PROFILE
 from swarmpy.core.findings.policy import NOTHING
@@ -214,6 +215,8 @@ def _with_settings(
             stack.colocate = extension.boolean("colocate")
         context.allowed_contexts.extend(_non_empty_list(extension, "context", "a context's name"))
         stack.fail_on.extend(_read_fail_on(extension))
+        modes = {mode: mode for mode in RESOLVE_MODES}
+        stack.resolve_image = extension.choice("resolve_image", modes, default="")
         stack.share_paths_with.extend(extension.texts("share_paths_with"))
         stack.silence.extend(_read_silence(extension))
         extension.value("container_names")  # read with the services

@@ -101,7 +101,7 @@ def _extension(stack: StackSpec, volumes: dict[str, Any]) -> dict[str, Any]:
     for volume in (one for one in volumes.values() if backup and "external" not in one):
         volume.setdefault("x-swarmpy", {}).setdefault("backup", False)
     lists = {key: list(getattr(stack, key)) for key in ("fail_on", "silence", "share_paths_with")}
-    settings = non_empty({**lists, "backup": backup})
+    settings = non_empty({**lists, "resolve_image": stack.resolve_image, "backup": backup})
     settings |= {"colocate": stack.colocate} if stack.HasField("colocate") else {}
     if any(service.engine_names for service in stack.services):
         settings["container_names"] = True

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import os
-from collections.abc import Callable
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -326,6 +326,9 @@ class Containers:
     def progress(self, task_id: str) -> str:
         """Return a status message on what the creation of a task is waiting for."""
         return self._networks.progress(task_id) or self._images.progress(task_id)
+
+    async def image_digests(self, images: Sequence[str], namespace: str) -> Mapping[str, str]:
+        return await self._images.local_digests(images, namespace)
 
     async def ensure_images(self, task: Task, dependencies: Dependencies) -> None:
         for spec in all_containers(task.spec):

@@ -440,6 +440,9 @@ class DockerRuntime:
     ) -> list[tuple[AnonymousVolumeReport, str]]:
         return await self._containers.anonymous_volumes.reports(names)
 
+    async def image_digests(self, images: Sequence[str], namespace: str) -> Mapping[str, str]:
+        return await self._containers.image_digests(images, namespace)
+
     async def survey(self, keys: Sequence[str]) -> Mapping[str, DataFacts]:
         paths = [key for key in keys if key.startswith("/")]
         names = [key for key in keys if key not in paths]

@@ -445,6 +445,10 @@ class ProcessRuntime:
     ) -> list[tuple[AnonymousVolumeReport, str]]:
         return []
 
+    async def image_digests(self, images: Sequence[str], namespace: str) -> Mapping[str, str]:
+        """Processes have no images."""
+        return {}
+
     async def survey(self, keys: Sequence[str]) -> Mapping[str, DataFacts]:
         """Return nothing. The inventory tells which volumes exist."""
         return {}

@@ -173,3 +173,19 @@ def test_a_denial_in_the_default_namespace_suggests_the_flag(run, endpoint, flag
     endpoint.failures["RemovePushedImage"] = [PermissionDenied("denied", remedy="ask for a role")]
     errors = run("image", "rm", "app:1", *flags).stderr
     assert ("ask for a role" in errors, "--namespace" in errors) == (True, not flags)
+
+
+@pytest.mark.parametrize("service", ["{image: 'app:1'}", "{build: ., image: r.example/app}"])
+def test_the_key_that_keeps_digests_does_not_cover_pushed_or_built_images(
+    run, swarm, endpoint, docker_calls, tmp_path, service
+):
+    file = tmp_path / "c.yaml"
+    file.write_text(f"services: {{web: {service}}}\nx-swarmpy: {{resolve_image: changed}}")
+    deploy = ("stack", "deploy", "--detach", "-c", str(file), "shop")
+    run("image", "push", "app:1", "-n", "shop")
+    assert run(*deploy).exit_code == 0
+    [(image, newest)] = last_deployment(endpoint).image_digests.items()
+    with swarm.edit("services", swarm.only("services").id) as row:
+        row.image_pins.digests[image] = "sha256:" + "0" * 64
+    assert run(*deploy).exit_code == 0
+    assert swarm.only("services").image_pins.digests[image] == newest

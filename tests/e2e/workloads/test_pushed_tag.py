@@ -5,7 +5,9 @@ from __future__ import annotations
 import pytest
 
 from tests.docker_registry import docker_registry
+from tests.e2e.command_line import SWARMPY
 from tests.e2e.local_swarm import docker, local_swarm
+from tests.e2e.terminal import on_terminal
 
 pytestmark = pytest.mark.engine
 
@@ -69,3 +71,46 @@ def test_a_pushed_tag_is_planned_deployed_and_rolled_back(tmp_path):
         assert f"cannot resolve {image}" in offline.stderr
         assert containers() == running
     docker("rmi", image)
+
+
+WITH_DATA = """
+services:
+  db: {{image: "{image}", stop_grace_period: 1s, volumes: ["data:/data"]}}
+  web: {{image: "swarmpy/hello:1", stop_grace_period: 1s, environment: [TITLE]}}
+volumes: {{data: }}
+"""
+
+
+@pytest.mark.long
+def test_existing_data_keeps_its_image_until_a_person_upgrades_it(tmp_path):
+    with docker_registry(tmp_path) as (address, _), local_swarm(workers=0) as swarm:
+        image, file = f"{address}/db:latest", tmp_path / "stack.yaml"
+        file.write_text(WITH_DATA.format(image=image))
+        deploy = ("stack", "deploy", "-c", str(file), "moving")
+
+        def variable(service, name):
+            [task] = swarm.tasks(f"moving_{service}")
+            return docker("exec", task["status"]["container_id"], "sh", "-c", f"echo ${name}")[0]
+
+        def deploy_and_answer(keys):
+            environment = {**swarm.environment, "SWARMPY_HOST": swarm.host(1)}
+            environment.pop("CI", None)
+            with on_terminal(
+                ["sh", "-c", '"$@"; echo "exit $?"', "sh", SWARMPY, *deploy], environment
+            ) as terminal:
+                assert "resolve_image: changed" in terminal.expect("Upgrade moving_db? [y/N]")
+                terminal.type(keys)
+                terminal.expect("exit 0")
+
+        push(1, image)
+        docker("run", "--rm", "-v", "moving_data:/data", "--entrypoint=touch", image, "/data/a")
+        push(2, image)
+        docker("tag", "swarmpy/hello:1", image)
+        assert "NodeImageUsed" in swarm.run(*deploy).stderr
+        assert variable("db", "VERSION") == "1"
+
+        swarm.must("stack", "env", "set", "moving", "--env-file", "-", stdin="TITLE=new")
+        deploy_and_answer("\n")
+        assert (variable("db", "VERSION"), variable("web", "TITLE")) == ("1", "new")
+        deploy_and_answer("y\n")
+        assert variable("db", "VERSION") == "2"

@@ -259,7 +259,8 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
     "Managers do not act on it. Clients turn Traefik labels into routes, which have rules.": {
         "ServiceSpec": "annotations",
         "LoadBalancerSpec": "labels annotations",
-        "StackSpec": "fail_on source built_images colocate pausing share_paths_with silence",
+        "StackSpec": "fail_on source built_images colocate pausing share_paths_with silence "
+        "resolve_image",
         "CronJobSpec": "labels",
         "RouteSpec": "labels",
         "NetworkPolicySpec": "labels",
@@ -304,7 +305,7 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
         "DeployStackRequest": "origin base_revision overrides_fail_on "
         "reason check_index dry_run backup_first refuse_emptied_secrets "
         "remove_now take_over waiting_since_ms services reads_outcome reads_findings fail_on "
-        "ignore_stored knows_stack_variables rollback_on_failure",
+        "ignore_stored keepable_images knows_stack_variables rollback_on_failure",
         "UpdateSecretRequest": "refuse_emptied_secrets",
         "CreateServiceRequest": "dry_run",
         "UpdateCronJobRequest": "version",

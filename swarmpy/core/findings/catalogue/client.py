@@ -11,7 +11,7 @@ TAG_NOT_RESOLVED = warning(
 TAG_MOVED = note(
     "TagMoved",
     "the tag {image} has moved, so a new image will use the data of {objects}",
-    "--resolve-image changed keeps the image until the file changes",
+    "to keep running images, set resolve_image: changed in the top-level x-swarmpy",
 )
 FILES_NOT_SENT = warning(
     "FilesNotSent",

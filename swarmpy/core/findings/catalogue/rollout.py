@@ -91,6 +91,12 @@ FILE_KEYS_MISSING = risk(
     "new pods of {objects} cannot start until {kind} '{file}' has these keys again, or their "
     "template no longer needs them: {keys}",
 )
+NODE_IMAGE_USED = note(
+    "NodeImageUsed",
+    "the existing data stays with its node's version of {objects}, instead of the registry's",
+    "to keep it in later deployments, set resolve_image: changed in the top-level x-swarmpy; "
+    "to upgrade, deploy with --resolve-image always",
+)
 IMAGE_IN_OTHER_NAMESPACE = warning(
     "ImageInOtherNamespace",
     "{object} was pushed to namespace {pushed_to}, so {namespace} does not use it",

@@ -15,6 +15,7 @@ from swarmpy.core.findings.catalogue.rollout import KUBERNETES_OBJECT_REPLACED
 from swarmpy.core.findings.finding import merged
 from swarmpy.core.findings.policy import NOTHING, refuse, refuse_for_stack, unsilenced
 from swarmpy.core.model.file_versions import newest_of
+from swarmpy.core.stack.image_choice import with_digests
 from swarmpy.core.stack.manual_changes import undone_scales, with_suspensions
 from swarmpy.core.stack.origin import running_revision, validate_origin
 from swarmpy.core.stack.plan import StackPlan
@@ -24,6 +25,7 @@ from swarmpy.core.storage.policy_changes import Expiry
 from swarmpy.core.storage.survey import Survey
 from swarmpy.core.validation.stack import validate_stack
 from swarmpy.errors import NotFound, StateConflict
+from swarmpy.manager.api.stack.node_images import node_digests
 from swarmpy.manager.api.stack.request_kinds import WholeFile, kind_of
 from swarmpy.manager.api.stack.stack_changes import StackChanges
 from swarmpy.manager.api.stack.stack_preview import (
@@ -135,6 +137,7 @@ class Intent:
     binds: BindPlan | None
     check_index: int
     expiring: dict[str, Expiry]
+    node_digests: Mapping[str, str]
     point: RestorePoint | None = None
     """The restore point that was made for this deployment."""
 
@@ -190,13 +193,16 @@ async def resolve(
     own = kind.request
     survey = Survey()
     binds = None
+    digests = {}
     check_index = request.check_index
     if broker is not None:
         binds, check_index = await plan_storage(ctx, broker, own, survey, kind.file)
+        spec = own.spec if binds is None else binds.spec
+        digests = await node_digests(ctx.store.view, broker, own, spec, survey)
         if kind.sets_backups:
             await note_disk_space(ctx.store.view, broker, binds or BindPlan(own.spec))
     expiring = await expiring_snapshots(ctx, own.spec)
-    return Intent(kind, origin, survey, binds, check_index, expiring)
+    return Intent(kind, origin, survey, binds, check_index, expiring, digests)
 
 
 def plan(ctx: ManagerContext, intent: Intent, tx: Transaction) -> DeployStackResponse:
@@ -234,6 +240,7 @@ def plan(ctx: ManagerContext, intent: Intent, tx: Transaction) -> DeployStackRes
         index=index,
         forecasts=forecasts if request.dry_run else (),
         revision=number,
+        node_digests=intent.node_digests,
         needs_restore_point=plan_point(tx, request, spec, planned),
         fail_on=fail_on,
         base_revision=revisions[-1].number if revisions else 0,
@@ -300,7 +307,7 @@ def _stack_spec(view: View, intent: Intent) -> tuple[StackSpec, dict[str, str]]:
         copy_setting(next(iter(view.stacks.by("name", spec.name)), file), spec)
     spec = intent.kind.with_current_settings(view, spec)
     validate_stack(spec)
-    return spec, digests
+    return spec, with_digests(digests, intent.node_digests)
 
 
 def _with_deployed_content(view: View, spec: StackSpec, kept: Sequence[ObjectName]) -> StackSpec:

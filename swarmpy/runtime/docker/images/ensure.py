@@ -203,6 +203,19 @@ class Images:
             log.warning("image_not_refreshed", image=spec.image, error=error.message)
             return local
 
+    async def local_digests(self, images: Sequence[str], namespace: str) -> dict[str, str]:
+        """Implement `Runtime.image_digests`."""
+
+        def inspect(client: APIClient) -> dict[str, str]:
+            digests = {}
+            for image in images:
+                found = find_image(client, image)
+                if found and not found.is_only_pushed and self._may_run(namespace, found):
+                    digests[image] = found.digest
+            return digests
+
+        return await self._engine.call("inspect images", inspect)
+
     def progress(self, task_id: str) -> str:
         """Return the progress of the pull that a task is waiting for, or ""."""
         waiting = self._waiting.get(task_id, "")
@@ -211,7 +224,7 @@ class Images:
     async def _find(self, reference: str, task: Task) -> Image | None:
         def find(client: APIClient) -> Image | None:
             found = find_image(client, reference)
-            if found is None or found.is_only_pushed or not self._may_run(task, found):
+            if found is None or found.is_only_pushed or not self._may_run(task.stack_name, found):
                 return None
             self._records.mark_used([found.id])
             is_confirmed = found.is_from_registry or self._was_pulled(reference, found)
@@ -219,7 +232,7 @@ class Images:
 
         return await self._engine.call("inspect an image", find)
 
-    def _may_run(self, task: Task, image: LocalImage) -> bool:
+    def _may_run(self, namespace: str, image: LocalImage) -> bool:
         """The engine has an image before its pull is recorded, so pulls in progress count too."""
         pulling = [
             pull.namespace
@@ -228,7 +241,7 @@ class Images:
         ]
         record = self._records.all().get(image.id)
         allowed = record.namespaces if record else pulling
-        return not allowed or "" in allowed or (task.stack_name or NO_STACK) in allowed
+        return not allowed or "" in allowed or (namespace or NO_STACK) in allowed
 
     def _was_pulled(self, reference: str, image: LocalImage) -> bool:
         record = self._records.all().get(image.id)
