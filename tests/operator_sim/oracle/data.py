@@ -244,7 +244,10 @@ def _is_restart(use: Use, earlier: list[Use]) -> bool:
     running = [one.task for one in earlier if one.task.ended_s > use.task.started_s]
     since_s = max(one.started_s for one in running)
     own = (one.task for one in earlier if one.task.version == use.task.version)
-    return use.service.role == "server" and any(one.ended_s >= since_s for one in own)
+    was_running = any(one.ended_s >= since_s for one in own)
+    preceding = [one.task for one in earlier if one.task.started_s < since_s][-1:]
+    was_between_crashes = any(x.version == use.task.version and x.exit_code == 1 for x in preceding)
+    return use.service.role == "server" and (was_running or was_between_crashes)
 
 
 def _overlaps(use: Use, uses: list[Use]) -> bool:
