@@ -48,6 +48,6 @@ def test_each_flag_is_an_argument_of_the_call(command):
     if "secrets" in known:
         known.update(GitSecrets.DESCRIPTOR.fields_by_name)
     options = [one for one in COMMANDS[command].params if one.param_type_name == "option"]
-    # A flag with its own row in the guide is another call.
-    flags = {one.name for one in options if f"| `stack {command} {one.opts[0]}` |" not in GUIDE}
+    other_calls = re.findall(rf"\| `stack {command} (--[\w-]+)` \| `(?!{name}\()", GUIDE)
+    flags = {one.name for one in options if one.opts[0] not in other_calls}
     assert {flag for flag in flags - known if ARGUMENTS.get(flag) not in known} == set()
