@@ -77,7 +77,7 @@ def revision_that_ran(
 
     `revisions` are oldest first, and `versions` has each service's current spec version by name.
     A revision that has not succeeded counts once it has started a task, which may have converted
-    the data, and until that task's version is rolled back.
+    the data, and until that task's version is rolled back. That of a restore counts at once.
     """
     started = [
         task
@@ -89,6 +89,6 @@ def revision_that_ran(
         changed = set(revision.spec_versions.items()) - set(previous.spec_versions.items())
         later = (task for task in started if task.created_at_ms >= revision.created_at_ms)
         has_started = any((task.service_name, task.spec_version) in changed for task in later)
-        if is_good(revision) or has_started:
+        if is_good(revision) or revision.has_restored_data or has_started:
             return revision
     return revisions[0] if revisions else StackRevision()

@@ -83,3 +83,8 @@ def test_a_revision_counts_from_its_first_task_until_its_rollback(
     status = {"state": f"TASK_STATE_{task_state}", "started_at_ms": int(task_state != "PENDING")}
     task = Task(service_name="db", spec_version=2, status=status)
     assert revision_that_ran(revisions, {"db": current_version}, [task]).number == expected
+
+
+def test_restored_data_belongs_to_its_revision_before_any_task_starts():
+    restored = StackRevision(number=2, outcome="REVISION_OUTCOME_FAILED", has_restored_data=True)
+    assert revision_that_ran([StackRevision(number=1), restored], {}, []) == restored
