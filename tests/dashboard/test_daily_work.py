@@ -12,7 +12,7 @@ from swarmpy.core.cluster.capabilities import CAPABILITIES
 from swarmpy.core.model.file_versions import newest_of
 from swarmpy.dashboard.pages import logs
 from swarmpy.errors import NotFound, Unavailable
-from swarmpy.manifest.load import load_stack_text
+from swarmpy.manifest.load import load_stack, load_stack_text
 from swarmpy.pb.control_pb2 import LogsResponse
 from swarmpy.pb.git_pb2 import GitSource
 from swarmpy.pb.objects_pb2 import VOLUME_BINDING_BOUND, Event, Volume
@@ -369,3 +369,11 @@ async def test_a_stack_that_follows_a_repository_shows_its_commits():
         ("2222222", "Rename", "held", "warn", "risk"),
         ("1111111", "Break it", "rejected", "bad", "m"),
     ]
+
+
+async def test_the_history_shows_where_a_revision_came_from(tmp_path) -> None:
+    (path := tmp_path / "live.yaml").write_text("services: {web: {image: 'web:1'}}")
+    async with team() as swarm, open_tab(swarm.ed) as tab:
+        await swarm.ed.deploy_loaded(load_stack([path], name="a", environment={}))
+        [revision] = (await tab.open("stack_history", id="a"))["revisions"]
+        assert revision["origin"].startswith(f"{tmp_path} with live.yaml")
