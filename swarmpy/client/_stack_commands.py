@@ -12,7 +12,7 @@ from pathlib import Path
 
 from swarmpy.client.cron_jobs import CronJobCalls
 from swarmpy.client.dependencies import DependencyCalls
-from swarmpy.client.loaded_stacks import LoadedStackCalls
+from swarmpy.client.loaded_stacks import _DEFAULT_MODE, LoadedStackCalls
 from swarmpy.client.stacks import MIGRATION_TIMEOUT_S
 from swarmpy.client.wait import WAIT_S, Asked, Outcome, WaitCalls
 from swarmpy.core.findings.finding import identities, merged, uncoded
@@ -44,7 +44,7 @@ class StackCommandCalls(DependencyCalls, WaitCalls, LoadedStackCalls, CronJobCal
         dry_run: bool = False,
         reason: str = "",
         check_index: int = 0,
-        resolve_image: str | None = None,
+        resolve_image: str = _DEFAULT_MODE,
         allow_empty_secrets: bool = False,
         remove_now: bool = False,
         take_over: bool = False,

@@ -29,6 +29,15 @@ if TYPE_CHECKING:
     from swarmpy.core.stack.image_choice import MovedTag
 
 
+class _DefaultMode(str):
+    """The released default of `resolve_image`. Unlike an argument, it yields to the file's key."""
+
+    __slots__ = ()
+
+
+_DEFAULT_MODE = _DefaultMode("always")
+
+
 class _LoadedStack(Protocol):
     """The result of `swarmpy.manifest.load.load_stack`."""
 
@@ -64,7 +73,7 @@ class LoadedStackCalls(StackVariableCalls, ImageCalls, StackCalls):
         dry_run: bool = False,
         reason: str = "",
         check_index: int = 0,
-        resolve_image: str | None = None,
+        resolve_image: str = _DEFAULT_MODE,
         allow_empty_secrets: bool = False,
         remove_now: bool = False,
         take_over: bool = False,
@@ -84,6 +93,7 @@ class LoadedStackCalls(StackVariableCalls, ImageCalls, StackCalls):
         flags. To deploy exactly what a dry run showed, pass its `index` as `check_index`, and its
         `image_digests`. No image is built: `deploy_stack` does that, and passes `built`.
         `fail_on` also applies to `loaded.findings`, which are not passed to `on_finding`.
+        Like the flag, `resolve_image` overrides `x-swarmpy.resolve_image` only if it is given.
 
         Raises as `deploy`.
         """
@@ -152,6 +162,8 @@ class LoadedStackCalls(StackVariableCalls, ImageCalls, StackCalls):
         from swarmpy.core.stack.image_choice import followed_images, keepable_images  # noqa: PLC0415
         from swarmpy.core.stack.selection import merged, selected  # noqa: PLC0415
 
+        if resolve_image is _DEFAULT_MODE:
+            resolve_image = None
         mode = loaded.spec.resolve_image if resolve_image is None else resolve_image
         if resolve_image not in {None, *RESOLVE_MODES}:
             raise InvalidInput(
