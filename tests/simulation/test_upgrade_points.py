@@ -27,10 +27,10 @@ def load(team, text):
     return load_stack([file], name="shop", environment={}).spec
 
 
-async def deploy(team, text, flags="", exit_code=0):
+async def deploy(team, text, flags="", exit_code=0, user=""):
     file = team.directory / "compose.yaml"
     file.write_text(text)
-    return await team.run(f"stack deploy -c {file} shop {flags}", exit_code)
+    return await team.run(f"stack deploy -c {file} shop {flags}", exit_code, user)
 
 
 async def add_repository(team):
@@ -143,6 +143,78 @@ async def test_failures_on_converted_data_name_the_point_before_the_first_of_the
         problems = await team.problems()
         assert any(command in problem["remedy"] for problem in problems), problems
         assert "web:1" not in team.images()
+    await team.run(command.removeprefix("swarmpy "))
+    await team.sleep(60)
+    assert (team.images(), await team.problems()) == (["web:1"], [])
+
+
+def exit_codes(team, by_image):
+    """Let the containers of these images exit soon after their start."""
+
+    def settings_of(container):
+        code = by_image.get(container.image)
+        return {} if code is None else {"exit_after_s": "1", "exit_code": str(code)}
+
+    for host in team.cluster.hosts.values():
+        host.runtime.settings_of = settings_of
+
+
+@pytest.mark.long
+@simulated()
+async def test_a_rollback_that_the_data_makes_fail_names_the_point(team):
+    await add_repository(team)
+    await deploy(team, compose(1))
+    await deploy(team, compose(2))
+    await team.sleep(900)
+    exit_codes(team, {"web:1": 1})
+    [point] = await points(team)
+    assert f"stack restore shop {point.id} --force" in await team.run("stack rollback shop", 4)
+
+
+WITH_MIGRATION = """
+x-swarmpy: {backup: {schedule: '@yearly'}}
+services:
+  db: {image: db, volumes: ['data:/data'], restart: always}
+  migrate: {image: 'migrate:TAG', depends_on: [db]}
+  web:
+    image: web:TAG
+    restart: always
+    depends_on: {migrate: {condition: service_completed_successfully}}
+volumes: {data: }
+"""
+
+
+@pytest.mark.long
+@simulated()
+async def test_a_failure_after_a_migration_names_the_point_to_a_member(team):
+    await team.client().add_repository("main", LOCATION, PASSWORD, state_schedule="off")
+    exit_codes(team, {"migrate:1": 0, "migrate:2": 0, "web:2": 1})
+    await deploy(team, WITH_MIGRATION.replace("TAG", "1"))
+    await team.invite("ann")
+    output = await deploy(team, WITH_MIGRATION.replace("TAG", "2"), exit_code=4, user="ann")
+    [point] = await points(team)
+    assert f"stack restore shop {point.id} --force" in output, output
+
+
+@pytest.mark.long
+@simulated()
+async def test_a_failure_that_leaves_the_data_unchanged_suggests_no_restore(team):
+    await team.client().add_repository("main", LOCATION, PASSWORD, state_schedule="off")
+    await deploy(team, compose(1))
+    output = await deploy(team, compose("crash"), exit_code=4)
+    assert "[RestorePointMade]" in output
+    assert "[RestorePointAvailable]" not in output
+
+
+@pytest.mark.long
+@simulated()
+async def test_a_moved_tag_is_an_upgrade(team):
+    await add_repository(team)
+    for digit, count in (("1", 0), ("1", 0), ("2", 1)):
+        digests = {"web:1": f"sha256:{digit * 64}"}
+        await team.client().deploy(load(team, compose(1)), image_digests=digests)
+        await team.sleep(20)
+        assert len(await points(team)) == count
 
 
 @simulated()

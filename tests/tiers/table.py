@@ -11,6 +11,7 @@ from tests.tiers.stage import ROOT, Access, Pytest, Stage, cores
 NEWER_PYTHONS = ("3.14", "3.15")
 JOURNEYS = "tests/journeys/test_journeys.py"
 APPLICATIONS = "tests/journeys/applications/test_applications.py"
+RESTORE_POINTS = "tests/journeys/applications/test_restore_points.py"
 IPVS = "tests/guest/test_ipvs.py"
 TWO_NODES = "tests/e2e/two_nodes"
 LOOPBACK_SWARM = (
@@ -22,7 +23,7 @@ FEATURES = tuple(
     for test in tests.values()
 )
 GUARDS = ("tests/guards", "tests/operator_sim/test_guards.py")
-NOT_UNIT = ("tests/e2e", "tests/guest", JOURNEYS, APPLICATIONS)
+NOT_UNIT = ("tests/e2e", "tests/guest", JOURNEYS, APPLICATIONS, RESTORE_POINTS)
 ONLY_UNIT = tuple(f"--ignore={path}" for path in NOT_UNIT)
 FEW_EXAMPLES = (*ONLY_UNIT, "--hypothesis-profile=quick")
 VIRTUAL_TIME = ("tests/simulation", "tests/operator_sim")
@@ -197,6 +198,7 @@ def _other_shards() -> Iterator[Stage]:
     yield _kernel("kernel-others", "", tuple(x for x in files_in("tests/guest") if x != IPVS))
     yield _journeys("all-journeys", "", JOURNEYS)
     yield _journeys("applications", "", APPLICATIONS)
+    yield _journeys("restore-points", "", RESTORE_POINTS)
     yield Stage(
         "two-nodes",
         "two nodes with nftables, IPVS and one of each, in a QEMU guest",

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import base64
+import contextlib
 import json
 from collections.abc import Iterable
 from http.client import HTTPConnection, HTTPException
 from pathlib import Path
 from typing import Any
-from urllib.parse import urlencode
+from urllib.parse import urlencode, urlsplit
 
 from tests.e2e.cluster import until
 from tests.journeys.applications.images import SYNAPSE_RELEASES
@@ -80,6 +81,40 @@ class WordPressClient(Client):
         self, connection: HTTPConnection, path: str, form: dict[str, str], status: int = 200
     ) -> Response:
         return send(connection, "POST", path, urlencode(form), self._headers, status)
+
+
+class WordPressMediaClient(WordPressClient):
+    """An order is an upload: a file in one volume, and its row in another."""
+
+    pause_s = 0.2
+    MEDIA = "/?rest_route=/wp/v2/media"
+
+    def _read(self, connection: HTTPConnection) -> Page:
+        send(connection, "GET", "/wp-includes/js/wp-embed.js")
+        return Page(release=1)
+
+    def _write(self, connection: HTTPConnection, order: str) -> Page:
+        headers = self._headers | {
+            "Content-Type": "text/plain",
+            "Content-Disposition": f"attachment; filename={order}.txt",
+        }
+        send(connection, "POST", self.MEDIA, order, headers, 201)
+        return Page(release=1)
+
+    def _list_orders(self, connection: HTTPConnection) -> Orders:
+        path = f"{self.MEDIA}&_fields=slug,source_url&orderby=id&order=asc&per_page=100"
+        rows: list[dict[str, str]] = []
+        while page := send(connection, "GET", f"{path}&offset={len(rows)}").json():
+            rows += page
+            if len(page) < 100:
+                break
+        uploads = {}
+        for row in rows:
+            with contextlib.suppress(HTTPException):
+                uploads[row["slug"]] = send(
+                    connection, "GET", urlsplit(row["source_url"]).path
+                ).text
+        return Orders(dict.fromkeys(row["slug"] for row in rows), uploads)
 
 
 class RabbitMQClient(Client):
@@ -185,3 +220,4 @@ BUSYBOX = Application(PROJECTS / "busybox", BusyboxClient)
 RABBITMQ = Application(PROJECTS / "rabbitmq", RabbitMQClient)
 SYNAPSE = Application(PROJECTS / "synapse", SynapseClient)
 WORDPRESS = Application(PROJECTS / "wordpress", WordPressClient)
+WORDPRESS_MEDIA = Application(PROJECTS / "wordpress", WordPressMediaClient)
