@@ -70,6 +70,8 @@ class Bench:
         self._sql("checkpoint")
         size_bytes = int(self._sql("select pg_database_size('postgres')"))
         row("size of the database", f"{size_bytes / 1e9:.1f} GB")
+        if self._options.fragment:
+            self._fragment()
         with self._writes(rows):
             for number in range(1, self._options.rounds + 1):
                 time.sleep(self._options.interval)
@@ -95,6 +97,12 @@ class Bench:
         file.write_text(json.dumps(stack))
         deploy = ("stack", "deploy", "-c", str(file), "bench")
         self._cluster.swarmpy(self._host, *deploy, timeout_s=TIMEOUT_S)
+
+    def _fragment(self) -> None:
+        """Overwrite every other page of a cloned table, so that each page is an extent."""
+        self._client.snapshot_volume(VOLUME)
+        self._sql("update accounts set balance = 1 where id % 2 = 0")
+        self._sql("checkpoint")
 
     def _back_up(self, number: int) -> None:
         began_s = time.monotonic()
@@ -191,6 +199,7 @@ def main() -> None:
     parser.add_argument("--interval", type=float, default=20, help="seconds before each backup")
     parser.add_argument("--pause-limit", default="10s")
     parser.add_argument("--upload", action="store_true", help="let restic read all files")
+    parser.add_argument("--fragment", action="store_true", help="the worst case for reflinks")
     options = parser.parse_args()
     with tempfile.TemporaryDirectory() as directory:
         if not options.upload:
