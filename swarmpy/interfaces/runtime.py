@@ -223,7 +223,7 @@ class Runtime(Protocol):
         """
 
     async def ensure_images(self, task: Task, needs: Dependencies) -> None:
-        """Pull the images that `prepare` would, and create nothing. Raises like `prepare`."""
+        """Pull and check images as `prepare` does, and create nothing. Raises like `prepare`."""
 
     async def refresh(self, task: Task, needs: Dependencies) -> None:
         """Update the live configs and secrets of a prepared task without restarting it.

@@ -13,6 +13,7 @@ from dataclasses import asdict, dataclass, field
 from typing import TYPE_CHECKING, cast
 
 from swarmpy.core.model.binds import delivered_mounts
+from swarmpy.core.model.pod import needs_sandbox
 from swarmpy.core.model.slots import SlotId
 from swarmpy.core.model.volumes import engine_name
 from swarmpy.core.storage.binds.delivery import COPIED_RECORD, DIRECTORY, Record, decide, listing
@@ -33,7 +34,8 @@ from swarmpy.pb.binds_pb2 import (
     NewPath,
     PathState,
 )
-from swarmpy.pb.objects_pb2 import DataChanges
+from swarmpy.pb.objects_pb2 import DataChanges, Task
+from swarmpy.pb.specs_pb2 import ContainerSpec
 from swarmpy.pb.storage_pb2 import DataFacts
 from swarmpy.pb.types_pb2 import MOUNT_TYPE_BIND, MOUNT_TYPE_TMPFS, MOUNT_TYPE_VOLUME, Mount
 from swarmpy.runtime.storage.anonymous_volumes import (
@@ -313,6 +315,17 @@ class FakeMounts:
                 source = mount.source.removesuffix(mount.sub_path) or "/"
                 if not self.host_paths.exists(source):
                     raise TaskRefused(f"bind mount source {source} does not exist on the node")
+
+    async def check_required(self, task: Task, spec: ContainerSpec) -> None:
+        """Raise TaskRefused if a container's image lacks a VOLUME that its task requires."""
+
+        async def find_targets() -> tuple[str, ...]:
+            fake = FakeContainer(task, spec, name, ())
+            fake._configure(self._runtime.settings_of(spec))
+            return fake._anonymous_targets
+
+        name = spec.name if needs_sandbox(task.spec) else ""
+        await self.anonymous_volumes.check_required(task, name, find_targets)
 
     async def create(self, fake: FakeContainer, concurrent_ids: Collection[str]) -> None:
         """Give a new container its anonymous volumes."""

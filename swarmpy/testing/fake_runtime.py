@@ -261,6 +261,7 @@ class FakeRuntime:
             if fake.label("refuse"):
                 raise _refusal(fake.label("refuse"))
             self._mounts.check_sources(fake)
+            await self._mounts.check_required(task, fake.spec)
         self.volume_data.create_for(task, needs.volumes)
         self._containers.update({(task.id, fake.name): fake for fake in created})
         self.prepared[task.id] = needs
@@ -276,6 +277,7 @@ class FakeRuntime:
             if spec.image in self.missing_images or setting == "missing":
                 raise ImageMissing(f"no registry has the image {spec.image}")
             self.ensured_images.add(spec.image)
+            await self._mounts.check_required(task, spec)
 
     async def refresh(self, task: Task, needs: Dependencies) -> None:
         self._check_available()

@@ -51,12 +51,21 @@ class Registry:
 
     def add_variant(self, name: str, new_tag: str) -> None:
         """Store an image again with another label, which gives it another digest."""
+        self.derive(name, f"{name.partition(':')[0]}:{new_tag}", {"Labels": {"version": new_tag}})
+
+    def derive(
+        self,
+        name: str,
+        new_name: str,
+        settings: Mapping[str, Any],
+        layers: Sequence[Descriptor] = (),
+    ) -> None:
+        """Store an image under another name, with other settings and more layers."""
         repository, tag = name.split(":")
         link = self._root / "repositories" / repository / "_manifests/tags" / tag / "current/link"
         manifest = json.loads(self._blob(link.read_text()).read_text())
         config = json.loads(self._blob(manifest["config"]["digest"]).read_text())["config"]
-        config["Labels"] = {"version": new_tag}
-        self.add_image(f"{repository}:{new_tag}", manifest["layers"], config)
+        self.add_image(new_name, [*manifest["layers"], *layers], {**config, **settings})
 
     def include(self, other: Registry) -> None:
         """Add another registry's images. A later push to this one does not change the other."""

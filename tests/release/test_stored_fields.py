@@ -65,6 +65,7 @@ SAFE_TO_IGNORE: dict[str, str] = {
     "Task.health_rule": "the task keeps running, and keeps its readiness",
     "TaskStatus.failing_checks": "it judges the task by its readiness",
     "TaskStatus.check_time_s": "the progress deadline is not extended, as in that release",
+    "Task.required_volumes": "the task starts with a warning, as in that release",
     "Task.may_migrate": "the version is rolled back with its stack, as in that release",
     "StackSpec.built_images": "it gives no task time for a migration",
     "Task.migration_time_s": "it applies the progress deadline to any task that is starting",

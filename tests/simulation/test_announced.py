@@ -105,17 +105,6 @@ async def test_an_update_that_stops_a_migration_says_so(client, swarm):
 
 
 @simulated
-async def test_a_deployment_reports_a_volume_that_the_new_image_drops(client, swarm):
-    await deploy(client, app(1, volumes="/data"))
-    [task] = swarm.newest_view().tasks
-    swarm.hosts[task.node_id].runtime.files_at(task.id, "/data")["row"] = b"1"
-    await swarm.run_for(70)
-    progress = await client.wait_done(await client.deploy(shop(app(2))))
-    [text] = progress.services[0].warnings
-    assert "/data starts empty, because it is no longer a volume" in text
-
-
-@simulated
 async def test_reattaching_a_volume_names_its_migrations(client, swarm):
     user, migration = app(1), app(1, name="migrate", exit_after_s=1)
     migration.task.restart.condition = RESTART_CONDITION_NONE

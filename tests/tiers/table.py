@@ -12,6 +12,7 @@ NEWER_PYTHONS = ("3.14", "3.15")
 JOURNEYS = "tests/journeys/test_journeys.py"
 APPLICATIONS = "tests/journeys/applications/test_applications.py"
 RESTORE_POINTS = "tests/journeys/applications/test_restore_points.py"
+PROJECT_DATA = "tests/journeys/applications/test_data.py"
 IPVS = "tests/guest/test_ipvs.py"
 TWO_NODES = "tests/e2e/two_nodes"
 LOOPBACK_SWARM = (
@@ -23,7 +24,7 @@ FEATURES = tuple(
     for test in tests.values()
 )
 GUARDS = ("tests/guards", "tests/operator_sim/test_guards.py")
-NOT_UNIT = ("tests/e2e", "tests/guest", JOURNEYS, APPLICATIONS, RESTORE_POINTS)
+NOT_UNIT = ("tests/e2e", "tests/guest", JOURNEYS, APPLICATIONS, RESTORE_POINTS, PROJECT_DATA)
 ONLY_UNIT = tuple(f"--ignore={path}" for path in NOT_UNIT)
 FEW_EXAMPLES = (*ONLY_UNIT, "--hypothesis-profile=quick")
 VIRTUAL_TIME = ("tests/simulation", "tests/operator_sim")
@@ -122,7 +123,7 @@ def _ci_stages(seeds: Stage) -> Iterator[Stage]:
         "other unit tests that are slow, or need root or other programs",
         (Pytest(("tests",), slower, options=real_time),),
     )
-    yield _journeys("journeys", "not long", JOURNEYS, APPLICATIONS)
+    yield _journeys("journeys", "not long", JOURNEYS, APPLICATIONS, RESTORE_POINTS, PROJECT_DATA)
     yield Stage(
         "features",
         "one end-to-end test of each feature",
@@ -197,7 +198,7 @@ def _other_shards() -> Iterator[Stage]:
     yield _kernel("kernel-ipvs", "", (IPVS,))
     yield _kernel("kernel-others", "", tuple(x for x in files_in("tests/guest") if x != IPVS))
     yield _journeys("all-journeys", "", JOURNEYS)
-    yield _journeys("applications", "", APPLICATIONS)
+    yield _journeys("applications", "", APPLICATIONS, PROJECT_DATA)
     yield _journeys("restore-points", "", RESTORE_POINTS)
     yield Stage(
         "two-nodes",

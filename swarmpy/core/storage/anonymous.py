@@ -19,12 +19,14 @@ import re
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from copy import deepcopy
 
+from swarmpy.core.container.images import images_of
 from swarmpy.core.findings.causes import cause_of
 from swarmpy.core.model.actions import Action, BindVolume, DeleteRow, RemoveVolume
 from swarmpy.core.model.events import node_name, volume_event
 from swarmpy.core.model.node import is_down
 from swarmpy.core.model.pod import all_containers, follows_kubernetes_rules, mount_path
-from swarmpy.core.model.service import desired_slots, is_stateful
+from swarmpy.core.model.service import desired_slots, is_restored, is_stateful, rules_of
+from swarmpy.core.model.slots import oldest_first
 from swarmpy.core.model.task import is_live, occupies_slot, should_run
 from swarmpy.core.model.volumes import (
     awaits_restore,
@@ -37,7 +39,13 @@ from swarmpy.core.storage.volumes.binding import concurrency
 from swarmpy.core.storage.volumes.reattach import owner_id, stop_waiting
 from swarmpy.pb.causes_pb2 import CAUSE_DUPLICATE_NODE
 from swarmpy.pb.dispatcher_pb2 import AnonymousVolumeReport
-from swarmpy.pb.objects_pb2 import VOLUME_BINDING_BOUND, Node, Service, Task, Volume
+from swarmpy.pb.objects_pb2 import (
+    VOLUME_BINDING_BOUND,
+    Node,
+    Service,
+    Task,
+    Volume,
+)
 from swarmpy.pb.specs_pb2 import DATA_POLICY_DISPOSABLE, ContainerSpec, TaskSpec
 from swarmpy.pb.types_pb2 import MOUNT_TYPE_VOLUME, TASK_STATE_NEW
 
@@ -100,6 +108,50 @@ def assign_volumes(task: Task, rows: Iterable[Volume], others: Iterable[Task]) -
         task.status.state = TASK_STATE_NEW
 
 
+def required_volumes(
+    service: Service, proven: TaskSpec, rows: Iterable[Volume], tasks: Iterable[Task]
+) -> dict[str, str]:
+    """Return `Task.required_volumes` for a service's current version.
+
+    `rows` and `tasks` are the service's, and `proven` is its last good version. A rollback
+    requires nothing, and neither does a deployment that returns to the images of that version.
+    """
+    if rules_of(service.spec).is_docker or is_restored(service):
+        return {}
+    # Refused tasks displace the started one from the history, so they pass the requirement on.
+    latest = {
+        (task.slot, "" if task.slot else task.node_id): task
+        for task in sorted(tasks, key=oldest_first)
+        if task.status.started_at_ms or task.required_volumes
+    }
+    spec, required = service.spec.task, {}
+    for row in rows:
+        _, slot, node_id, target = _place(row)
+        last = latest.get((slot, node_id))
+        if last is None or row.removing or is_disposable(spec, target):
+            continue
+        if not (_depends_on_image(last.spec, target) and _depends_on_image(spec, target)):
+            continue  # the file says what is mounted there, and the plan reports a change
+        if set(images_of(spec)) == set(images_of(proven)) != set(images_of(last.spec)):
+            continue
+        if last.status.started_at_ms:
+            if last.spec_version < service.spec_version:
+                required[row.engine_name] = last.id
+        elif row.engine_name in last.required_volumes:
+            required[row.engine_name] = last.required_volumes[row.engine_name]
+    return required
+
+
+def _depends_on_image(spec: TaskSpec, target: str) -> bool:
+    """Return whether a path is a volume only if the image has a VOLUME there."""
+    container = _container(spec, target)
+    if container is None:
+        return False
+    targets = [one.target for one in container.mounts]
+    targets += [one.target for one in (*container.secrets, *container.configs)]
+    return path_of(target) not in map(mount_path, targets)
+
+
 def give_to(volume: Volume, task: Task) -> None:
     """Record in a mutable row that a task mounts it."""
     one = volume.anonymous
@@ -133,8 +185,8 @@ def observe(
         changed.anonymous.CopyFrom(_new_row(report, identity, node_id, owner).anonymous)
     last = find_task(changed.anonymous.task_id)
     is_older = last is not None and (task is None or task.sequence < last.sequence)
-    if last is not None and is_older and is_live(last):
-        return  # the report is older than that task's assignment
+    if last is not None and is_older and is_live(last) and not last.status.started_at_ms:
+        return  # that task may yet mount it; one whose image lacks the VOLUME never does
     is_new_user = task is not None and (not row or task.sequence > row.anonymous.task_sequence)
     if task is not None and is_new_user:
         give_to(changed, task)

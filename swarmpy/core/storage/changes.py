@@ -90,7 +90,8 @@ def data_warnings(change: DataChange) -> Iterator[Finding]:
             yield from _moved(change, name, heir, mounts, after[heir])
     for row in change.kept:
         if data_kind(row).is_anonymous:
-            yield from _anonymous_left(change, row, new, after)
+            found = _anonymous_left(change, row, new, after)
+            yield from map(_without_recommendation, found) if row.anonymous.empty else found
         elif (row.host_path.path or row.spec.name) not in reported:
             yield from _unused(change, row, after)
     for service in change.after.values():
@@ -108,6 +109,12 @@ def kept_data_paths(change: DataChange, name: str) -> Iterator[str]:
         is_own = row.anonymous.workload == name and _is_needed(row)
         if is_own and may_mount(change.after[name].spec.task, row.anonymous.target):
             yield path_of(row.anonymous.target)
+
+
+def _without_recommendation(finding: Finding) -> Finding:
+    """A volume without files is a risk only because a running task can still write to it."""
+    finding.remedy = "it had no files when its node last reported"
+    return finding
 
 
 def _programs(service: Service) -> set[str]:

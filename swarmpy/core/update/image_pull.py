@@ -9,7 +9,8 @@ that fill the node. If it fails, the update fails while all old tasks are still 
 
 The nodes are those of the old tasks, and those that the scheduler would choose for the new ones.
 The new tasks prefer them (`Task.image_node_ids`). Each is also asked for the new version's bind
-sources and devices, and is not preferred if it lacks one.
+sources and devices, and is not preferred if it lacks one. A node refuses an image that drops the
+VOLUME of files that it has (`Task.required_volumes`).
 """
 
 from __future__ import annotations
@@ -98,7 +99,7 @@ def pull_failure(update: Update, pull: ImagePull) -> str:
     if not is_tolerated and not pull.errors:
         return lacking[min(lacking)]
     if not is_tolerated:
-        return f"the new image is not available on {pull.errors[min(pull.errors)]}"
+        return f"the new image cannot be used on {pull.errors[min(pull.errors)]}"
     if not pull.complete and pull_deadline_ms(update, pull) <= update.now_ms:
         return f"the new image was not pulled within {format_ms_as_seconds(deadline_ms(config))}"
     return ""

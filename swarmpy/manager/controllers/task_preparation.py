@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
 from swarmpy.core.container.port_readiness import awaited_ports, inherited_readiness
 from swarmpy.core.container.template import STACK_LABEL, may_use_service_labels
 from swarmpy.core.health.rule import initial_rule, policy_of
@@ -16,14 +18,15 @@ from swarmpy.core.model.kubernetes.pod_identity import (
 from swarmpy.core.model.pod import follows_kubernetes_rules
 from swarmpy.core.model.references import is_resolved_per_pod
 from swarmpy.core.model.service import NO_STACK, is_job, is_one_off, runs_to_completion
+from swarmpy.core.model.volumes import data_kind
 from swarmpy.core.routes.fallback_port import set_fallback_port
-from swarmpy.core.storage.anonymous import assign_volumes
+from swarmpy.core.storage.anonymous import assign_volumes, required_volumes
 from swarmpy.ids import IdSource
 from swarmpy.manager.controllers.startup_migrations import mark_migration
 from swarmpy.manager.queries.deleted_files import deleted_file
 from swarmpy.manager.storage.data_watch import watch_data
 from swarmpy.manager.storage.users import records_locations, tasks_of, workload_name
-from swarmpy.pb.objects_pb2 import Task
+from swarmpy.pb.objects_pb2 import Revision, Service, Task, Volume
 from swarmpy.pb.types_pb2 import (
     TASK_STATE_READY,
 )
@@ -114,6 +117,20 @@ def _name_data(tx: Transaction, task: Task) -> None:
         others = (tx.tasks.find(one.id) for one in tasks_of(view, name) if one.slot == task.slot)
         rows = view.volumes.by("anonymous_slot", f"{name}.{task.slot}")
         assign_volumes(task, rows, filter(None, others))
+        own = (row for row in rows if task.slot or task.node_id in row.node_ids)
+        require_volumes(view, service, task, own)
+
+
+def require_volumes(view: View, service: Service, task: Task, rows: Iterable[Volume]) -> None:
+    """Name those of a service's volumes that a task of its current version must not leave."""
+    own = [row for row in rows if data_kind(row).is_anonymous]
+    if not own or task.spec_version != service.spec_version:
+        return
+    revisions = view.revisions.by("service_id", service.id)
+    proven = next((one for one in revisions if one.number == service.proven_revision), Revision())
+    slots = {row.anonymous.slot for row in own}
+    tasks = (one for one in view.tasks.by("service_id", service.id) if one.slot in slots)
+    task.required_volumes.update(required_volumes(service, proven.spec.task, own, tasks))
 
 
 def _set_awaited_ports(tx: Transaction, task: Task, known: dict[str, Task], now_ms: int) -> None:

@@ -24,6 +24,7 @@ from swarmpy.manager.brokers.storage import StorageBroker
 from swarmpy.manager.brokers.transfer import TransferBroker
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.base import wait_for_either
+from swarmpy.manager.controllers.task_preparation import require_volumes
 from swarmpy.manager.dispatcher.assignments import image_assignments
 from swarmpy.manager.keyed_jobs import KeyedJob, run_keyed_jobs
 from swarmpy.pb.binds_pb2 import PATH_STATE_MISSING
@@ -83,7 +84,10 @@ class ImagePuller:
         task = new_task(service, node_id=node_id)
         task.id = service.id
         while True:
-            request = image_assignments(task, self._ctx.store.view)
+            view = self._ctx.store.view
+            rows = view.volumes.by("workload", service.spec.name)
+            require_volumes(view, service, task, (row for row in rows if node_id in row.node_ids))
+            request = image_assignments(task, view)
             subject = f"{service.id}/{service.spec_version}"
             try:
                 await self._transfers.run_step(node_id, IMAGES, subject, request)

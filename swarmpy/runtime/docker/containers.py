@@ -35,6 +35,7 @@ from swarmpy.runtime.docker import selinux
 from swarmpy.runtime.docker.anonymous_volumes.engine import (
     DockerVolumeEngine,
     find_targets,
+    image_volumes,
     mount_inherited,
     volumes_of,
 )
@@ -332,7 +333,10 @@ class Containers:
 
     async def ensure_images(self, task: Task, dependencies: Dependencies) -> None:
         for spec in all_containers(task.spec):
-            await self._images.for_task(task, spec, dependencies)
+            image = await self._images.for_task(task, spec, dependencies)
+            name = spec.name if needs_sandbox(task.spec) else ""
+            targets = partial(image_volumes, self._engine, image.reference)
+            await self.anonymous_volumes.check_required(task, name, targets)
 
     async def refresh(self, task: Task, dependencies: Dependencies) -> None:
         """Update the live configs and secrets of a task."""

@@ -42,6 +42,8 @@ IDENTITY_LABEL = "swarmpy.identity"
 STAGING_LABEL = "swarmpy.staging"
 """The id of the node that owns a staging copy."""
 LOCAL = "local"
+EMPTY_DIRECTORIES_MAX = 100
+"""In an anonymous volume that counts as empty. The engine creates mount points in it."""
 _IN_POOL = re.compile(rf"(/.*/{POOLS_DIRECTORY}/\w[\w.-]*/mnt/live/([\w-]+))/data")
 
 IsPresent = Callable[[Json], Awaitable[bool]]
@@ -144,14 +146,27 @@ def volume_facts(item: Json) -> DataFacts:
     spec = VolumeSpec(driver=item["Driver"], options=item["Options"])
     identity, is_empty = _identity(item), False
     if not nonlocal_data_reason(spec):
-        with suppress(OSError), os.scandir(item["Mountpoint"]) as entries:
-            is_empty = next(entries, None) is None
+        is_anonymous = GENERATED_NAME.fullmatch(item["Name"])
+        with suppress(OSError):
+            is_empty = _is_empty(item["Mountpoint"], EMPTY_DIRECTORIES_MAX if is_anonymous else 0)
     return DataFacts(
         state=PATH_STATE_EMPTY if is_empty else PATH_STATE_PRESENT,
         shared=is_network_volume(spec),
         fingerprint="" if identity == f"{EXTERNAL_IDENTITY}0" else identity,
         identity=identity,
     )
+
+
+def _is_empty(root: str, directories_max: int) -> bool:
+    """Return whether a directory contains no file, and at most this many directories."""
+    directories = [root]
+    for directory in directories:
+        with os.scandir(directory) as entries:
+            for entry in entries:
+                if not entry.is_dir(follow_symlinks=False) or len(directories) > directories_max:
+                    return False
+                directories.append(entry.path)
+    return True
 
 
 async def inspect_volume(engine: Engine, name: str) -> Json | None:

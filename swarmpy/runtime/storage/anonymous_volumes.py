@@ -20,7 +20,6 @@ from collections.abc import (
     Callable,
     Collection,
     Iterable,
-    Iterator,
     Mapping,
 )
 from contextlib import asynccontextmanager
@@ -29,12 +28,14 @@ from typing import Protocol, TypeAlias
 
 import structlog
 
-from swarmpy.core.model.pod import follows_kubernetes_rules
+from swarmpy.core.model.pod import all_containers, follows_kubernetes_rules
 from swarmpy.core.model.slots import SlotId, slot_id
+from swarmpy.errors import TaskRefused
 from swarmpy.interfaces import Clock
-from swarmpy.pb.binds_pb2 import PATH_STATE_EMPTY, PATH_STATE_MISSING
+from swarmpy.pb.binds_pb2 import PATH_STATE_EMPTY, PATH_STATE_MISSING, PATH_STATE_PRESENT
 from swarmpy.pb.dispatcher_pb2 import AnonymousVolumeReport
 from swarmpy.pb.objects_pb2 import Task
+from swarmpy.pb.specs_pb2 import DATA_POLICY_DISPOSABLE
 from swarmpy.pb.storage_pb2 import DataFacts
 
 log = structlog.get_logger()
@@ -163,17 +164,37 @@ class AnonymousVolumes:
                 await self._save()
             return found
 
+    async def check_required(self, task: Task, container: str, find_targets: FindTargets) -> None:
+        """Raise TaskRefused if a container would leave the files of a required volume behind."""
+        if not task.required_volumes:
+            return
+        targets = set(await find_targets())
+        async with self._lock:
+            await self._scan()
+        for name, previous_id in sorted(task.required_volumes.items()):
+            record = self._records.get(name)
+            if record is None or (record.task_id, record.container) != (previous_id, container):
+                continue
+            if record.target not in targets and await self._has_files(name):
+                raise TaskRefused(
+                    f"{record.target} has files, but is no longer a VOLUME of the image; to keep "
+                    f"them, add {record.target} to the service's volumes; to give them up, add "
+                    f"x-swarmpy: {{data: {{{record.target}: disposable}}}} to the service"
+                )
+
     @asynccontextmanager
     async def creating(
         self, task: Task, container: str, find_targets: FindTargets, concurrent_ids: Collection[str]
     ) -> AsyncIterator[Inheritance]:
         """Yield what a container inherits. The block creates it, and its volumes are recorded.
 
-        `concurrent_ids` are the slot's tasks that keep running beside this one.
+        `concurrent_ids` are the slot's tasks that keep running beside this one. Raises like
+        `check_required`.
         """
         if follows_kubernetes_rules(task.spec) or task.HasField("one_off"):
             yield Inheritance()
             return
+        await self.check_required(task, container, find_targets)
         inheritance = await self._inherit(task, container, find_targets, concurrent_ids)
         try:
             yield inheritance
@@ -206,7 +227,7 @@ class AnonymousVolumes:
             if not (of_slot or task.anonymous_volumes):
                 return inheritance
             targets = list(await find_targets())
-            inheritance.warnings.extend(_unmounted(task, container, targets))
+            inheritance.warnings.extend(await self._left_behind(task, container, targets))
             for target in targets:
                 place, why = _place(container, target), ""
                 found = [one for one in of_slot if one.place == place]
@@ -224,6 +245,24 @@ class AnonymousVolumes:
                     )
             await self._save()
             return inheritance
+
+    async def _left_behind(self, task: Task, container: str, targets: Collection[str]) -> list[str]:
+        """Return a warning for the slot's files that are not required, as after a rollback."""
+        spec = next(one for one in all_containers(task.spec) if container in {"", one.name})
+        warnings = []
+        for place, name in sorted(task.anonymous_volumes.items()):
+            target = place[place.find("/") :]
+            if not name or place != _place(container, target) or target in targets:
+                continue
+            if spec.data.get(target) != DATA_POLICY_DISPOSABLE and await self._has_files(name):
+                warnings.append(
+                    f"{target} starts empty, because it is no longer a volume; its data is kept "
+                    f"(swarmpy volume ls); to keep using it, add {target} to the service's volumes"
+                )
+        return warnings
+
+    async def _has_files(self, name: str) -> bool:
+        return (await self._engine.survey([name]))[name].state == PATH_STATE_PRESENT
 
     async def _release(self, container: ContainerVolumes) -> bool:
         """Note that a container is about to be removed. Return whether its volumes must stay."""
@@ -304,17 +343,6 @@ class AnonymousVolumes:
 
 def _place(container: str, target: str) -> str:
     return f"{container}:{target}" if container else target
-
-
-def _unmounted(task: Task, container: str, targets: Collection[str]) -> Iterator[str]:
-    """Yield a warning for each volume of the slot at a path that the new image does not have."""
-    for place, name in sorted(task.anonymous_volumes.items()):
-        target = place[place.find("/") :]
-        if name and place == _place(container, target) and target not in targets:
-            yield (
-                f"{target} starts empty, because it is no longer a volume; its data is kept "
-                f"(swarmpy volume ls); to keep using it, add {target} to the service's volumes"
-            )
 
 
 def _records_of(container: ContainerVolumes, service_id: str) -> list[VolumeRecord]:

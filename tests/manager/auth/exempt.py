@@ -152,7 +152,7 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
         "DeployStackRequest": "bind_sources",
         "BindSource": "path name create content error compose_file repository_path",
         "ProjectFiles": "excluded has_cache",
-        "FileTree": "entries",
+        "FileTree": "entries kinds",
         "FileTreeEntry": "path directory mode uid gid data",
     },
     "Changes only the label of a host path that the task may mount.": {"Mount": "selinux"},

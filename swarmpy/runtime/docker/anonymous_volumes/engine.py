@@ -85,6 +85,11 @@ async def find_targets(engine: Engine, body: Json) -> list[str]:
     return await engine.call("inspect an image", partial(_targets, body=body))
 
 
+async def image_volumes(engine: Engine, image: str) -> set[str]:
+    """Return the VOLUME paths of an image that the engine has."""
+    return await engine.call("inspect an image", partial(_image_volumes, image=image))
+
+
 def mount_inherited(body: Json, volumes: Mapping[str, str]) -> None:
     """Add volumes, given by target, to a create request."""
     mounts, labels = body["HostConfig"]["Mounts"], body["Labels"]
@@ -108,9 +113,13 @@ def _holders(client: APIClient, node_id: str) -> list[Json]:
     return found
 
 
+def _image_volumes(client: APIClient, image: str) -> set[str]:
+    found: Json = client.inspect_image(image)  # type: ignore[no-untyped-call]
+    return set(map(posixpath.normpath, found["Config"].get("Volumes") or ()))
+
+
 def _targets(client: APIClient, body: Json) -> list[str]:
-    image: Json = client.inspect_image(body["Image"])  # type: ignore[no-untyped-call]
-    targets = set(map(posixpath.normpath, image["Config"].get("Volumes") or ()))
+    targets = _image_volumes(client, body["Image"])
     targets -= {posixpath.normpath(bind.split(":")[1]) for bind in body["HostConfig"]["Binds"]}
     targets -= set(body["HostConfig"].get("Tmpfs", ()))
     for mount in body["HostConfig"]["Mounts"]:
