@@ -10,7 +10,7 @@ from swarmpy.manifest.compose import project_files
 from swarmpy.pb.specs_pb2 import StackSpec
 from tests.manifest.test_file_kinds import track_files, write
 from tests.simulation.test_bind_mounts import simulate
-from tests.simulation.test_project_edits import API, CONF, WEB, deploy, files, runtime, web
+from tests.simulation.test_project_edits import API, CONF, WEB, deploy, drain, files, runtime, web
 
 __all__ = ["simulate"]
 
@@ -188,6 +188,8 @@ def test_a_local_file_is_data_from_the_start(simulate, tmp_path, has_travelled):
         assert await deploy(shop, LOCAL_FILE) == UNCHANGED
         assert mounted() == {"": b"one"}
         mounted()[""] = b"task"
+        old, [new] = await drain(shop)
+        assert new != old
         (tmp_path / "conf/site").unlink()
         assert await deploy(shop, LOCAL_FILE) == UNCHANGED
         await shop.remove()

@@ -114,7 +114,7 @@ class Follower:
         differing = {name for name in {*old, *new} if old.get(name) != new.get(name)}
         if self._created:
             return bool(differing)
-        differing -= set.intersection(*(set(one.skipped) for one in reports))
+        differing -= differing.intersection(*(one.skipped for one in reports))
         if not (self._is_project or any(one.has_changes for one in reports)):
             # The nodes have kept these since a deployment from another clone.
             differing -= {x for x in new if x not in old and new_kinds.get(x) == FILE_KIND_IGNORED}
