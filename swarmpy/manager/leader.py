@@ -48,8 +48,11 @@ from swarmpy.manager.kubernetes.events import expire_events
 from swarmpy.manager.notifications.lazy import send_notifications
 from swarmpy.manager.storage.backups.scheduler import LeaderBackups
 from swarmpy.manager.storage.leases.lazy import LeaderLeases
-from swarmpy.manager.storage.recovery.jobs import run_restores, run_state_backups
-from swarmpy.manager.storage.stack_restore.api import run_stack_restores
+from swarmpy.manager.storage.recovery.jobs import (
+    run_restores,
+    run_stack_restores,
+    run_state_backups,
+)
 from swarmpy.manager.storage.standby.lazy import keep_standbys
 from swarmpy.manager.storage.volumes.copier import VolumeCopier
 from swarmpy.task_group import TaskGroup
@@ -129,7 +132,9 @@ class LeaderState:
             "backups": self.backups.run,
             "volume leases": self.leases.run,
             "volume restores": partial(run_restores, ctx, self.transfers),
-            "stack restores": partial(run_stack_restores, ctx, self),
+            "stack restores": partial(
+                run_stack_restores, ctx, self.transfers, self.backups, self.storage
+            ),
             "state backups": partial(run_state_backups, ctx, self.transfers, self.backups.locks),
             "problem events": ProblemRecorder(ctx).run,
             "notifications": partial(send_notifications, ctx),

@@ -64,7 +64,6 @@ class StackRestore(_message.Message):
     GROUPS_FIELD_NUMBER: _builtins.int
     STOPPED_IDS_FIELD_NUMBER: _builtins.int
     UNDO_POINT_ID_FIELD_NUMBER: _builtins.int
-    DEPLOYED_REVISION_FIELD_NUMBER: _builtins.int
     FAILURES_FIELD_NUMBER: _builtins.int
     ERROR_FIELD_NUMBER: _builtins.int
     REMEDY_FIELD_NUMBER: _builtins.int
@@ -87,8 +86,6 @@ class StackRestore(_message.Message):
     """whose permissions it has; empty: an administrator's"""
     undo_point_id: _builtins.str
     """has the data that it replaces; empty if that was not saved"""
-    deployed_revision: _builtins.int
-    """the revision that its commit added or repeated"""
     failures: _builtins.int
     error: _builtins.str
     """why it is being retried, or has failed"""
@@ -120,7 +117,6 @@ class StackRestore(_message.Message):
         groups: _abc.Iterable[_builtins.str] | None = ...,
         stopped_ids: _abc.Iterable[_builtins.str] | None = ...,
         undo_point_id: _builtins.str = ...,
-        deployed_revision: _builtins.int = ...,
         failures: _builtins.int = ...,
         error: _builtins.str = ...,
         remedy: _builtins.str = ...,
@@ -128,7 +124,7 @@ class StackRestore(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["allow_incomplete", b"allow_incomplete", "at_ms", b"at_ms", "deployed_revision", b"deployed_revision", "error", b"error", "failures", b"failures", "finished_at_ms", b"finished_at_ms", "groups", b"groups", "id", b"id", "phase", b"phase", "point_id", b"point_id", "remedy", b"remedy", "revision", b"revision", "source", b"source", "spread_ms", b"spread_ms", "stopped_ids", b"stopped_ids", "undo_point_id", b"undo_point_id", "user", b"user", "volumes", b"volumes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["allow_incomplete", b"allow_incomplete", "at_ms", b"at_ms", "error", b"error", "failures", b"failures", "finished_at_ms", b"finished_at_ms", "groups", b"groups", "id", b"id", "phase", b"phase", "point_id", b"point_id", "remedy", b"remedy", "revision", b"revision", "source", b"source", "spread_ms", b"spread_ms", "stopped_ids", b"stopped_ids", "undo_point_id", b"undo_point_id", "user", b"user", "volumes", b"volumes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -67,6 +67,7 @@ from swarmpy.pb.monitoring_pb2 import (
     HealthTotals,
 )
 from swarmpy.pb.objects_pb2 import ClosedPort, Node, Service
+from swarmpy.pb.stack_restore_pb2 import STACK_RESTORE_PHASE_DOWNLOADING
 
 ASK_ADMINISTRATOR: Final = "tell a cluster administrator"
 
@@ -365,7 +366,8 @@ class _Summary:
         for stack in self._view.stacks.by("has_restore", "yes"):
             restore = stack.restore
             question = AccessQuestion(verb="list", resource="deployments", namespace=stack.name)
-            if restore.error and restore.stopped_ids and self._allows([question]):
+            is_stopped = restore.phase != STACK_RESTORE_PHASE_DOWNLOADING
+            if restore.error and is_stopped and self._allows([question]):
                 cause = f"it is stopped for a restore, which is being retried: {restore.error}"
                 remedy = restore.remedy or "swarmpy node ls"
                 problem = Problem(SEVERITY_CRITICAL, "StackRestoreBlocked", cause, remedy)

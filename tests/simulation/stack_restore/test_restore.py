@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from swarmpy.core.cluster.capabilities import RELEASE_0_5
 from swarmpy.core.stack.history import rollback_target
 from swarmpy.core.stack.rollback.restrictions import with_restrictions
 from swarmpy.errors import InUse, InvalidInput, NotFound, StorageFull, WrongState
@@ -210,3 +211,50 @@ def test_separate_snapshots_are_restored_with_their_distance(tmp_path):
         assert (result.spread_ms // 5000, site.state()) == (2, OLD)
 
     simulate(scenario, tmp_path, old="")
+
+
+@pytest.mark.long
+def test_only_the_data_is_restored_after_a_rollback_has_failed_on_the_new_data(tmp_path):
+    async def scenario(site):
+        def settings_of(spec):
+            is_refused = spec.image == "db:old" and site.stored() == {"new"}
+            return {"exit_after_s": "1", "exit_code": "1"} if is_refused else {}
+
+        for host in site.swarm.hosts.values():
+            host.runtime.settings_of = settings_of
+        await site.call("DeployStack", ROLLBACK)
+        await site.swarm.run_for(40)
+        await site.restore(data_only=True)
+        assert ({"new"}, {"old"}) not in site.starts
+        assert site.state() == OLD
+
+    simulate(scenario, tmp_path, new=FILE)
+
+
+@pytest.mark.long
+def test_no_migration_or_cron_job_of_the_undone_revision_runs(tmp_path):
+    awaited = "{db: {condition: service_started}, job: {condition: service_completed_successfully}}"
+    old = FILE.replace("[db]", awaited)
+    old += "  job: {image: 'job:$TAG', labels: {fake.exit_after_s: '1'}}\n"
+    new = old + "  cron: {image: 'cron:$TAG', x-swarmpy: {cron: '@every 5s'}}\n"
+
+    async def scenario(site):
+        await site.restore()
+        assert [one for one in site.starts if one != NEW] == [OLD, OLD]
+        assert (site.state(), list(site.view.cron_jobs)) == (OLD, [])
+
+    simulate(scenario, tmp_path, old=old, new=new)
+
+
+@pytest.mark.long
+def test_a_worker_of_release_0_5_needs_the_flag(tmp_path):
+    async def scenario(site):
+        async with site.swarm.stores()["m1"].update() as tx:
+            with tx.nodes.edit("w1") as node:
+                node.description.capabilities[:] = sorted(RELEASE_0_5)
+        with pytest.raises(WrongState, match="w1 runs an older version"):
+            await site.begin()
+        await site.restore(allow_incomplete=True)
+        assert site.state() == OLD
+
+    simulate(scenario, tmp_path)

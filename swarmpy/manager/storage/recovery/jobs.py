@@ -9,10 +9,12 @@ from collections.abc import Iterator, Mapping
 from functools import partial
 from typing import Final
 
+from swarmpy.manager.brokers.storage import StorageBroker
 from swarmpy.manager.brokers.transfer import TransferBroker
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.keyed_jobs import KeyedJob, run_keyed_jobs
 from swarmpy.manager.storage.backups.locks import RepositoryLock
+from swarmpy.manager.storage.backups.scheduler import LeaderBackups
 
 RESTORES_AT_ONCE: Final = 4
 
@@ -28,6 +30,20 @@ async def run_restores(ctx: ManagerContext, transfers: TransferBroker) -> None:
             yield (row.id, row.restore.id), RestoreJob(ctx, transfers, row, slots).run
 
     await run_keyed_jobs(ctx.store, "volumes", jobs, "volume restore")
+
+
+async def run_stack_restores(
+    ctx: ManagerContext, transfers: TransferBroker, backups: LeaderBackups, storage: StorageBroker
+) -> None:
+    """Run one job for each stack with a restore, until cancelled."""
+
+    def jobs() -> Iterator[KeyedJob]:
+        for stack in ctx.store.view.stacks.by("has_restore", "yes"):
+            from swarmpy.manager.storage.stack_restore.job import StackRestoreJob
+
+            yield stack.restore.id, StackRestoreJob(ctx, transfers, backups, storage, stack).run
+
+    await run_keyed_jobs(ctx.store, "stacks", jobs, "stack restore")
 
 
 async def run_state_backups(

@@ -4,12 +4,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
-from typing import TYPE_CHECKING
+from collections.abc import Callable
 
 from swarmpy.errors import InUse, WrongState
 from swarmpy.manager.context import ManagerContext
-from swarmpy.manager.keyed_jobs import KeyedJob, run_keyed_jobs
+from swarmpy.manager.leader import LeaderState
 from swarmpy.manager.storage.stack_restore.admission import is_committed
 from swarmpy.pb.control_pb2 import RestoreStackResponse
 from swarmpy.pb.stack_restore_pb2 import (
@@ -18,9 +17,6 @@ from swarmpy.pb.stack_restore_pb2 import (
     StackRestore,
 )
 from swarmpy.store.transaction import Transaction
-
-if TYPE_CHECKING:
-    from swarmpy.manager.leader import LeaderState
 
 
 class StackRestores:
@@ -55,15 +51,3 @@ class StackRestores:
             return stack.restore
 
         return await self._ctx.write(decide)
-
-
-async def run_stack_restores(ctx: ManagerContext, leader: LeaderState) -> None:
-    """Run one job for each stack with a restore, until cancelled."""
-
-    def jobs() -> Iterator[KeyedJob]:
-        for stack in ctx.store.view.stacks.by("has_restore", "yes"):
-            from swarmpy.manager.storage.stack_restore.job import StackRestoreJob
-
-            yield stack.restore.id, StackRestoreJob(ctx, leader, stack).run
-
-    await run_keyed_jobs(ctx.store, "stacks", jobs, "stack restore")

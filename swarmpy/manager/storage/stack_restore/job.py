@@ -8,7 +8,7 @@ from contextlib import AsyncExitStack, suppress
 from copy import deepcopy
 from dataclasses import dataclass
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import structlog
 
@@ -20,10 +20,12 @@ from swarmpy.core.storage.volumes.archive import DOWNLOAD
 from swarmpy.core.storage.volumes.hold import writers
 from swarmpy.errors import Conflict, NotFound, NotLeader, OutcomeUnknown, SwarmPyError, Unavailable
 from swarmpy.manager.api.stack import deployment
+from swarmpy.manager.brokers.storage import StorageBroker
+from swarmpy.manager.brokers.transfer import TransferBroker
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.kubernetes.permissions import acting_as
+from swarmpy.manager.storage.backups.scheduler import LeaderBackups
 from swarmpy.manager.storage.recovery.download import Download
-from swarmpy.manager.storage.recovery.jobs import RESTORES_AT_ONCE
 from swarmpy.manager.storage.recovery.restores import (
     MAX_RETRY_S,
     RETRY_S,
@@ -32,9 +34,9 @@ from swarmpy.manager.storage.recovery.restores import (
 )
 from swarmpy.manager.storage.stack_restore import transitions
 from swarmpy.manager.storage.stack_restore.admission import is_committed
+from swarmpy.manager.storage.stack_restore.permissions import require_permissions
 from swarmpy.manager.storage.stack_restore.placement import choose_nodes
-from swarmpy.manager.storage.stack_restore.plan import require_permissions
-from swarmpy.manager.storage.stack_restore.revision import resolve_revision
+from swarmpy.manager.storage.stack_restore.revision import close_history, resolve_revision
 from swarmpy.manager.storage.volumes.restored import record_restored
 from swarmpy.pb.backups_pb2 import SnapshotSource
 from swarmpy.pb.objects_pb2 import KubernetesAuthor, Node, Stack, Task, Volume
@@ -44,11 +46,9 @@ from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
 from swarmpy.task_group import cancel_and_wait, raising_first_error
 
-if TYPE_CHECKING:
-    from swarmpy.manager.leader import LeaderState
-
 log = structlog.get_logger()
 
+DOWNLOADS_AT_ONCE: Final = 4
 MAX_INTERRUPTIONS: Final = 5
 """Before the commit point. The delays add up to more than nodes need to find a new leader."""
 _INTERRUPTIONS: Final = (Unavailable, Conflict, NotLeader, OutcomeUnknown)
@@ -68,12 +68,21 @@ class _Copy:
 class StackRestoreJob:
     """It is cancelled when `Stack.restore` goes."""
 
-    def __init__(self, ctx: ManagerContext, leader: LeaderState, stack: Stack) -> None:
+    def __init__(
+        self,
+        ctx: ManagerContext,
+        transfers: TransferBroker,
+        backups: LeaderBackups,
+        storage: StorageBroker,
+        stack: Stack,
+    ) -> None:
         self._ctx = ctx
-        self._leader = leader
+        self._transfers = transfers
+        self._backups = backups
+        self._storage = storage
         self._stack_id = stack.id
         self._id = stack.restore.id
-        self._slots = asyncio.Semaphore(RESTORES_AT_ONCE)
+        self._slots = asyncio.Semaphore(DOWNLOADS_AT_ONCE)
 
     async def run(self) -> None:
         """Work until the outcome is stored."""
@@ -115,7 +124,7 @@ class StackRestoreJob:
             if node.id not in (*row.node_ids, *row.candidate_node_ids):
                 row.storage = wanted_storage(row)  # there is no data to convert
             snapshot = await find_snapshot(self._ctx, row)
-            opened = self._leader.transfers.open(node.id, DOWNLOAD, row.id)
+            opened = self._transfers.open(node.id, DOWNLOAD, row.id)
             stream = await streams.enter_async_context(opened)
             copies.append(_Copy(row, snapshot, node, Download(stream)))
         return copies
@@ -124,7 +133,7 @@ class StackRestoreJob:
         ctx = self._ctx
         repository = find_repository(ctx.store.view.repositories, copy.volume.restore.repository)
         # A prune would remove the files that restic is about to read.
-        async with self._slots, self._leader.backups.locks[repository.id].shared():
+        async with self._slots, self._backups.locks[repository.id].shared():
             found = copy.snapshot
             source = SnapshotSource(access=repository.access, snapshot_id=found.id, tags=found.tags)
             await copy.download.start(copy.volume, source, ctx.ids.new_id(), force=True)
@@ -157,7 +166,7 @@ class StackRestoreJob:
         if stack.restore.undo_point_id or not has_data:
             return
         try:
-            point = await self._leader.backups.points.create(
+            point = await self._backups.points.create(
                 stack.name, RESTORE_POINT_TRIGGER_RESTORE, hold_id=self._id
             )
         except SwarmPyError as error:
@@ -176,13 +185,14 @@ class StackRestoreJob:
 
     async def _commit(self) -> None:
         """Commit with the permissions that the user has now."""
-        ctx, broker = self._ctx, self._leader.storage
+        ctx, broker = self._ctx, self._storage
         stack = self._stack(ctx.store.view)
         restore = stack.restore
 
-        def commit(tx: Transaction, deployed_revision: int = 0) -> None:
+        def commit(tx: Transaction) -> None:
             require_permissions(tx.view, stack, restore)
-            transitions.commit(tx, self._stack(tx.view), deployed_revision)
+            transitions.commit(tx, self._stack(tx.view), ctx.now_ms)
+            close_history(tx, stack)
 
         with acting_as(KubernetesAuthor(user=restore.user, groups=restore.groups), None):
             if restore.revision:

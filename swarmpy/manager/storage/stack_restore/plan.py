@@ -5,9 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Container, Iterable, Iterator
 from functools import partial
-from typing import TYPE_CHECKING
 
-from swarmpy.core.auth.rbac import EVERYTHING
 from swarmpy.core.cluster.capabilities import RESTORE_POINTS, has_capability
 from swarmpy.core.model.binds import is_within
 from swarmpy.core.model.events import node_display_name
@@ -26,9 +24,9 @@ from swarmpy.core.storage.volumes.reattach import owner_id
 from swarmpy.errors import InvalidInput, WrongState
 from swarmpy.manager.api.stack import deployment
 from swarmpy.manager.auth.admission import CALLER
-from swarmpy.manager.auth.rbac import required_permissions
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.history.stack_revisions import revisions_of
+from swarmpy.manager.leader import LeaderState
 from swarmpy.manager.queries.volumes import volume_finder
 from swarmpy.manager.storage.backups.api import not_retried
 from swarmpy.manager.storage.recovery.api import MAX_TIME_MS
@@ -36,23 +34,20 @@ from swarmpy.manager.storage.restore_points.members import stack_data
 from swarmpy.manager.storage.stack_restore import transitions
 from swarmpy.manager.storage.stack_restore.admission import reject_if_restoring
 from swarmpy.manager.storage.stack_restore.lookup import find_point
+from swarmpy.manager.storage.stack_restore.permissions import require_permissions
 from swarmpy.manager.storage.stack_restore.placement import choose_nodes
 from swarmpy.manager.storage.stack_restore.revision import resolve_revision
 from swarmpy.manager.storage.users import all_workloads, workloads_mounting
-from swarmpy.pb.control_pb2 import DeployStackRequest, RestoreStackResponse, StackChange
+from swarmpy.pb.control_pb2 import RestoreStackResponse, StackChange
 from swarmpy.pb.objects_pb2 import VOLUME_BINDING_BOUND, Stack, StackRevision, Volume
 from swarmpy.pb.restore_points_pb2 import RestorePoint, RestorePointMember
-from swarmpy.pb.specs_pb2 import ServiceSpec, StackSpec
+from swarmpy.pb.specs_pb2 import ServiceSpec
 from swarmpy.pb.stack_restore_pb2 import (
     STACK_RESTORE_PHASE_DOWNLOADING,
     RestoreStackRequest,
     StackRestore,
 )
 from swarmpy.store.transaction import Transaction
-from swarmpy.store.view import View
-
-if TYPE_CHECKING:
-    from swarmpy.manager.leader import LeaderState
 
 
 async def plan_and_begin(
@@ -80,22 +75,6 @@ async def plan_and_begin(
         response = await ctx.write(decide)
     response.changes.extend(changes)
     return response
-
-
-def require_permissions(view: View, stack: Stack, restore: StackRestore) -> None:
-    """Raise PermissionDenied unless the caller may restore each volume, and deploy the revision."""
-    call = CALLER.get()
-    if call is None or (rights := call.authorize(view)).allows(EVERYTHING):
-        return
-    source = "" if restore.source == stack.name else restore.source
-    request = RestoreStackRequest(stack=stack.name, source=source)
-    rights.require(required_permissions(view, "RestoreStack", request))
-    for one in restore.volumes:
-        if one.volume_id in view.volumes:  # admission checks a new one
-            rights.require(required_permissions(view, "RestoreVolume", one))
-    if restore.revision:
-        rollback = DeployStackRequest(spec=StackSpec(name=stack.name), revision=restore.revision)
-        rights.require(required_permissions(view, "DeployStack", rollback))
 
 
 def _validate(request: RestoreStackRequest) -> None:
@@ -249,7 +228,7 @@ class _Planner:
             if user.id not in own_ids:
                 yield f"{user.spec.name}, which is not part of the stack, mounts {describe(row)}"
         if reason := self._unsaved_reason(row):
-            yield f"the current data of {describe(row)} cannot be saved: {reason}"
+            yield f"the restore cannot be undone, because {describe(row)} cannot be saved: {reason}"
 
     def _unsaved_reason(self, row: Volume) -> str:
         if not row.node_ids:

@@ -26,8 +26,8 @@ from swarmpy.pb.stack_restore_pb2 import StackRestore
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
 
-Commit = Callable[[Transaction, int], None]
-"""Adds to the transaction of the deployment, given the number of its revision."""
+Commit = Callable[[Transaction], None]
+"""Adds to the transaction of the deployment."""
 
 
 class _RestoredRevision(StoredRevision):
@@ -41,21 +41,14 @@ class _RestoredRevision(StoredRevision):
 class _Restore:
     """Implements Origin."""
 
-    restore: StackRestore
     commit: Commit | None
     findings: list[Finding] = field(default_factory=list)
     silence: Sequence[str] = ()
     starts_stopped_services: bool = False
 
     def record(self, tx: Transaction, result: DeployStackResponse) -> None:
-        if self.commit is None:
-            return
-        self.commit(tx, result.revision)
-        _close_stack_history(tx, result.stack.id, self.restore, result.revision)
-        for row in tx.view.services.by("stack_id", result.stack.id):
-            if not (row.standalone or row.removing or row.cron_job_id):
-                with tx.services.edit(row.id) as service:
-                    _close_service_history(tx, service)
+        if self.commit is not None:
+            self.commit(tx)
 
     def confirm(self) -> None:
         """The user has accepted the plan."""
@@ -77,25 +70,30 @@ async def resolve_revision(
         take_over=True,
         reads_outcome=True,
     )
-    intent = await deployment.resolve(ctx, broker, request, _Restore(restore, commit))
+    intent = await deployment.resolve(ctx, broker, request, _Restore(commit))
     return replace(intent, kind=_RestoredRevision(request))
 
 
-def _close_stack_history(
-    tx: Transaction, stack_id: str, restore: StackRestore, deployed: int
-) -> None:
-    """Keep rollbacks and Git from returning to the revisions that the restore undoes."""
-    rows = {row.number: row for row in revisions_of(tx.view, stack_id)}
-    target = rows[restore.revision]
-    rows.update((row.number, row) for _, row in tx.stack_revisions.written())
-    for number, row in rows.items():
-        if number < target.number or tx.stack_revisions.find(row.id) is None:
-            continue
-        with tx.stack_revisions.edit(row.id) as revision:
-            if number == deployed:
-                revision.has_restored_data = True
-                revision.ClearField("rollback")
-            elif not is_same_deployment(row, target):
+def close_history(tx: Transaction, stack: Stack) -> None:
+    """Keep rollbacks and Git from returning to what ran on the data that a restore replaces."""
+    for row in tx.view.services.by("stack_id", stack.id):
+        if not (row.removing or row.cron_job_id):
+            with tx.services.edit(row.id) as service:
+                _close_service_history(tx, service)
+    revisions = {row.number: row for row in revisions_of(tx.view, stack.id)}
+    revisions.update((row.number, row) for _, row in tx.stack_revisions.written())
+    if not revisions:
+        return
+    newest = revisions[max(revisions)]
+    with tx.stack_revisions.edit(newest.id) as revision:
+        revision.has_restored_data = True
+        if not revision.rollback.restored:  # otherwise its report says what runs
+            revision.ClearField("rollback")
+    target = revisions.get(stack.restore.revision, newest)
+    for number, later in revisions.items():
+        is_undone = target.number < number < newest.number and not is_same_deployment(later, target)
+        if is_undone and tx.stack_revisions.find(later.id):
+            with tx.stack_revisions.edit(later.id) as revision:
                 revision.rolled_back = True
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from swarmpy.core.model.events import format_utc_time, node_display_name, stack_event, task_name
 from swarmpy.core.model.node import is_down
-from swarmpy.core.model.service import is_bare, is_one_off
+from swarmpy.core.model.service import is_bare, is_one_off, phase
 from swarmpy.core.model.task import has_node, is_live, occupies_slot
 from swarmpy.core.storage.volumes.hold import check_available
 from swarmpy.errors import SwarmPyError, Unavailable, WrongState
@@ -37,6 +37,10 @@ def own_workloads(view: View, stack: Stack) -> list[Workload]:
         return not is_from_kubernetes(view, ("service", row.spec.name))
 
     return list(filter(can_stop, workloads_in(view, stack.id)))
+
+
+def _needs_stop(row: Workload) -> bool:
+    return not (phase(row).is_stopped or row.removing)
 
 
 def held_volumes(view: View, stack: Stack) -> list[Volume]:
@@ -89,7 +93,7 @@ def begin(tx: Transaction, stack: Stack, restore: StackRestore) -> None:
 
 def stop_workloads(tx: Transaction, stack: Stack, now_ms: int) -> None:
     """Stop the stack in the order of its dependencies. Idempotent."""
-    running = [row for row in own_workloads(tx.view, stack) if not (row.stopped or row.removing)]
+    running = [row for row in own_workloads(tx.view, stack) if _needs_stop(row)]
     for row in running:
         stop(tx, row, now_ms)
     for row in filter(is_one_off, tx.view.services.by("stack_id", stack.id)):
@@ -108,11 +112,11 @@ def stop_other_tasks(tx: Transaction, stack: Stack) -> None:
             volume.hold.live = False
 
 
-def commit(tx: Transaction, stack: Stack, deployed_revision: int = 0) -> None:
+def commit(tx: Transaction, stack: Stack, now_ms: int) -> None:
     """Pass the commit point. `tx` already holds the deployment of the revision, if there is one."""
     if len(pending_volumes(tx.view, stack)) < len(stack.restore.volumes):
         raise WrongState("a volume was removed during the restore", remedy="swarmpy volume ls")
-    if not all(row.stopped or row.removing for row in own_workloads(tx.view, stack)):
+    if any(map(_needs_stop, own_workloads(tx.view, stack))):
         raise Unavailable("an automatic rollback has added a workload during the restore")
     for row in held_volumes(tx.view, stack):
         if row.HasField("standby"):
@@ -123,10 +127,9 @@ def commit(tx: Transaction, stack: Stack, deployed_revision: int = 0) -> None:
     with tx.stacks.edit(stack.id) as edited:
         restore = edited.restore
         restore.phase = STACK_RESTORE_PHASE_REPLACING
-        restore.deployed_revision = deployed_revision
         for table in (tx.services, tx.cron_jobs):
-            for created in (new for old, new in table.written() if old is None):
-                created.stopped = True
+            for created in [new for old, new in table.written() if old is None]:
+                stop(tx, created, now_ms)
                 if restore.stopped_ids:  # otherwise a user has stopped the whole stack
                     restore.stopped_ids.append(created.id)
 
