@@ -18,7 +18,7 @@ from swarmpy.core.storage.backups.snapshots import Snapshot
 from swarmpy.core.storage.hostnames import restored_hostnames
 from swarmpy.core.storage.volumes.archive import DOWNLOAD
 from swarmpy.core.storage.volumes.hold import writers
-from swarmpy.errors import Conflict, NotFound, NotLeader, OutcomeUnknown, SwarmPyError, Unavailable
+from swarmpy.errors import Conflict, NotFound, SwarmPyError, TimedOut, Unavailable
 from swarmpy.manager.api.stack import deployment
 from swarmpy.manager.brokers.storage import StorageBroker
 from swarmpy.manager.brokers.transfer import TransferBroker
@@ -51,7 +51,7 @@ log = structlog.get_logger()
 DOWNLOADS_AT_ONCE: Final = 4
 MAX_INTERRUPTIONS: Final = 5
 """Before the commit point. The delays add up to more than nodes need to find a new leader."""
-_INTERRUPTIONS: Final = (Unavailable, Conflict, NotLeader, OutcomeUnknown)
+_INTERRUPTIONS: Final = (Unavailable, TimedOut, Conflict)
 
 
 @dataclass(frozen=True, slots=True)
