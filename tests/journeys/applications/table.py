@@ -7,7 +7,7 @@ from dataclasses import replace
 from tests.journeys.applications import events
 from tests.journeys.applications.clients import BUSYBOX, RABBITMQ, SYNAPSE, WORDPRESS
 from tests.journeys.applications.images import SYNAPSE_RELEASES
-from tests.journeys.events import crash
+from tests.journeys.events import crash, reboot
 from tests.journeys.journey import WEB_ROUTE, Edit, Journey, Promise
 from tests.journeys.judge import Availability, Outcome
 
@@ -155,6 +155,14 @@ JOURNEYS = [
     Journey(
         "rabbitmq-crash",
         crash("broker"),
+        Promise.SERVING | Promise.DATA,
+        application=RABBITMQ,
+        swarmpy=RECOVERS,
+        compose=RECOVERS,
+    ),
+    Journey(
+        "rabbitmq-reboot",
+        reboot,
         Promise.SERVING | Promise.DATA,
         application=RABBITMQ,
         swarmpy=RECOVERS,

@@ -311,12 +311,15 @@ async def test_a_member_sees_the_faults_of_the_nodes_and_ports_that_they_use():
         full = {"disk_pressure": "full", "closed_ports": [{"port": 9090, "reason": "in use"}]}
         nodes = [changed(b.node(name), status=full) for name in ("used", "other")]
         nodes[1].status.closed_ports.add(port=8080, reason="in use")
+        nodes[0].status.faults.add(reason="ForeignWriter", service_id="own")
+        nodes[0].status.faults.add(reason="ContainerCopy", service_id="of another namespace")
         await put(swarm.store, services=[own], nodes=nodes, tasks=[task(of=own, on="used")])
 
         found = [one for one in (await swarm.ed.health()).problems if one.kind == "node"]
     assert [(one.reason, one.name) for one in found] == [
         ("PortUnavailable", "other"),
         ("DiskPressure", "used"),
+        ("ForeignWriter", "used"),
     ]
     assert "8080" in found[0].cause
     assert "9090" not in found[0].cause
