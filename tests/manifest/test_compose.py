@@ -513,8 +513,8 @@ def test_depends_on_conditions(load: Load) -> None:
         ("shop_cache", DEPENDENCY_CONDITION_STARTED),
     ]
     assert [wait.service for wait in migrate.depends_on] == ["shop_cache"]
-    (warning,) = loaded.warnings
-    assert "depends_on.migrate.restart" in warning
+    assert [(one.restart, one.optional) for one in web.depends_on] == [(True, False), (False, True)]
+    assert not loaded.warnings
 
 
 @pytest.mark.parametrize(

@@ -16,6 +16,7 @@ FILE = """
 services:
   web: {{image: i, x-swarmpy: {{ingress: {ingress}}}}}
   auth: {{image: i, container_name: Login}}
+x-swarmpy: {{container_names: true}}
 """
 
 
