@@ -25,6 +25,7 @@ from swarmpy.store.wire import change_bytes
 
 M = TypeVar("M", bound=Row)
 
+_TABLE_NAMES = tuple(BY_NAME)
 FULL_BYTES = 500_000
 """Keeps a controller's transactions short, so that they do not delay other writes."""
 
@@ -229,7 +230,8 @@ class Transaction:
     def changed_tables(self) -> list[str]:
         """Return the names of the tables with changes, in the order of `SCHEMAS`."""
         writers = vars(self)
-        return [name for name in BY_NAME if name in writers and writers[name].has_changes]
+        opened = sorted(writers.keys() & BY_NAME.keys(), key=_TABLE_NAMES.index)
+        return [name for name in opened if writers[name].has_changes]
 
     def _changed(self) -> list[TableWriter[Any]]:
         return list(map(self.table, self.changed_tables()))
