@@ -18,7 +18,7 @@ def timeline(run: Run) -> list[str]:
     events += _requests(run, [*run.requests, *run.requests_at_changes], "requests")
     events += _requests(run, run.outsider_requests, "requests of the outsider")
     return [
-        re.sub(r"/\S*?/(?=shop/|blog/|workload\.yaml)", "", f"{at_s:7.2f} {text}")
+        re.sub(r"/\S*?/(?=shop/|blog/|workload\.yaml|token$)", "", f"{at_s:7.2f} {text}")
         for at_s, text in sorted(events, key=lambda event: event[0])
         if at_s < math.inf
     ]
