@@ -29,6 +29,7 @@ class StackRestoreCalls(StreamCalls):
         source: str = "",
         data_only: bool = False,
         allow_incomplete: bool = False,
+        no_backup: bool = False,
         force: bool = False,
         dry_run: bool = False,
         wait: bool = True,
@@ -37,7 +38,8 @@ class StackRestoreCalls(StreamCalls):
 
         With `data_only`, or with the data of the stack `source`, the current revision stays. It
         needs `force`, except for a `dry_run`, which only returns the plan. With `wait`, this
-        returns once the data has been replaced and the services are starting.
+        returns once the data has been replaced and the services are starting. With
+        `no_backup`, the current data is not saved, so the restore cannot be undone.
 
         Raises:
             NotFound: there is no such restore point, or its revision is gone.
@@ -52,6 +54,7 @@ class StackRestoreCalls(StreamCalls):
             source=source,
             data_only=data_only,
             allow_incomplete=allow_incomplete,
+            no_backup=no_backup,
             force=force,
             dry_run=dry_run,
         )

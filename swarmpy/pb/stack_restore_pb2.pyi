@@ -59,7 +59,7 @@ class StackRestore(_message.Message):
     SPREAD_MS_FIELD_NUMBER: _builtins.int
     VOLUMES_FIELD_NUMBER: _builtins.int
     REVISION_FIELD_NUMBER: _builtins.int
-    ALLOW_INCOMPLETE_FIELD_NUMBER: _builtins.int
+    NO_BACKUP_FIELD_NUMBER: _builtins.int
     USER_FIELD_NUMBER: _builtins.int
     GROUPS_FIELD_NUMBER: _builtins.int
     STOPPED_IDS_FIELD_NUMBER: _builtins.int
@@ -68,6 +68,7 @@ class StackRestore(_message.Message):
     ERROR_FIELD_NUMBER: _builtins.int
     REMEDY_FIELD_NUMBER: _builtins.int
     FINISHED_AT_MS_FIELD_NUMBER: _builtins.int
+    UNSAVED_IDS_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     """also the owner of its volumes' holds"""
     phase: Global___StackRestorePhase.ValueType
@@ -81,7 +82,8 @@ class StackRestore(_message.Message):
     """how far apart the snapshots are; 0 for a restore point"""
     revision: _builtins.int
     """the revision that belongs to the data; 0: the current one stays"""
-    allow_incomplete: _builtins.bool
+    no_backup: _builtins.bool
+    """the current data is not saved"""
     user: _builtins.str
     """whose permissions it has; empty: an administrator's"""
     undo_point_id: _builtins.str
@@ -101,6 +103,10 @@ class StackRestore(_message.Message):
     def stopped_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """the services and cron jobs that it starts when it ends"""
 
+    @_builtins.property
+    def unsaved_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """the volumes that the plan has left out of the undo point"""
+
     def __init__(
         self,
         *,
@@ -112,7 +118,7 @@ class StackRestore(_message.Message):
         spread_ms: _builtins.int = ...,
         volumes: _abc.Iterable[Global___RestoredVolume] | None = ...,
         revision: _builtins.int = ...,
-        allow_incomplete: _builtins.bool = ...,
+        no_backup: _builtins.bool = ...,
         user: _builtins.str = ...,
         groups: _abc.Iterable[_builtins.str] | None = ...,
         stopped_ids: _abc.Iterable[_builtins.str] | None = ...,
@@ -121,10 +127,11 @@ class StackRestore(_message.Message):
         error: _builtins.str = ...,
         remedy: _builtins.str = ...,
         finished_at_ms: _builtins.int = ...,
+        unsaved_ids: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["allow_incomplete", b"allow_incomplete", "at_ms", b"at_ms", "error", b"error", "failures", b"failures", "finished_at_ms", b"finished_at_ms", "groups", b"groups", "id", b"id", "phase", b"phase", "point_id", b"point_id", "remedy", b"remedy", "revision", b"revision", "source", b"source", "spread_ms", b"spread_ms", "stopped_ids", b"stopped_ids", "undo_point_id", b"undo_point_id", "user", b"user", "volumes", b"volumes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["at_ms", b"at_ms", "error", b"error", "failures", b"failures", "finished_at_ms", b"finished_at_ms", "groups", b"groups", "id", b"id", "no_backup", b"no_backup", "phase", b"phase", "point_id", b"point_id", "remedy", b"remedy", "revision", b"revision", "source", b"source", "spread_ms", b"spread_ms", "stopped_ids", b"stopped_ids", "undo_point_id", b"undo_point_id", "unsaved_ids", b"unsaved_ids", "user", b"user", "volumes", b"volumes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -181,6 +188,7 @@ class RestoreStackRequest(_message.Message):
     ALLOW_INCOMPLETE_FIELD_NUMBER: _builtins.int
     FORCE_FIELD_NUMBER: _builtins.int
     DRY_RUN_FIELD_NUMBER: _builtins.int
+    NO_BACKUP_FIELD_NUMBER: _builtins.int
     stack: _builtins.str
     point_id: _builtins.str
     """or a prefix of it"""
@@ -190,10 +198,12 @@ class RestoreStackRequest(_message.Message):
     data_only: _builtins.bool
     """keep the current revision"""
     allow_incomplete: _builtins.bool
-    """accept the obstacles, and a failure to save the current data"""
+    """accept the obstacles of the plan"""
     force: _builtins.bool
     """required, except for a dry run"""
     dry_run: _builtins.bool
+    no_backup: _builtins.bool
+    """do not save the current data"""
     def __init__(
         self,
         *,
@@ -205,10 +215,11 @@ class RestoreStackRequest(_message.Message):
         allow_incomplete: _builtins.bool = ...,
         force: _builtins.bool = ...,
         dry_run: _builtins.bool = ...,
+        no_backup: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["allow_incomplete", b"allow_incomplete", "data_only", b"data_only", "dry_run", b"dry_run", "force", b"force", "not_after_ms", b"not_after_ms", "point_id", b"point_id", "source", b"source", "stack", b"stack"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["allow_incomplete", b"allow_incomplete", "data_only", b"data_only", "dry_run", b"dry_run", "force", b"force", "no_backup", b"no_backup", "not_after_ms", b"not_after_ms", "point_id", b"point_id", "source", b"source", "stack", b"stack"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

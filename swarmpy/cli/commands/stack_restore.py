@@ -66,8 +66,14 @@ class RestoreFlags(WaitFlags):
         bool,
         typer.Option(
             "--allow-incomplete",
-            help="Continue if the restore point lacks some data, if another stack mounts the "
-            "data, or if the current data cannot be saved.",
+            help="Continue although the plan warns that some data is not restored, cannot be "
+            "saved, or is mounted by another stack.",
+        ),
+    ] = False
+    no_backup: Annotated[
+        bool,
+        typer.Option(
+            "--no-backup", help="Do not save the current data. The restore cannot be undone."
         ),
     ] = False
     force: Annotated[
@@ -114,6 +120,7 @@ def restore(
             source=flags.source,
             data_only=flags.data_only,
             allow_incomplete=flags.allow_incomplete,
+            no_backup=flags.no_backup,
             wait=False,
         )
         plan = request(point_id, not_after_ms=not_after_ms, dry_run=True)
@@ -150,6 +157,8 @@ def _show_plan(stack: str, plan: RestoreStackResponse) -> None:
             f"a database's passwords come along with its data, so {stack} needs those of "
             f"{planned.source}; no secret, route or schedule is copied"
         )
+    if planned.no_backup:
+        render.echo("the current data is not saved, so this restore cannot be undone")
     if planned.revision:
         render.echo(f"{stack} returns to revision {planned.revision}")
         show_changes(plan.changes, show_values=False)
@@ -197,6 +206,8 @@ async def _follow(
 def _describe_step(state: StackRestore) -> str:
     if state.error:
         return "; ".join(filter(None, (f"trying again: {state.error}", state.remedy)))
+    if state.no_backup and state.phase == STACK_RESTORE_PHASE_SAVING:
+        return "stopping the stack"
     return _STEPS[state.phase]
 
 

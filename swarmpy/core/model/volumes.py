@@ -608,6 +608,8 @@ def backup_obstacle(volume: Volume) -> str:
         return nonlocal_data_reason(volume.spec)
     if is_backed_up(volume) or stack_of(volume.host_path.path):
         return ""
+    if volume.hold.purpose == "restore":  # a stack's restore saves all data that it replaces
+        return ""
     return "it is a host path that no stack's x-swarmpy.backup covers"
 
 

@@ -98,7 +98,7 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
         "DownloadBackupOutputRequest": "volume repository snapshot_id not_after_ms",
         "BackupStackRequest": "stack",
         "RestoreStackRequest": "stack point_id not_after_ms source data_only allow_incomplete "
-        "force dry_run",
+        "force dry_run no_backup",
         "CancelStackRestoreRequest": "stack",
         "SnapshotVolumeRequest": "volume repository",
         "RestoreVolumeFrame": "volume force data end cancel",

@@ -125,8 +125,12 @@ def test_the_data_of_a_removed_node_is_restored_on_another(tmp_path, lost):
         await replace_node(site, lost)
         with pytest.raises(WrongState, match="cannot be saved: its node was removed"):
             await site.begin()
-        await site.restore(allow_incomplete=True)
+        result = await site.restore(allow_incomplete=True)
         assert site.state() == OLD
+        assert result.undo_point_id, "the data of the other node is saved"
+        await site.restore(point_id=result.undo_point_id, allow_incomplete=True)
+        surviving = {"w1": "/media", "w2": "/rows"}[lost]
+        assert site.mounts()[surviving]["shop"] == b"new"
 
     simulate(scenario, tmp_path)
 

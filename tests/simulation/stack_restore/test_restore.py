@@ -154,18 +154,39 @@ def test_data_outside_the_set_and_a_foreign_mount_need_the_flag(tmp_path):
     simulate(scenario, tmp_path, old=text, new=text)
 
 
-@pytest.mark.long
-@pytest.mark.parametrize("is_allowed", [False, True])
-def test_data_that_cannot_be_saved_is_replaced_only_with_the_flag(tmp_path, is_allowed):
+@pytest.mark.sample(1)
+@pytest.mark.parametrize("flag", ["allow_incomplete", "no_backup", "force"])
+def test_a_full_repository_ends_a_restore_unless_it_skips_the_backup(tmp_path, flag):
     async def scenario(site):
-        await site.begin(allow_incomplete=is_allowed)
+        await site.begin(**{flag: True})
         await site.reach(lambda restore, _: restore.phase == STACK_RESTORE_PHASE_SAVING)
         site.backups.bucket.error = StorageFull("the bucket is full")
         result = await site.finish()
-        assert ("cannot be saved" in result.error, result.undo_point_id) == (not is_allowed, "")
-        assert site.state() == (OLD if is_allowed else NEW)
+        assert not result.undo_point_id
+        if flag == "no_backup":
+            assert (result.error, site.state()) == ("", OLD)
+        else:
+            assert "--no-backup" in result.remedy
+            assert site.state() == NEW
 
     simulate(scenario, tmp_path)
+
+
+@pytest.mark.long
+def test_a_host_path_without_a_backup_setting_is_saved_before_it_is_replaced(tmp_path):
+    text = FILE.replace("./media", "/srv/media").replace("!= w1", "== w2")
+    shop = text.replace("'@yearly'", "'@yearly', paths: [/srv/media]")
+    staging = text.replace(SETTING, "").replace("== w2", "== w1")
+
+    async def scenario(site):
+        await site.deploy("test", staging, name="staging")
+        site.write("test", "staging")
+        result = await site.restore("staging", source="shop")
+        assert site.state("staging") == ({"test"}, {"old"})
+        await site.restore("staging", point_id=result.undo_point_id)
+        assert (site.state("staging"), site.state()) == (({"test"}, {"test"}), NEW)
+
+    simulate(scenario, tmp_path, old=shop, new=shop)
 
 
 @pytest.mark.long

@@ -153,7 +153,7 @@ class SetAttempt:
         view = self._ctx.store.view
         stack = view.stacks.get(self._stack.id)
         captured_ids = {volume.id for volume in self._members.values()}
-        for key, volume in stack_data(view, stack).members.items():
+        for key, volume in stack_data(view, stack, self._hold_id).members.items():
             if volume.id not in captured_ids:
                 raise InUse(f"{key} was added during the backup", remedy="repeat the command")
         services = view.services.by("stack_id", stack.id)

@@ -32,7 +32,10 @@ class StackData:
 
 
 def stack_data(view: View, stack: Stack, hold_id: str = "") -> StackData:
-    """The volumes that `hold_id` holds are members, whatever their settings."""
+    """With the `hold_id` of the stack's restore, the members are those of its undo point.
+
+    They include the volumes that it holds, whatever their settings, and none that it cannot save.
+    """
     data = StackData()
     own = {row.id: row for row in view.volumes if _is_data(row) and _owner(view, row) == stack.name}
     written = list(_written(view, stack))
@@ -40,7 +43,9 @@ def stack_data(view: View, stack: Stack, hold_id: str = "") -> StackData:
     for key, row in _by_key(view, stack, list(own.values())):
         data.volumes[key] = row
         is_held = bool(hold_id) and row.hold.owner_id == hold_id
-        if not is_held and (reason := outside_reason(stack, row)):
+        if hold_id and row.id in stack.restore.unsaved_ids:
+            data.outside[key] = "it cannot be saved"
+        elif not is_held and (reason := outside_reason(stack, row)):
             kind = data_kind(row)
             is_of_replica = kind.is_anonymous or kind.is_per_slot
             if row.id in written_ids or (is_of_replica and workloads_mounting(view, row)):

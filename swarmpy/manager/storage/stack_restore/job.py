@@ -162,19 +162,17 @@ class StackRestoreJob:
     async def _save_current_data(self) -> None:
         view = self._ctx.store.view
         stack = self._stack(view)
-        has_data = any(row.node_ids for row in transitions.held_volumes(view, stack))
-        if stack.restore.undo_point_id or not has_data:
+        restore = stack.restore
+        held_ids = {row.id for row in transitions.held_volumes(view, stack) if row.node_ids}
+        if restore.no_backup or restore.undo_point_id or held_ids.issubset(restore.unsaved_ids):
             return
         try:
             point = await self._backups.points.create(
                 stack.name, RESTORE_POINT_TRIGGER_RESTORE, hold_id=self._id
             )
         except SwarmPyError as error:
-            if stack.restore.allow_incomplete and not _is_retried(stack, error):
-                log.warning("stack_data_not_saved", stack=stack.name, error=error.message)
-                return
             error.message = f"the current data cannot be saved: {error.message}"
-            error.remedy = "correct that, or add --allow-incomplete to replace it permanently"
+            error.remedy = "correct that, or add --no-backup to replace it permanently"
             raise
 
         def record(tx: Transaction, current: Stack) -> None:

@@ -117,7 +117,7 @@ class _Planner:
 
     def begin(self, request: RestoreStackRequest) -> RestoreStackResponse:
         stack = self._stack
-        restore = self._new_restore(allow_incomplete=request.allow_incomplete)
+        restore = self._new_restore(no_backup=request.no_backup)
         targets: dict[str, Volume] = {}
         obstacles = []
         for member in self._point.members:
@@ -136,7 +136,11 @@ class _Planner:
         self._check_feasible(list(targets.values()))
         obstacles += self._omitted_data(targets)
         for row in targets.values():
-            obstacles += self._obstacles_of(row)
+            obstacles += self._foreign_mounts(row)
+            if not request.no_backup and (reason := self._unsaved_reason(row)):
+                obstacles.append(
+                    f"{describe(row)} is replaced permanently, because it cannot be saved: {reason}"
+                )
         if obstacles and not (request.allow_incomplete or request.dry_run):
             raise WrongState(
                 f"stack {stack.name!r} was not restored: {'; '.join(obstacles)}",
@@ -145,7 +149,7 @@ class _Planner:
         transitions.begin(self._tx, stack, restore)
         return RestoreStackResponse(restore=restore, obstacles=obstacles)
 
-    def _new_restore(self, *, allow_incomplete: bool) -> StackRestore:
+    def _new_restore(self, *, no_backup: bool) -> StackRestore:
         point = self._point
         at_ms = oldest_data_ms(point)
         restore = StackRestore(
@@ -156,7 +160,10 @@ class _Planner:
             at_ms=at_ms,
             spread_ms=point.at_ms - at_ms,
             revision=self._revision.number,
-            allow_incomplete=allow_incomplete,
+            no_backup=no_backup,
+            unsaved_ids=[
+                row.id for row in self._data.volumes.values() if self._unsaved_reason(row)
+            ],
         )
         if call := CALLER.get():
             restore.user = call.author.user
@@ -222,13 +229,11 @@ class _Planner:
         rows = all_workloads(self._view)
         return {row.spec.name: row.spec for row in rows if row.stack_id == self._stack.id}
 
-    def _obstacles_of(self, row: Volume) -> Iterator[str]:
+    def _foreign_mounts(self, row: Volume) -> Iterator[str]:
         own_ids = {one.id for one in transitions.own_workloads(self._view, self._stack)}
         for user in workloads_mounting(self._view, row):
             if user.id not in own_ids:
                 yield f"{user.spec.name}, which is not part of the stack, mounts {describe(row)}"
-        if reason := self._unsaved_reason(row):
-            yield f"the restore cannot be undone, because {describe(row)} cannot be saved: {reason}"
 
     def _unsaved_reason(self, row: Volume) -> str:
         if not row.node_ids:
