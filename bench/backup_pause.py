@@ -99,7 +99,7 @@ class Bench:
         self._cluster.swarmpy(self._host, *deploy, timeout_s=TIMEOUT_S)
 
     def _fragment(self) -> None:
-        """Overwrite every other page of a cloned table, so that each page is an extent."""
+        """Overwrite every other page of a cloned table, which can split its extents."""
         self._client.snapshot_volume(VOLUME)
         self._sql("update accounts set balance = 1 where id % 2 = 0")
         self._sql("checkpoint")
@@ -199,7 +199,7 @@ def main() -> None:
     parser.add_argument("--interval", type=float, default=20, help="seconds before each backup")
     parser.add_argument("--pause-limit", default="10s")
     parser.add_argument("--upload", action="store_true", help="let restic read all files")
-    parser.add_argument("--fragment", action="store_true", help="the worst case for reflinks")
+    parser.add_argument("--fragment", action="store_true", help="first overwrite every other page")
     options = parser.parse_args()
     with tempfile.TemporaryDirectory() as directory:
         if not options.upload:
