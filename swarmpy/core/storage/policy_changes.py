@@ -4,7 +4,7 @@ it takes away.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from itertools import pairwise
 from typing import Final, NamedTuple, TypeAlias
 
@@ -14,7 +14,7 @@ from swarmpy.core.model.standby import interval_s
 from swarmpy.core.model.volumes import POLICY_FIELDS, VolumeLookup, copy_policy
 from swarmpy.core.orchestrator.cron import parse
 from swarmpy.core.storage.backups.retention import PERIODS, expired_ids
-from swarmpy.core.storage.backups.snapshots import Snapshot
+from swarmpy.core.storage.backups.snapshots import Snapshot, volume_snapshot
 from swarmpy.pb.backups_pb2 import BackupPolicy
 from swarmpy.pb.findings_pb2 import Finding
 from swarmpy.pb.objects_pb2 import Volume
@@ -80,13 +80,19 @@ def keeps_less(old: VolumeSpec, new: VolumeSpec) -> bool:
     )
 
 
-def expiry(histories: Sequence[Sequence[Snapshot]], old: VolumeSpec, new: VolumeSpec) -> Expiry:
-    """`histories` has the snapshots of the volume, or of each slot's volume, oldest first."""
+def expiry(
+    volumes: Iterable[Volume], listing: Sequence[Snapshot], old: VolumeSpec, new: VolumeSpec
+) -> Expiry:
+    """`volumes` are the volume and those of its slots. `listing` is oldest first."""
     deleted = []
-    for snapshots in histories:
-        ids = {*expired_ids(snapshots, new.backup)} - {*expired_ids(snapshots, old.backup)}
+    total = 0
+    for row in volumes:
+        snapshots = [one for one in listing if volume_snapshot(one, "").volume_id == row.id]
+        ids = set(expired_ids(snapshots, new.backup, row.rewinds))
+        ids.difference_update(expired_ids(snapshots, old.backup, row.rewinds))
         deleted += [one for one in snapshots if one.id in ids]
-    return Expiry(sorted(deleted, key=lambda one: one.at_ms), sum(map(len, histories)))
+        total += len(snapshots)
+    return Expiry(sorted(deleted, key=lambda one: one.at_ms), total)
 
 
 def reduced_protection(

@@ -10,6 +10,7 @@ from zoneinfo import ZoneInfo
 
 from swarmpy.core.storage.backups.snapshots import POINT_TRIGGER_TAG, Snapshot, volume_snapshot
 from swarmpy.pb.backups_pb2 import BackupPolicy, BackupRetention
+from swarmpy.pb.objects_pb2 import Rewind
 
 PERIODS: Final[Mapping[str, str]] = {
     "hourly": "%Y-%m-%d %H %z",
@@ -62,14 +63,20 @@ def kept_by_policy(snapshots: Sequence[Snapshot], policy: BackupPolicy) -> set[s
     return kept.union(*(ids[-total:] for ids in by_trigger.values()))
 
 
-def expired_ids(snapshots: Sequence[Snapshot], policy: BackupPolicy) -> list[str]:
+def expired_ids(
+    snapshots: Sequence[Snapshot], policy: BackupPolicy, rewinds: Iterable[Rewind]
+) -> list[str]:
     """Return the expired snapshots of one volume. They are given oldest first.
 
-    The last snapshot of data that has since been replaced or emptied stays.
+    The last snapshot of data that has since been replaced or emptied stays. A restore in place
+    keeps the volume's identity, so only its `rewinds` show that.
     """
     last_of_data: dict[tuple[str, bool, bool], str] = {}
     for item in snapshots:
         described = volume_snapshot(item, "")
         last_of_data[described.identity, described.is_output, described.is_empty] = item.id
     kept = kept_by_policy(snapshots, policy).union(last_of_data.values())
+    for rewind in rewinds:
+        earlier = [item.id for item in snapshots if item.at_ms <= rewind.at_ms]
+        kept.update(earlier[-1:])
     return [item.id for item in snapshots if item.id not in kept]

@@ -7,7 +7,7 @@ from contextlib import suppress
 from typing import Final
 
 from swarmpy.core.storage.backups.repositories import repository_for
-from swarmpy.core.storage.backups.snapshots import owner_tags, volume_snapshot
+from swarmpy.core.storage.backups.snapshots import owner_tags
 from swarmpy.core.storage.policy_changes import Expiry, expiry, keeps_less
 from swarmpy.core.validation.volumes import validate_volume
 from swarmpy.errors import SwarmPyError
@@ -37,10 +37,6 @@ async def expiring_snapshots(ctx: ManagerContext, spec: StackSpec) -> dict[str, 
                 if repository.id not in listings:
                     tags, engine = owner_tags(view.cluster.id, repository), ctx.backup_engine()
                     listings[repository.id] = await engine.snapshots(repository.access, tags)
-                listing = listings[repository.id]
-                histories = [
-                    [one for one in listing if volume_snapshot(one, "").volume_id == row.id]
-                    for row in (stored, *view.volumes.by("made_like", new.name))
-                ]
-                found[new.name] = expiry(histories, stored.spec, new)
+                rows = (stored, *view.volumes.by("made_like", new.name))
+                found[new.name] = expiry(rows, listings[repository.id], stored.spec, new)
     return found

@@ -178,7 +178,7 @@ def _expired(view: View, repository: Repository, snapshots: Sequence[Snapshot]) 
     for volume in _volumes_with_retention(view, repository):
         own = by_volume[volume.id]
         is_postponed = volume.backup.finished_at_ms < volume.backup.keep_lowered_at_ms
-        own_expired = [] if is_postponed else expired_ids(own, volume.spec.backup)
+        own_expired = [] if is_postponed else expired_ids(own, volume.spec.backup, volume.rewinds)
         kept |= {snapshot.id for snapshot in own}.difference(own_expired)
         expired += own_expired
     policies = {stack.name: stack.backup.policy for stack in view.stacks}

@@ -14,7 +14,7 @@ from swarmpy.core.storage.backups.snapshots import (
     volume_tags,
 )
 from swarmpy.pb.backups_pb2 import BackupPolicy, BackupStatus, Repository, VolumeSnapshot
-from swarmpy.pb.objects_pb2 import Volume
+from swarmpy.pb.objects_pb2 import Rewind, Volume
 
 HOUR_MS = 3_600_000
 TAGS_1 = {
@@ -29,8 +29,8 @@ def at(time, **tags):
     return Snapshot(time, int(datetime.fromisoformat(f"2026-{time}Z").timestamp() * 1000), tags)
 
 
-def kept(snapshots, **policy):
-    expired = expired_ids(snapshots, BackupPolicy(**policy))
+def kept(snapshots, rewinds=(), **policy):
+    expired = expired_ids(snapshots, BackupPolicy(**policy), rewinds)
     return [item.id for item in snapshots if item.id not in expired]
 
 
@@ -63,6 +63,12 @@ def test_a_manual_backup_does_not_displace_a_scheduled_one():
 def test_the_last_snapshot_of_replaced_data_stays():
     snapshots = [at(time, identity=name) for time, name in zip(TIMES, "aabbbb", strict=True)]
     assert kept(snapshots, keep={"last": 1}) == [TIMES[1], TIMES[5]]
+
+
+def test_the_last_snapshot_before_a_restore_in_place_stays():
+    snapshots = [at(time) for time in TIMES]
+    rewinds = [Rewind(at_ms=1), Rewind(at_ms=snapshots[2].at_ms + 1)]
+    assert kept(snapshots, rewinds, keep={"last": 1}) == [TIMES[2], TIMES[5]]
 
 
 @pytest.mark.parametrize(
