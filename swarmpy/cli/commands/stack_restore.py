@@ -29,6 +29,7 @@ from swarmpy.pb.stack_restore_pb2 import (
     STACK_RESTORE_PHASE_SAVING,
     StackRestore,
 )
+from swarmpy.rpc.call_warnings import reported_to
 
 app = group_app("")
 
@@ -126,7 +127,8 @@ def restore(
         plan = request(point_id, not_after_ms=not_after_ms, dry_run=True)
         _show_plan(stack, plan)
         _require_flags(plan, flags)
-        started = request(plan.restore.point_id, force=True).restore
+        with reported_to(lambda _: None):  # the plan has shown the findings
+            started = request(plan.restore.point_id, force=True).restore
         if flags.detach:
             render.echo(f"started the restore of {stack}; swarmpy events shows its outcome")
             return
@@ -143,7 +145,7 @@ def _show_plan(stack: str, plan: RestoreStackResponse) -> None:
         spread = time.format_duration(planned.spread_ms / 1000)
         render.echo(f"separate snapshots of {planned.source}, taken up to {spread} apart:")
     else:
-        render.echo(f"restore point {planned.point_id[:12]} of {planned.source}, from {when}:")
+        render.echo(f"restore point {planned.point_id[:16]} of {planned.source}, from {when}:")
     for one in planned.volumes:
         source = f" from {one.source}" if one.source != one.volume else ""
         taken = f" ({format_utc_time(one.snapshot.at_ms)})" if planned.spread_ms else ""

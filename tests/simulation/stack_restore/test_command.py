@@ -52,4 +52,38 @@ async def test_a_member_restores_neither_another_stacks_data_nor_a_host_path(tea
     assert "bank" in await team.run("stack restore shop --from bank --force", 1, "ann")
     await deploy(team, "shop", (SHOP % 1).replace('"]}', '", "./files:/files"]}'))
     await team.run("stack backup shop")
-    assert "administrator" in await team.run("stack restore shop --force", 1, "ann")
+    output = await team.run("stack restore shop --force", 1, "ann")
+    assert "administrator" in output
+    assert "/shop/files" in output
+
+
+@pytest.mark.long
+@simulated()
+async def test_the_plan_shows_each_finding_once_and_none_that_the_restore_resolves(team):
+    await team.client().add_repository("main", "/backups", "hush")
+    assert "deployed first" in await team.run("stack restore shop", 1)
+    await deploy(team, "shop", SHOP % 1)
+    upgrade = (SHOP % 2).replace('"data:/data"', '"new:/data", "extra:/extra"')
+    await deploy(team, "shop", upgrade.replace("{data: }", "{new: , extra: }"))
+    output = await team.run("stack restore shop --force")
+    assert output.count("/extra of shop_web starts empty") == 1
+    assert "/data of shop_web starts" not in output
+    assert "an earlier restore" not in output
+    output = await team.run("stack restore shop --no-backup", 1)
+    assert "an earlier restore" in output
+    assert "cannot be undone" in output
+
+
+@pytest.mark.long
+@simulated()
+async def test_a_second_restore_does_not_expire_the_data_that_the_first_has_replaced(team):
+    client = team.client()
+    await client.add_repository("main", "/backups", "hush")
+    await deploy(team, "shop", (SHOP % 1).replace('"@yearly"', '"@yearly", keep: {last: 1}'))
+    point = await client.backup_stack("shop")
+    expected = [point.id]
+    for _ in range(2):
+        response = await client.restore_stack("shop", point.id, force=True)
+        expected.append(response.restore.undo_point_id)
+        await team.sleep(30)
+    assert [one.id for one in await client.restore_points("shop")] == expected

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 from swarmpy.core.auth.rbac import EVERYTHING
+from swarmpy.core.model.volumes import describe
+from swarmpy.errors import PermissionDenied
 from swarmpy.manager.auth.admission import CALLER
 from swarmpy.manager.auth.rbac import required_permissions
 from swarmpy.pb.control_pb2 import DeployStackRequest
@@ -24,8 +26,14 @@ def require_permissions(view: View, stack: Stack, restore: StackRestore) -> None
     request = RestoreStackRequest(stack=stack.name, source=source)
     rights.require(required_permissions(view, "RestoreStack", request))
     for one in restore.volumes:
-        if one.volume_id in view.volumes:  # admission checks a new one
+        row = view.volumes.find(one.volume_id)
+        if row is None:
+            continue  # admission checks a new one
+        try:
             rights.require(required_permissions(view, "RestoreVolume", one))
+        except PermissionDenied as error:
+            error.message = f"cannot restore {describe(row)}: {error.message}"
+            raise
     if restore.revision:
         rollback = DeployStackRequest(spec=StackSpec(name=stack.name), revision=restore.revision)
         rights.require(required_permissions(view, "DeployStack", rollback))

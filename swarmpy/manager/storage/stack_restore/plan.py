@@ -7,6 +7,7 @@ from collections.abc import Container, Iterable, Iterator
 from functools import partial
 
 from swarmpy.core.cluster.capabilities import RESTORE_POINTS, has_capability
+from swarmpy.core.findings.catalogue.storage import STARTS_EMPTY
 from swarmpy.core.model.binds import is_within
 from swarmpy.core.model.events import node_display_name
 from swarmpy.core.model.volumes import (
@@ -21,7 +22,7 @@ from swarmpy.core.storage.model import written_keys
 from swarmpy.core.storage.stack_restore.selection import oldest_data_ms, revision_for
 from swarmpy.core.storage.volumes.binding import is_plain
 from swarmpy.core.storage.volumes.reattach import owner_id
-from swarmpy.errors import InvalidInput, WrongState
+from swarmpy.errors import InvalidInput, NotFound, WrongState
 from swarmpy.manager.api.stack import deployment
 from swarmpy.manager.auth.admission import CALLER
 from swarmpy.manager.context import ManagerContext
@@ -39,14 +40,20 @@ from swarmpy.manager.storage.stack_restore.placement import choose_nodes
 from swarmpy.manager.storage.stack_restore.revision import resolve_revision
 from swarmpy.manager.storage.users import all_workloads, workloads_mounting
 from swarmpy.pb.control_pb2 import RestoreStackResponse, StackChange
+from swarmpy.pb.findings_pb2 import Finding
 from swarmpy.pb.objects_pb2 import VOLUME_BINDING_BOUND, Stack, StackRevision, Volume
-from swarmpy.pb.restore_points_pb2 import RestorePoint, RestorePointMember
+from swarmpy.pb.restore_points_pb2 import (
+    RESTORE_POINT_TRIGGER_RESTORE,
+    RestorePoint,
+    RestorePointMember,
+)
 from swarmpy.pb.specs_pb2 import ServiceSpec
 from swarmpy.pb.stack_restore_pb2 import (
     STACK_RESTORE_PHASE_DOWNLOADING,
     RestoreStackRequest,
     StackRestore,
 )
+from swarmpy.rpc.call_warnings import reported_to, warn
 from swarmpy.store.transaction import Transaction
 
 
@@ -55,10 +62,19 @@ async def plan_and_begin(
 ) -> RestoreStackResponse:
     """Return the plan, and unless it is a dry run, store the restore for the leader's job."""
     _validate(request)
-    stack = (await ctx.read()).stacks.resolve(request.stack)
+    try:
+        stack = (await ctx.read()).stacks.resolve(request.stack)
+    except NotFound as error:
+        error.remedy = "see swarmpy stack ls; a new or removed stack must be deployed first"
+        raise
     reject_if_restoring(stack)
     with not_retried():
         point = await find_point(ctx, leader.backups.points, request.source or stack.name, request)
+    if point.trigger == RESTORE_POINT_TRIGGER_RESTORE and not request.point_id:
+        warn(
+            f"restore point {point.id} has the data that an earlier restore of {point.stack} "
+            f"replaced; to choose another, see swarmpy stack backup {point.stack} --list"
+        )
     revision = StackRevision()
     if point.stack == stack.name and not request.data_only:
         revision = revision_for(point, revisions_of(ctx.store.view, stack.id))
@@ -69,12 +85,25 @@ async def plan_and_begin(
     response = await ctx.dry_run(decide)
     changes: Iterable[StackChange] = ()
     if revision.number:
-        intent = await resolve_revision(ctx, leader.storage, stack, response.restore)
-        changes = (await ctx.dry_run(partial(deployment.plan, ctx, intent))).changes
+        findings: list[Finding] = []
+        with reported_to(findings.append):
+            intent = await resolve_revision(ctx, leader.storage, stack, response.restore)
+            changes = (await ctx.dry_run(partial(deployment.plan, ctx, intent))).changes
+        for finding in findings:
+            if _applies_to(response.restore, finding):
+                warn(finding)
     if not request.dry_run:
         response = await ctx.write(decide)
     response.changes.extend(changes)
     return response
+
+
+def _applies_to(restore: StackRestore, finding: Finding) -> bool:
+    """A deployment's plan does not know that the restore fills the volumes that it mounts."""
+    if finding.code != STARTS_EMPTY.code:
+        return True
+    source = finding.facts.get("source", "")
+    return not any(is_within(source, one.volume) for one in restore.volumes)
 
 
 def _validate(request: RestoreStackRequest) -> None:
