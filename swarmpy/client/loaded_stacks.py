@@ -146,6 +146,7 @@ class LoadedStackCalls(StackVariableCalls, ImageCalls, StackCalls):
         request.ignore_stored = True  # checked above
         request.reads_outcome = True
         deployment.check(loaded.findings)
+        deployment.report(loaded.local_findings)
         return deployment
 
     async def _resolve_images(

@@ -27,6 +27,7 @@ from swarmpy.manifest.compose.sources import Scope, Sources
 from swarmpy.manifest.compose.stored_variables import (
     RecordedLookups,
     StoredVariables,
+    local_variables,
     readable,
     unused_variables,
 )
@@ -81,6 +82,8 @@ class LoadedStack:
     """The arguments of `load_stack`, for the origin of the deployment."""
     contexts: Sequence[str] = ()
     """The value of `x-swarmpy.context`."""
+    local_findings: Sequence[Finding] = ()
+    """Notes about values from the shell or `.env`, if the stack has stored variables."""
 
     @property
     def important_warnings(self) -> list[str]:
@@ -150,6 +153,7 @@ def load_stack(  # noqa: PLR0913  keyword options
         )
         loaded = _read(tree, sources, context, shell, paths[0])
     implicit = shell.names - {NAME_VARIABLE, *supplied}
+    from_dotenv = implicit.intersection(variables) | overrides.not_overridden
     used = {path.absolute() for path in sources.paths}
     if not env_files and implicit - {PROFILES_VARIABLE}:
         used.add(directory / ".env")
@@ -158,6 +162,7 @@ def load_stack(  # noqa: PLR0913  keyword options
         loaded,
         compose_files=tuple(paths),
         env_files=tuple(env_files),
+        local_findings=local_variables(stack, readable(values), shell, from_dotenv),
         is_named_after_directory=not declared,
         implicit_variables=frozenset(implicit | overrides.not_overridden),
         implicit_paths=frozenset(

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from swarmpy.core.findings.catalogue.manifest import UNUSED_VARIABLE
+from swarmpy.core.findings.catalogue.origin import VARIABLE_NOT_STORED, VARIABLE_OVERRIDDEN
 from swarmpy.manifest.interpolate import referenced_names
 from swarmpy.manifest.reader import EXTENSION
 from swarmpy.manifest.tree import MappingNode, Scalar, Value, child, child_text
@@ -52,6 +53,19 @@ def readable(stored: Mapping[str, str | None]) -> dict[str, str]:
 
 def unused_variables(stack: str, stored: Collection[str], used: Collection[str]) -> list[Finding]:
     return [UNUSED_VARIABLE(name, stack=stack) for name in sorted(stored) if name not in used]
+
+
+def local_variables(
+    stack: str, stored: Mapping[str, str], shell: RecordedLookups, from_dotenv: Collection[str]
+) -> list[Finding]:
+    """Report the values that come from this machine, although the stack stores its variables."""
+    findings = []
+    used = shell.names.intersection(stored, shell.data)
+    if overridden := sorted(name for name in used if shell[name] != stored[name]):
+        findings.append(VARIABLE_OVERRIDDEN(*overridden, stack=stack))
+    if stored and from_dotenv:
+        findings.append(VARIABLE_NOT_STORED(*sorted(from_dotenv), stack=stack))
+    return findings
 
 
 def secret_variables(written: Value, interpolated: Value) -> Iterator[str]:

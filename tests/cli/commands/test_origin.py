@@ -234,6 +234,23 @@ def test_the_stack_keeps_its_fail_on(run, shop, deploy):
     deploy()
 
 
+@pytest.mark.parametrize("use", ["environment: [KEY, NEW]", "env_file: .env"])
+def test_local_values_do_not_silently_join_stored_ones(run, deploy, person, monkeypatch, use):
+    Path("compose.yaml").write_text(f"services: {{web: {{image: 'web:1', {use}}}}}")
+    Path(".env").write_text("KEY=test\nNEW=test")
+    assert deploy() == set()
+    run("stack", "env", "set", "KEY=live")
+    assert deploy() == {"VariableNotStored"}
+    edit("services:", "x-swarmpy: {fail_on: VariableNotStored}\nservices:")
+    assert deploy("--yes", code=6) == {"VariableNotStored"}
+    run("stack", "env", "set", "NEW=live")
+    monkeypatch.setenv("KEY", "live")
+    assert deploy() == set()
+    monkeypatch.setenv("KEY", "test")
+    assert deploy(code=6) == {"VariableOverridden"}
+    deploy("--yes", "--fail-on", "warning")
+
+
 def test_invalid_settings_are_one_error(run, shop):
     for setting, text in [
         ("fail_on: StaleChekout", "did you mean 'StaleCheckout'"),

@@ -1,4 +1,4 @@
-"""Signs that a deployment comes from the wrong place. A person at a terminal is asked about them.
+"""Signs that a deployment comes from the wrong place.
 
 They are notes, because they are normal for some scripts that use `--fail-on warning`.
 """
@@ -26,7 +26,25 @@ CONCURRENT_DEPLOYMENT = note(
     "deployment replaces it",
     "see swarmpy stack history {object}",
 )
+VARIABLE_OVERRIDDEN = note(
+    "VariableOverridden",
+    "the shell overrides variables that stack {stack} stores: {objects}",
+    "unset them to deploy the stored values",
+)
+VARIABLE_NOT_STORED = note(
+    "VariableNotStored",
+    "the local .env supplies variables that stack {stack} does not store: {objects}",
+    "to give everyone the same values, run swarmpy stack env set {stack} NAME=VALUE",
+)
 
 CODES = frozenset(
-    kind.code for kind in (PROJECT_CHANGED, FILES_CHANGED, STALE_CHECKOUT, CONCURRENT_DEPLOYMENT)
+    kind.code
+    for kind in (
+        PROJECT_CHANGED,
+        FILES_CHANGED,
+        STALE_CHECKOUT,
+        CONCURRENT_DEPLOYMENT,
+        VARIABLE_OVERRIDDEN,
+    )
 )
+"""Those about which a person at a terminal is asked."""
