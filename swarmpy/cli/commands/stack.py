@@ -44,6 +44,7 @@ from swarmpy.cli.output.volumes import (
     report_removed,
     volumes_of_stack,
 )
+from swarmpy.cli.questions import Questions
 from swarmpy.cli.stack_context import check_context
 from swarmpy.core.model.service import (
     phase,
@@ -51,6 +52,7 @@ from swarmpy.core.model.service import (
 from swarmpy.core.stack.history import describe_outcome
 from swarmpy.core.stack.masking import mask_revisions
 from swarmpy.core.stack.origin import describe_commit, describe_origin, running_revision
+from swarmpy.errors import StateConflict
 from swarmpy.pb.control_pb2 import StackSummary
 from swarmpy.pb.objects_pb2 import REVISION_OUTCOME_UNKNOWN, RevisionOutcome, StackRevision
 
@@ -177,14 +179,17 @@ def rm(
     volumes: Annotated[
         bool, typer.Option("--volumes", help="Also delete the stacks' volumes and their data.")
     ] = False,
+    yes: Annotated[bool, typer.Option("--yes", "-y", help="Answer yes to every question.")] = False,
 ) -> None:
     """Remove one or more stacks.
 
     Stored variables are kept, and by default so is volume data. Unless --detach is given, the
-    stacks can be deployed again when the command returns.
+    stacks can be deployed again when the command returns. In a terminal, it asks before it
+    removes a stack that has x-swarmpy.fail_on.
     """
     check_context(*stacks)
     with SyncClient.connect() as client:
+        _confirm_removal(client, Questions(assume_yes=yes), stacks, volumes=volumes)
         for stack in stacks:
             rows = volumes_of_stack(client, stack) if volumes else []
             response = client.remove_stack(stack, volumes=volumes)
@@ -201,6 +206,19 @@ def rm(
                 render.note(f"keeping {', '.join(names)}; to delete one: swarmpy volume rm NAME")
         if not flags.detach:
             client.wait_gone(stacks=stacks, timeout_s=flags.timeout)
+
+
+def _confirm_removal(
+    client: SyncClient, questions: Questions, stacks: list[str], *, volumes: bool
+) -> None:
+    """Ask about the stacks that have `fail_on`. Raises StateConflict if the answer is no."""
+    if not questions.can_ask:
+        return
+    protected = {row.stack.name for row in client.stacks() if row.stack.fail_on}
+    names = ", ".join(name for name in stacks if name in protected)
+    effect = "delete" if volumes else "keep"
+    if names and not questions.ask(f"Remove {names}, and {effect} the data?"):
+        raise StateConflict("nothing was removed", remedy="swarmpy stack ls lists the stacks")
 
 
 _REVISION_COLUMNS: Columns[StackRevision] = {

@@ -251,6 +251,17 @@ def test_local_values_do_not_silently_join_stored_ones(run, deploy, person, monk
     deploy("--yes", "--fail-on", "warning")
 
 
+def test_removing_a_stack_with_fail_on_needs_an_answer(run, deploy, person):
+    deploy("staging")
+    edit("shop.test", "live.test")
+    edit("services:", "x-swarmpy: {fail_on: risk}\nservices:")
+    deploy("live")
+    assert run("stack", "rm", "staging", "live", "--volumes").exit_code == 6
+    assert sorted(run("stack", "ls", "-q").stdout.split()) == ["live", "staging"]
+    assert run("stack", "rm", "staging").exit_code == 0
+    assert run("stack", "rm", "live", "--yes").exit_code == 0
+
+
 def test_invalid_settings_are_one_error(run, shop):
     for setting, text in [
         ("fail_on: StaleChekout", "did you mean 'StaleCheckout'"),
