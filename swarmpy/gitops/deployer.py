@@ -17,10 +17,13 @@ from typing import Final, Protocol, TypeVar
 from swarmpy.core.container.images import always_pulled, images_of, replace_image, stack_tasks
 from swarmpy.core.findings.catalogue.git import OVERRIDE_NOT_READ
 from swarmpy.core.findings.catalogue.manifest import UNUSED_VARIABLE
+from swarmpy.core.findings.catalogue.origin import FILES_CHANGED, PROJECT_CHANGED
+from swarmpy.core.findings.policy import is_refused
 from swarmpy.core.model.volumes import mount_sources
 from swarmpy.core.stack.builds import BuiltImages, apply_lookups, disable_pinning, lookup_request
 from swarmpy.core.stack.git_source import content_hash, short_id, title
 from swarmpy.core.stack.image_choice import keepable_images, with_digests
+from swarmpy.core.stack.origin import describe_files, describe_project, repository_name
 from swarmpy.core.stack.selection import selected
 from swarmpy.errors import InvalidInput, InvalidManifest, NotFound
 from swarmpy.gitops.builds.inputs import resolve_builds, without_documents
@@ -51,6 +54,7 @@ from swarmpy.pb.git_pb2 import GitCommit, GitSource
 from swarmpy.pb.objects_pb2 import DeploymentOrigin
 from swarmpy.pb.specs_pb2 import StackSpec
 from swarmpy.pb.stack_variables_pb2 import ListStackVariablesRequest, ReadStackVariablesRequest
+from swarmpy.rpc.call_warnings import warn
 
 T = TypeVar("T")
 
@@ -192,6 +196,14 @@ def _origin(
     )
 
 
+def _mismatches(stack: str, old: DeploymentOrigin, new: DeploymentOrigin) -> Iterator[Finding]:
+    """Compare a commit's origin with the running one. A commit has no env files to compare."""
+    if repository_name(old.repository) != repository_name(new.repository) or old.path != new.path:
+        yield PROJECT_CHANGED(stack, previous=describe_project(old), current=describe_project(new))
+    elif old.compose_files != new.compose_files:
+        yield FILES_CHANGED(stack, previous=describe_files(old), current=describe_files(new))
+
+
 def _commit_variables(commit: GitCommit) -> dict[str, str]:
     return {
         "GIT_COMMIT": commit.id,
@@ -313,5 +325,9 @@ class _ComposeCommit:
             request.keepable_images[:] = keepable_images(found, self.commit.images)
         apply_lookups(request.spec, found, BuiltImages(), mode="changed", dry_run=dry_run)
         response: DeployStackResponse = await self.calls.call("DeployStack", request)
+        if dry_run and response.HasField("running"):
+            for finding in _mismatches(request.spec.name, response.running.origin, self.origin):
+                if is_refused(finding, response.fail_on):
+                    warn(finding)
         response.image_digests.update(with_digests(found.digests, response.node_digests))
         return response

@@ -493,3 +493,20 @@ async def test_an_export_keeps_an_explicit_pause(team):
     team.push("Add web", f"services: {{web: {{image: 'web:1', {pause}}}, db: {{image: db}}}}")
     await team.run(FOLLOW)
     assert (await team.run("stack export shop")).count("failure_action: pause") == 1
+
+
+@simulated()
+async def test_fail_on_holds_a_commit_from_another_project_or_with_other_files(team):
+    key = "x-swarmpy: {fail_on: [ProjectChanged, FilesChanged]}"
+    team.push("Add web", WEB % 1, live_yaml=key, wiki__compose_yaml=WEB % 2)
+    await team.run(f"{FOLLOW} --path compose.yaml --path live.yaml")
+    assert "[FilesChanged]" in await team.run("stack follow shop --path compose.yaml", 6)
+    assert "[ProjectChanged]" in await team.run("stack follow shop --path wiki/compose.yaml", 6)
+    other = "https://git.example/blog.git"
+    held = team.git.push(other, "Add the blog", {"compose.yaml": WEB % 3})[:7]
+    assert "[ProjectChanged]" in await team.run(f"stack follow shop {other} --path compose.yaml", 6)
+    assert team.images() == ["web:1"]
+    await team.run(f"stack follow shop --approve {held}")
+    team.git.push(other, "Update the blog", {"compose.yaml": WEB % 4})
+    await team.run("stack follow shop --now")
+    assert team.images() == ["web:4"]

@@ -13,7 +13,7 @@ PROJECT_CHANGED = note(
 FILES_CHANGED = note(
     "FilesChanged",
     "{object} was deployed with {previous}, and this deployment has {current}",
-    "check the -c and --env-file flags",
+    "check the flags that name Compose and env files",
 )
 STALE_CHECKOUT = note(
     "StaleCheckout",
