@@ -19,7 +19,7 @@ from swarmpy.core.stack.history import (
     restore_stack_spec,
     stack_fingerprint,
 )
-from swarmpy.core.stack.origin import without_credentials
+from swarmpy.core.stack.origin import running_revision, without_credentials
 from swarmpy.core.stack.outcome import (
     StackState,
     Verdicts,
@@ -119,7 +119,7 @@ def record(
             revision.image_digests.update(written.image_digests)
     revision.image_digests.update(common_digests(services))
     before = history(tx.view, stack.id)
-    origin = _origin_of(request, before)
+    origin = _origin_of(request, before, planned)
     revision.MergeFrom(StackRevision(origin=origin))
     changed = _restart_conversions(tx)
     revision.awaited_volume_ids.extend(changed)
@@ -159,9 +159,13 @@ def _pinned_ids(view: View, stack: Stack) -> set[str]:
     return {pin.revision_id for pin in pins if view.repositories.by("name", pin.repository)}
 
 
-def _origin_of(request: DeployStackRequest, before: list[StackRevision]) -> DeploymentOrigin | None:
+def _origin_of(
+    request: DeployStackRequest, before: list[StackRevision], planned: StackPlan
+) -> DeploymentOrigin | None:
     """Return the origin to record. A rollback has that of its target, without the user."""
     target = next((row for row in before if row.number == request.revision), None)
+    if request.services and all(one.action == "unchanged" for one in planned.changes):
+        target = running_revision(before)  # the other services may differ in this checkout
     source = request if target is None else target
     if not source.HasField("origin"):
         return None

@@ -262,6 +262,14 @@ def test_removing_a_stack_with_fail_on_needs_an_answer(run, deploy, person):
     assert run("stack", "rm", "live", "--yes").exit_code == 0
 
 
+def test_an_unchanged_service_does_not_make_a_stale_checkout_current(shop, deploy):
+    commit(shop, {"compose.yaml": SHOP.replace("web:1", "web:2")})
+    deploy()
+    git(shop, "checkout", "-q", "HEAD~")
+    deploy("--service", "db")
+    assert deploy() == {"StaleCheckout"}
+
+
 def test_invalid_settings_are_one_error(run, shop):
     for setting, text in [
         ("fail_on: StaleChekout", "did you mean 'StaleCheckout'"),
