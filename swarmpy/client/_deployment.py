@@ -51,9 +51,10 @@ def require_context(stack: str, context: str, allowed: Sequence[str]) -> None:
     """Raise InvalidInput if a project's `x-swarmpy.context` does not have this context."""
     if allowed and not any(fnmatchcase(context, pattern) for pattern in allowed):
         raise InvalidInput(
-            f"the context is {context}, but x-swarmpy.context of {stack} allows only "
+            f"the context is {context}, but x-swarmpy.context in the files for {stack} allows only "
             f"{', '.join(allowed)}",
-            remedy="select one with swarmpy --context NAME; swarmpy context ls lists them",
+            remedy="check that these are the right Compose files, or select another context with "
+            "swarmpy --context NAME; swarmpy context ls lists them",
         )
 
 

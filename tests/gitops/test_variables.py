@@ -158,3 +158,12 @@ async def test_with_a_0_5_manager_a_followed_stack_stores_only_what_that_one_can
     assert (environment(team), await values(team)) == ({"KEY": "real"}, {"KEY": None})
     assert [one.secrets.variables for one in team.view.git_sources] == ["KEY=real"]
     assert STACK_VARIABLES.name not in team.view.cluster.required_capabilities
+
+
+@simulated()
+async def test_a_wrong_stack_name_is_not_blamed_on_the_file(team):
+    await team.invite("bob")
+    path = team.directory / "compose.yaml"
+    path.write_text("services: {web: {image: 'web:${RELEASE:?}'}}")
+    assert "check the context" in await team.run(f"stack deploy -c {path} shpo", 2, "bob")
+    assert "fix the file" in await team.run(f"stack deploy -c {path} shop", 2, "bob")

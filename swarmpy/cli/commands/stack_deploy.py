@@ -43,6 +43,7 @@ from swarmpy.cli.stack_context import show_context
 from swarmpy.client._deployment import Deployment, needs_confirmation
 from swarmpy.core.findings.catalogue.storage import STACK_MAY_BE_RENAMED
 from swarmpy.core.findings.finding import identities
+from swarmpy.core.findings.policy import is_refused
 from swarmpy.core.model.service import (
     dependency_wait,
     runs_to_completion,
@@ -58,6 +59,7 @@ from swarmpy.errors import (
     StateConflict,
     SwarmPyError,
     Unhealthy,
+    WrongState,
 )
 from swarmpy.pb.control_pb2 import (
     DeployStackRequest,
@@ -202,6 +204,7 @@ class _Swarm:
     def __init__(self) -> None:
         self._client: SyncClient | None = None
         self._error: SwarmPyError | None = None
+        self._stack = ""
 
     def client(self) -> SyncClient:
         if self._error is not None:
@@ -211,6 +214,7 @@ class _Swarm:
         return self._client
 
     def stored_values(self, stack: str) -> dict[str, str | None]:
+        self._stack = stack
         try:
             client = self.client()
             return client.run(client.client._stored_values(stack))
@@ -218,14 +222,27 @@ class _Swarm:
             self._error = error
             return {}
 
+    def _explain(self, error: InvalidManifest) -> None:
+        """The files may be invalid only because they did not get the stored variables."""
+        try:
+            with suppress(NotFound, WrongState):  # a new stack, or a manager before 0.6
+                self.client().stack_variables(self._stack)
+        except PermissionDenied as denied:
+            error.remedy = (
+                "check the context and the stack's name, because stored variables could not be "
+                f"read: {denied.message}"
+            )
+        except SwarmPyError as failure:
+            error.remedy += f"; stored variables could not be read: {failure.message}"
+
     def __enter__(self) -> Self:
         return self
 
     def __exit__(self, _kind: object, error: BaseException | None, _traceback: object) -> None:
+        if self._stack and isinstance(error, InvalidManifest):
+            self._explain(error)
         if self._client is not None:
             self._client.close()
-        if self._error is not None and isinstance(error, InvalidManifest):
-            error.remedy += f"; stored variables could not be read: {self._error.message}"
 
 
 def _inspect_builder() -> Future[Builder]:
@@ -304,6 +321,9 @@ def _dry_run(command: Command) -> DeployStackResponse:
     deployment = _resolve(command)
     planned = command.client.run(deployment.plan())
     _report(command, deployment, planned)
+    refused = (one for one in deployment.findings if is_refused(one, planned.fail_on))
+    if codes := ", ".join(sorted({one.code or "a warning" for one in refused})):
+        render.note(f"a deployment would fail: the stack's x-swarmpy.fail_on refuses {codes}")
     return planned
 
 

@@ -78,6 +78,6 @@ def refuse_for_stack(findings: Iterable[Finding], fail_on: Collection[str]) -> N
         raise StateConflict(
             "nothing was deployed: the stack's x-swarmpy.fail_on refuses "
             f"{', '.join(codes) or 'a warning'}: {found[0].message}",
-            remedy="if this is intended, run swarmpy stack deploy --fail-on none (since 0.6)",
+            remedy="if this is intended, add --fail-on none to swarmpy stack deploy (since 0.6)",
             fields={"codes": " ".join(codes)},
         )

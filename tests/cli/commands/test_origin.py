@@ -216,7 +216,9 @@ def test_the_stack_keeps_its_fail_on(run, shop, deploy):
     assert "- StaleCheckout" in run("stack", "export").stdout
     git(shop, "checkout", "-q", "HEAD~")
     assert deploy("--yes", code=6) == {"StaleCheckout"}
-    assert "[StaleCheckout]" in run("stack", "plan").stderr
+    planned = run("stack", "plan").stderr
+    assert "[StaleCheckout]" in planned
+    assert "fail_on refuses StaleCheckout" in planned
     with SyncClient.connect() as client:
         with pytest.raises(StateConflict, match="StaleCheckout"):
             client.deploy_stack("shop", "compose.yaml")
