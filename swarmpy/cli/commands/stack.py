@@ -44,7 +44,6 @@ from swarmpy.cli.output.volumes import (
     report_removed,
     volumes_of_stack,
 )
-from swarmpy.cli.questions import Questions
 from swarmpy.cli.stack_context import check_context
 from swarmpy.core.model.service import (
     phase,
@@ -189,7 +188,7 @@ def rm(
     """
     check_context(*stacks)
     with SyncClient.connect() as client:
-        _confirm_removal(client, Questions(assume_yes=yes), stacks, volumes=volumes)
+        _confirm_removal(client, stacks, volumes=volumes, yes=yes)
         for stack in stacks:
             rows = volumes_of_stack(client, stack) if volumes else []
             response = client.remove_stack(stack, volumes=volumes)
@@ -208,10 +207,11 @@ def rm(
             client.wait_gone(stacks=stacks, timeout_s=flags.timeout)
 
 
-def _confirm_removal(
-    client: SyncClient, questions: Questions, stacks: list[str], *, volumes: bool
-) -> None:
+def _confirm_removal(client: SyncClient, stacks: list[str], *, volumes: bool, yes: bool) -> None:
     """Ask about the stacks that have `fail_on`. Raises StateConflict if the answer is no."""
+    from swarmpy.cli.questions import Questions  # noqa: PLC0415  listings do not need it
+
+    questions = Questions(assume_yes=yes)
     if not questions.can_ask:
         return
     protected = {row.stack.name for row in client.stacks() if row.stack.fail_on}
