@@ -17,6 +17,7 @@ from swarmpy.gitops.versions import highest_first
 from swarmpy.manifest.checkout import Checkout
 from swarmpy.pb.control_pb2 import ListServicesResponse, ListStacksResponse
 from swarmpy.pb.git_pb2 import GitSecrets, GitSource, GitSourceSpec
+from swarmpy.pb.stack_variables_pb2 import ListStackVariablesResponse
 from tests.gitops.servers import TOKEN, Repository, git_daemon, http_server, new_key, ssh_server
 
 WEB = "services: {web: {image: web, %s}}\n"
@@ -24,7 +25,12 @@ WEB = "services: {web: {image: web, %s}}\n"
 
 class EmptySwarm:
     async def call(self, name, _request):
-        return {"ListStacks": ListStacksResponse, "ListServices": ListServicesResponse}[name]()
+        responses = {
+            "ListStacks": ListStacksResponse,
+            "ListServices": ListServicesResponse,
+            "ListStackVariables": ListStackVariablesResponse,
+        }
+        return responses[name]()
 
 
 @pytest.fixture

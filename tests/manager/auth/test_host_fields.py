@@ -25,7 +25,11 @@ HOST_WORD = re.compile(
     r"(^|_)(port|publish(ed)?|devices?|path|dir|host|hostname|address|namespace|disk|url|socket"
     r"|subnet|node|driver|domain)(s|es)?(_|$)"
 )
-NOT_ON_THE_HOST = {"ContainerSpec.working_dir", "ContainerSpec.termination_message_path"}
+NOT_ON_THE_HOST = {
+    "ContainerSpec.working_dir",
+    "ContainerSpec.termination_message_path",
+    "DeploymentOrigin.path",
+}
 SAMPLES = {FieldDescriptor.CPPTYPE_STRING: "/x", FieldDescriptor.CPPTYPE_BOOL: True}
 
 
