@@ -12,7 +12,7 @@ import structlog
 from swarmpy.core.cluster.capabilities import VOLUME_STANDBYS, has_capability
 from swarmpy.core.model.actions import Action
 from swarmpy.core.model.events import node_name, volume_event
-from swarmpy.core.model.node import is_down
+from swarmpy.core.model.node import is_down, is_ready
 from swarmpy.core.model.standby import fails_over_automatically
 from swarmpy.core.storage.leases import terms as rules
 from swarmpy.core.storage.leases.decision import (
@@ -55,7 +55,8 @@ class LeaseKeeper:
         self._renewals = renewals
         self._began_s: dict[str, float] = {}
         """By lease id: when this leader began a failover, within the last RETRY_S."""
-        self._plan_obstacles: dict[str, Obstacle | None] = {}
+        self._plan_obstacles: dict[tuple[str, bool], Obstacle | None] = {}
+        """By volume id, and whether its standby node was ready."""
         self._planned_s = -math.inf
 
     async def run(self) -> None:
@@ -153,9 +154,11 @@ class LeaseKeeper:
                 return Obstacle(f"node {name}: {held.error}", held.remedy)
         if not volume.standby.snapshot.id or volume.HasField("hold"):
             return None
-        if volume.id not in self._plan_obstacles:
-            self._plan_obstacles[volume.id] = self._plan_obstacle(view, volume)
-        return self._plan_obstacles[volume.id]
+        standby = view.nodes.find(volume.standby.node_id)
+        key = (volume.id, standby is not None and is_ready(standby))
+        if key not in self._plan_obstacles:
+            self._plan_obstacles[key] = self._plan_obstacle(view, volume)
+        return self._plan_obstacles[key]
 
     def _plan_obstacle(self, view: View, volume: Volume) -> Obstacle | None:
         try:
