@@ -4184,6 +4184,27 @@ class Volume(_message.Message):
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
+    @_typing.final
+    class LastImagesEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        @_builtins.property
+        def value(self) -> Global___LastImages: ...
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: Global___LastImages | None = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _typing.Literal["value", b"value"]  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     ID_FIELD_NUMBER: _builtins.int
     VERSION_FIELD_NUMBER: _builtins.int
     CREATED_AT_MS_FIELD_NUMBER: _builtins.int
@@ -4223,6 +4244,7 @@ class Volume(_message.Message):
     REWINDS_FIELD_NUMBER: _builtins.int
     ORIGIN_STACK_FIELD_NUMBER: _builtins.int
     TASK_HOSTNAMES_FIELD_NUMBER: _builtins.int
+    LAST_IMAGES_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     version: _builtins.int
     created_at_ms: _builtins.int
@@ -4323,6 +4345,10 @@ class Volume(_message.Message):
     def task_hostnames(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
         """"SERVICE.SLOT" -> the hostname under which that slot wrote the data. It outlives the tasks."""
 
+    @_builtins.property
+    def last_images(self) -> _containers.MessageMap[_builtins.str, Global___LastImages]:
+        """by the name of a removed service that mounted it"""
+
     def __init__(
         self,
         *,
@@ -4365,10 +4391,11 @@ class Volume(_message.Message):
         rewinds: _abc.Iterable[Global___Rewind] | None = ...,
         origin_stack: _builtins.str = ...,
         task_hostnames: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        last_images: _abc.Mapping[_builtins.str, Global___LastImages] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["anonymous", b"anonymous", "backup", b"backup", "claim", b"claim", "copy_check", b"copy_check", "hold", b"hold", "host_path", b"host_path", "last_restore", b"last_restore", "move", b"move", "restore", b"restore", "spec", b"spec", "standby", b"standby"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["anonymous", b"anonymous", "backup", b"backup", "binding", b"binding", "candidate_node_ids", b"candidate_node_ids", "claim", b"claim", "confirmed_at_ms", b"confirmed_at_ms", "copies", b"copies", "copy_check", b"copy_check", "created_at_ms", b"created_at_ms", "discarded_identities", b"discarded_identities", "engine_name", b"engine_name", "found_engine_names", b"found_engine_names", "found_identities", b"found_identities", "has_sub_paths", b"has_sub_paths", "hold", b"hold", "host_path", b"host_path", "id", b"id", "identity", b"identity", "implicit", b"implicit", "last_restore", b"last_restore", "made_like", b"made_like", "missing", b"missing", "missing_cause", b"missing_cause", "move", b"move", "node_ids", b"node_ids", "origin_stack", b"origin_stack", "removing", b"removing", "restore", b"restore", "rewinds", b"rewinds", "service_id", b"service_id", "slot", b"slot", "spec", b"spec", "stack_id", b"stack_id", "standalone", b"standalone", "standby", b"standby", "storage", b"storage", "task_hostnames", b"task_hostnames", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["anonymous", b"anonymous", "backup", b"backup", "binding", b"binding", "candidate_node_ids", b"candidate_node_ids", "claim", b"claim", "confirmed_at_ms", b"confirmed_at_ms", "copies", b"copies", "copy_check", b"copy_check", "created_at_ms", b"created_at_ms", "discarded_identities", b"discarded_identities", "engine_name", b"engine_name", "found_engine_names", b"found_engine_names", "found_identities", b"found_identities", "has_sub_paths", b"has_sub_paths", "hold", b"hold", "host_path", b"host_path", "id", b"id", "identity", b"identity", "implicit", b"implicit", "last_images", b"last_images", "last_restore", b"last_restore", "made_like", b"made_like", "missing", b"missing", "missing_cause", b"missing_cause", "move", b"move", "node_ids", b"node_ids", "origin_stack", b"origin_stack", "removing", b"removing", "restore", b"restore", "rewinds", b"rewinds", "service_id", b"service_id", "slot", b"slot", "spec", b"spec", "stack_id", b"stack_id", "standalone", b"standalone", "standby", b"standby", "storage", b"storage", "task_hostnames", b"task_hostnames", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -5412,3 +5439,51 @@ class DataChanges(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___DataChanges: _TypeAlias = DataChanges  # noqa: Y015
+
+@_typing.final
+class LastImages(_message.Message):
+    """What the last task of a service ran."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class DigestsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    CREATED_AT_MS_FIELD_NUMBER: _builtins.int
+    DIGESTS_FIELD_NUMBER: _builtins.int
+    created_at_ms: _builtins.int
+    """of that task"""
+    @_builtins.property
+    def digests(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """by image reference"""
+
+    def __init__(
+        self,
+        *,
+        created_at_ms: _builtins.int = ...,
+        digests: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["created_at_ms", b"created_at_ms", "digests", b"digests"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___LastImages: _TypeAlias = LastImages  # noqa: Y015

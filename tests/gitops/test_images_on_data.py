@@ -131,3 +131,30 @@ async def test_a_person_is_asked_only_about_a_moved_tag_on_data(team):
         assert (asked, running(team)) == (["Upgrade shop_db?"], "122")
         await deploy(team, flags="--resolve-image always")
         assert (len(asked), running(team)) == (1, "222")
+
+
+@simulated()
+async def test_data_keeps_its_image_after_the_stack_was_removed(team):
+    stack = STACK.replace("{image: web}", "{image: web, volumes: ['files:/data']}")
+    stack += "volumes: {files: }\n"
+    for digit in "12":
+        publish(team, digit)
+        await deploy(team, stack)
+    for host in team.cluster.hosts.values():
+        host.runtime.paths["/srv/db"] = PATH_STATE_PRESENT
+    await team.run("stack rm shop")
+    publish(team, "3")
+    await deploy(team, stack + KEY)
+    assert running(team) == "223"
+    await team.run("stack rm shop")
+    asked = []
+
+    def agree(_self, question):
+        asked.append(question)
+        return True
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(Questions, "can_ask", True)
+        patch.setattr(Questions, "ask", agree)
+        assert "TagMovedSinceRemoval" in await deploy(team, stack)
+    assert (len(asked), running(team)) == (1, "333")

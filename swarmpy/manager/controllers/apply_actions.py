@@ -90,6 +90,7 @@ from swarmpy.manager.queries.deleted_files import deleted_file_reason
 from swarmpy.manager.queries.volumes import volume_finder
 from swarmpy.manager.storage.data_watch import end_watch, keep_changes
 from swarmpy.manager.storage.hostnames import Hostnames
+from swarmpy.manager.storage.last_images import record_last_images
 from swarmpy.manager.storage.users import redirect_mounts
 from swarmpy.manager.storage.volumes.binding import claim_volumes, must_wait
 from swarmpy.pb.causes_pb2 import CAUSE_UNSPECIFIED
@@ -207,6 +208,7 @@ def _delete(tx: Transaction, action: DeleteTask | DeleteRow, hostnames: Hostname
         if task := tx.tasks.find(action.task_id):
             keep_changes(tx, task)
             hostnames.record(tx, task)
+            record_last_images(tx, task)
         tx.tasks.delete(action.task_id)
         return
     if action.table == "stacks":  # volumes outlive their stack, and stay in its namespace

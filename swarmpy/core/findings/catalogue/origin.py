@@ -1,4 +1,4 @@
-"""Signs that a deployment comes from the wrong place.
+"""Signs that a deployment is a mistake, such as one from the wrong place.
 
 They are notes, because they are normal for some scripts that use `--fail-on warning`.
 """
@@ -14,6 +14,11 @@ FILES_CHANGED = note(
     "FilesChanged",
     "{object} was deployed with {previous}, and this deployment has {current}",
     "check the flags that name Compose and env files",
+)
+TAG_MOVED_SINCE_REMOVAL = note(
+    "TagMovedSinceRemoval",
+    "the tag {image} has moved since {objects} was removed, so a new image will use its data",
+    "to keep the earlier image, set resolve_image: changed in the top-level x-swarmpy",
 )
 STALE_CHECKOUT = note(
     "StaleCheckout",
@@ -43,6 +48,7 @@ CODES = frozenset(
         PROJECT_CHANGED,
         FILES_CHANGED,
         STALE_CHECKOUT,
+        TAG_MOVED_SINCE_REMOVAL,
         CONCURRENT_DEPLOYMENT,
         VARIABLE_OVERRIDDEN,
     )

@@ -1,21 +1,24 @@
-"""Chooses the images for data that exists before its first task, as after Docker Compose.
+"""Chooses the images of new services whose data exists already.
 
-The image that the data's node has under the tag has probably written that data. This does not hold
-once a task has used the data: tasks pull by digest, so the node's tag may then be older.
+After Docker Compose, the image that the data's node has under the tag has probably written that
+data. Tasks pull by digest, so after `stack rm` the node's tag may be older, and the volume's own
+record applies instead.
 """
 
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Collection
+from collections.abc import Collection, Iterator
 
 from swarmpy.core.container.images import images_of, resolvable_images
+from swarmpy.core.findings.catalogue.origin import TAG_MOVED_SINCE_REMOVAL
 from swarmpy.core.findings.catalogue.rollout import NODE_IMAGE_USED
 from swarmpy.core.model.volumes import data_kind
 from swarmpy.core.storage.binds.sources import workloads_of
 from swarmpy.core.storage.model import written_keys
 from swarmpy.core.storage.survey import Survey, copies_in
 from swarmpy.manager.brokers.storage import StorageBroker
+from swarmpy.manager.storage.last_images import last_digests
 from swarmpy.manager.storage.preview import Preview
 from swarmpy.pb.control_pb2 import DeployStackRequest
 from swarmpy.pb.objects_pb2 import Volume
@@ -31,19 +34,45 @@ async def node_digests(
 
     `spec` is the request's, with its bind mounts resolved.
     """
-    if not any(map(copies_in, survey.facts.values())):
-        return {}
     images = set(request.keepable_images) - _deployed_images(view, spec.name)
-    holders = _nodes_by_image(view, spec, images, survey) if images else {}
+    if not images:
+        return {}
+    replacements = {}
+    for service, image, digest in _last_images(view, spec, survey):
+        if image not in images or digest == request.image_digests.get(image):
+            continue
+        if spec.resolve_image == "changed":
+            replacements[image] = digest
+        else:
+            warn(TAG_MOVED_SINCE_REMOVAL(service, image=image))
+    if not any(map(copies_in, survey.facts.values())):
+        return replacements
+    holders = _nodes_by_image(view, spec, images, survey)
     node_ids = set[str]().union(*holders.values())
     reported = await broker.image_digests(node_ids, sorted(holders), spec.name)
-    replacements = {}
     for image, own_ids in sorted(holders.items()):
         found = {reported[key][image] for key in own_ids if image in reported[key]}
         if found and found != {request.image_digests.get(image)}:
             replacements[image] = found.pop() if len(found) == 1 else ""
             warn(NODE_IMAGE_USED(image))
     return replacements
+
+
+def _last_images(view: View, spec: StackSpec, survey: Survey) -> Iterator[tuple[str, str, str]]:
+    """Yield the service, image and digest of what each returning service last ran on its data."""
+    recorded = {row.id: row for row in view.volumes if row.last_images and not row.removing}
+    if not recorded:
+        return
+    preview = Preview(view, spec, survey)
+    for service in spec.services:
+        if view.services.by("name", service.name):
+            continue
+        planned = filter(None, map(preview.find, written_keys(service.task, preview.find)))
+        rows = [recorded[row.id] for row in planned if row.id in recorded]
+        rows += (row for row in recorded.values() if row.anonymous.workload == service.name)
+        digests = last_digests(service.name, rows)
+        for image in sorted(digests.keys() & resolvable_images(service)):
+            yield service.name, image, digests[image]
 
 
 def _deployed_images(view: View, stack: str) -> set[str]:
