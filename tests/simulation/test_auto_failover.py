@@ -405,3 +405,13 @@ async def test_a_damaged_lease_file_blocks_and_stays_until_the_leader_responds(s
         scene.swarm.restart(manager)
     await scene.until(lambda: writing_nodes(scene) == [source] and is_fenced(scene.row))
     assert decode(disk.read(path)).held
+
+
+@automatic()
+async def test_the_obstacle_of_a_lost_standby_ends_when_its_node_returns(scene: Scene):
+    standby = scene.standby
+    await scene.swarm.crash(standby)
+    await scene.until(lambda: "not ready" in scene.row.standby.lease.error)
+    scene.swarm.restart(standby)
+    await scene.swarm.run_for(5)
+    assert not scene.row.standby.lease.error
