@@ -13,7 +13,8 @@ from swarmpy.dashboard.pages import ACTIONS, VIEWS
 from swarmpy.dashboard.pages.kinds import kind_views
 from swarmpy.dashboard.permissions import Permissions
 from swarmpy.dashboard.views import Params, View, ViewContext
-from swarmpy.errors import NotFound, PermissionDenied, SwarmPyError
+from swarmpy.errors import NotFound, PermissionDenied, SwarmPyError, WrongState
+from swarmpy.pb.backups_pb2 import Repository
 from swarmpy.pb.types_pb2 import TASK_STATE_RUNNING
 from swarmpy.task_group import TaskGroup
 from tests.access.matrix import ANYONE, CLUSTER, DENIED, FOREIGN, OWN, matrix
@@ -102,6 +103,8 @@ async def test_each_role_may_open_exactly_its_views():
             for name in (OWN, FOREIGN):
                 with tx.tasks.edit(f"{name}-task") as task:
                     task.node_id, task.status.state = "w1", TASK_STATE_RUNNING
+            # Without one, a listing of restore points fails with NotFound.
+            tx.repositories.create(Repository(id="backups", name="backups", is_default=True))
         swarm.save()
         caches = {role: WatchCache(client) for role, client in swarm.clients.items()}
         watches = [group.create_task(cache.run()) for cache in caches.values()]
@@ -118,6 +121,10 @@ async def test_each_role_may_open_exactly_its_views():
                     return await first_model(view, context)
                 except (PermissionDenied, NotFound):  # the state lacks what it may not read
                     return DENIED
+                except WrongState as error:
+                    if "without a backup engine" not in error.message:
+                        raise
+                    return error  # the call was authorized
 
             await swarm.check(name, smallest, attempt)
         for watch in watches:

@@ -71,8 +71,8 @@ async def test_a_service_that_the_rollback_removed_stays_away(team):
 
 @simulated()
 async def test_a_rollback_of_only_a_route_stays_too(team):
-    site = "  site: {image: site, x-swarmpy: {ingress: {host: %s, port: 80}}}"
-    await release(team, *(SHOP % (1, 1) + site % host for host in ("a.test", "b.test")))
+    site = "  site: {image: site, x-swarmpy: {ingress: {host: a.test, path: %s, port: 80}}}"
+    await release(team, *(SHOP % (1, 1) + site % path for path in ("/a", "/b")))
     await team.run("stack rollback shop")
     assert "RollbackUndone" in await team.run(rotation(team), 6)
 

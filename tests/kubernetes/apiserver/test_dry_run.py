@@ -194,13 +194,16 @@ RPC_REQUESTS = {
         "writes": [{"kind": "ConfigMap", "namespace": "shop", "name": "old", "delete": True}]
     },
 }
+TESTED_ELSEWHERE = {
+    "PruneNodes",  # changes engines, not the store: simulation/test_storage.py
+    "RestoreStack",  # needs backups: simulation/stack_restore/test_restore.py
+}
 RPCS = [
     method
     for module in (control_pb2, dispatcher_pb2, join_pb2, local_pb2)
     for service in module.DESCRIPTOR.services_by_name.values()
     for method in service.methods
-    if "dry_run" in method.input_type.fields_by_name
-    and method.name != "PruneNodes"  # changes engines, not the store: simulation/test_storage.py
+    if "dry_run" in method.input_type.fields_by_name and method.name not in TESTED_ELSEWHERE
 ]
 
 

@@ -27,7 +27,11 @@ def history(site):
 
 def test_a_restore_returns_data_and_revision_and_a_second_one_undoes_it(tmp_path):
     async def scenario(site):
+        await site.swarm.run_for(30)
+        store = site.swarm.leader().daemon.store
+        index = store.index
         plan = await site.begin(force=False, dry_run=True)
+        assert store.index == index
         changes = {(one.name, one.action) for one in plan.changes}
         assert changes >= {("shop_key", "updated"), ("shop_worker", "removed")}
         assert (plan.restore.point_id, plan.obstacles) == (site.point.id, [])
