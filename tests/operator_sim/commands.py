@@ -54,6 +54,8 @@ def command_line(step: Step, index: int, node: str, directory: str) -> list[str]
         "failover": ("volume", "failover", "--force", name),
         "backup": ("volume", "backup", name),
         "restore": ("volume", "restore", "--force", name),
+        "stack-backup": ("stack", "backup", stack),
+        "stack-restore": ("stack", "restore", "--force", "--allow-incomplete", *TIMEOUT, stack),
         "restore-copy": ("volume", "restore", "--into", f"{name}_copy", name),
         "label": (
             "kubectl",

@@ -65,6 +65,12 @@ NAMES = ("web", "db", "worker", "api", "proxy")
 ROUTED_FAILURE_SHARE = 0.2
 """Of all seeds, those that end with a bad release of a server that has a route."""
 ROUTED_FLAWS = {"errors": 5, "late-crash": 3, "crash": 2}
+RESTORE_AND_UNDO = (
+    Step("stack-backup"),
+    Step("stack-restart"),  # the restore then removes the files of whole tasks
+    Step("stack-restore", wait_s=20),
+    Step("stack-restore", wait_s=20),
+)
 DIRECTORIES_SHARE = 0.12
 """Of all seeds, those that end with edits to a project directory and a backup of the stack."""
 HEALTH_SHARE = 0.2
@@ -189,6 +195,8 @@ def _use_directories(rng: random.Random, steps: list[Step]):
     for kind in rng.sample(kinds, 2):
         yield from kind
     yield deploy(5)
+    if rng.random() < 0.5:
+        yield from RESTORE_AND_UNDO
 
 
 def _with_variants(seed: int, step: Step) -> Step:

@@ -11,7 +11,7 @@ from swarmpy.manager.auth.namespaces import Namespaces
 from tests.operator_sim import __main__ as command
 from tests.operator_sim import known_failures
 from tests.operator_sim.driver import FAULTS
-from tests.operator_sim.generate import generate
+from tests.operator_sim.generate import RESTORE_AND_UNDO, generate
 from tests.operator_sim.observations import Command, Line, Run, StepResult
 from tests.operator_sim.oracle import check, data
 from tests.operator_sim.oracle.history import History
@@ -83,6 +83,22 @@ def test_stops_and_deployments_of_one_service_are_checked(kind, falsify):
     web = [task for task in run.tasks if task.service == "web"]
     falsify(web, [result.command.ended_s for result in run.results])
     assert kind in {violation.kind for violation in check(run)}
+
+
+@pytest.mark.long
+def test_a_restore_that_cannot_be_undone_is_a_violation(monkeypatch):
+    deploy = Step("deploy", file=File((WEB,), has_backup=True))
+    scenario = with_versions(Scenario((deploy, *RESTORE_AND_UNDO)))
+    run = simulate(scenario)
+    assert {result.command.exit_code for result in run.results} == {0}
+    assert check(run) == []
+
+    async def save_nothing(_self):
+        pass
+
+    job = "swarmpy.manager.storage.stack_restore.job.StackRestoreJob"
+    monkeypatch.setattr(f"{job}._save_current_data", save_nothing)
+    assert "restore-not-undone" in {violation.kind for violation in check(simulate(scenario))}
 
 
 def test_snapshots_are_checked_while_a_stack_is_removed(monkeypatch):

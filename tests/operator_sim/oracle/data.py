@@ -118,6 +118,15 @@ def _requested_losses(history: History, data: Data) -> Iterator[Loss]:
             continue
         if step.action == "remove-volumes" and data.kind in {"volume", "anonymous"}:
             yield Loss(-math.inf, command.ended_s)
+        elif step.action == "stack-restore":
+            # It takes the newest restore point, and each of these commands makes one.
+            saved_s = [
+                one.started_s
+                for one in history.between(0, period.started_s)
+                if one.step.action in {"stack-backup", "stack-restore"}
+                and not one.command.exit_code
+            ]
+            yield Loss(max(saved_s, default=-math.inf), command.ended_s)
         elif step.action == "restore" and data.name in {f"{step.stack}_{step.name}", step.name}:
             listed = (one.snapshots.get(step.name) for one in history.run.results)
             times_s = [

@@ -70,7 +70,15 @@ def _after_loss(history: History, run: Task, volume: str, at_s: float) -> Iterat
     current = [(one.name, one.version) for one in state.file.active] if state.file else ()
     if not state.is_certain or (run.service, run.version) not in current:
         return
-    changes = {"deploy", "rollback", "service-rollback", "remove", "remove-volumes", "restore"}
+    changes = {
+        "deploy",
+        "rollback",
+        "service-rollback",
+        "remove",
+        "remove-volumes",
+        "restore",
+        "stack-restore",
+    }
     periods = (
         one for one in history.periods if one.step.action in changes and one.step.stack == STACK
     )

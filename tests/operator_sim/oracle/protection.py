@@ -32,6 +32,7 @@ def violations(history: History) -> Iterator[Violation]:
     yield from itertools.islice(_settings(history), 1)
     yield from itertools.islice(_snapshots(history), 1)
     yield from itertools.islice(_reductions(history), 1)
+    yield from _undone_restores(history)
     for period in history.periods:
         if period.step.action in {"lose", "power-cut", "unplug"}:
             yield from _automatic_failover(history, period)
@@ -39,6 +40,19 @@ def violations(history: History) -> Iterator[Violation]:
             yield from _unannounced_loss(history, period)
         elif period.step.action == "failover":
             yield from _manual_failover(history, period)
+
+
+def _undone_restores(history: History) -> Iterator[Violation]:
+    """A second `stack restore` brings back every file that the first has removed."""
+    periods = history.periods
+    for before, restore, undo in zip(periods, periods[1:], periods[2:], strict=False):
+        if {restore.step.action, undo.step.action} != {"stack-restore"}:
+            continue
+        if restore.command.exit_code or history.faults(restore.started_s, undo.ended_s):
+            continue
+        if missing := sorted(set(before.result.stored) - set(undo.result.stored)):
+            message = f"undoing the restore did not bring back {', '.join(missing)}"
+            yield Violation(3, "restore-not-undone", undo.started_s, message)
 
 
 def _requested(period: Period) -> tuple[Volume, ...]:
