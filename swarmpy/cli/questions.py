@@ -39,7 +39,7 @@ class Questions:
         return is_terminal and _is_in_foreground()
 
     def ask(self, question: str, *, default: bool = False) -> bool:
-        """Return the answer: `default` for Enter, and True if nobody is there to answer.
+        """Return the answer: `default` for Enter, and True without an interactive user.
 
         After one question has expired, no other is asked. Raises typer.Abort for Ctrl-D.
         """

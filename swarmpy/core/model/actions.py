@@ -441,7 +441,7 @@ class SetVolumeStandby:
 
 @dataclass(frozen=True, slots=True)
 class SetVerdict:
-    """Record the verdict of a service's current version."""
+    """Record the verdict of the service version that it names."""
 
     service_id: str
     verdict: Verdict

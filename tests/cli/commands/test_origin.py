@@ -61,7 +61,7 @@ def deploy(run, shop):
 
 @pytest.fixture
 def person(monkeypatch):
-    """Somebody answers every question with no, so that the command exits with 6."""
+    """The user answers every question with no, so that the command exits with 6."""
     monkeypatch.setattr(Questions, "can_ask", property(lambda self: not self._assume_yes))
     monkeypatch.setattr(Questions, "ask", lambda self, *_, **__: not self.can_ask)
 
