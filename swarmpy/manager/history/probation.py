@@ -26,6 +26,7 @@ from swarmpy.core.update.verdict import (
 )
 from swarmpy.manager.history.service_revisions import current_revision
 from swarmpy.pb.objects_pb2 import (
+    REVISION_OUTCOME_FAILED,
     REVISION_OUTCOME_SUCCEEDED,
     Revision,
     Service,
@@ -144,8 +145,8 @@ def _fail_release(
     target = _target_before(view, service, version, history)
     if target is not None:
         return JoinRelease(service.id, version, target)
-    if has_failed_probation(released.verdict):
-        return None
+    if released.verdict.outcome == REVISION_OUTCOME_FAILED:
+        return None  # `store_verdict` keeps that verdict, so the action would repeat
     # Only a person can go back that far, and `stack rollback` must then skip the release.
     return SetVerdict(service.id, revoked(released.verdict, message))
 
