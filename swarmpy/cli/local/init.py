@@ -17,7 +17,7 @@ from swarmpy.cli.lazy import command_app
 from swarmpy.cli.local import unlock_key
 from swarmpy.cli.local.unlock import prompt_for_key
 from swarmpy.cli.output import render
-from swarmpy.cli.output.volumes import warn_about_old_hosts
+from swarmpy.cli.output.volumes import warn_about_old_managers
 from swarmpy.client.identity import read_stored_identity
 from swarmpy.client.local import LocalClient
 from swarmpy.daemon.settings import Settings
@@ -57,7 +57,7 @@ def force_new_cluster(settings: Settings, advertise_address: str, *, foreground:
         f"✔ this node is now the only manager; removed managers: {', '.join(lost) or 'none'}"
     )
     if lost:
-        warn_about_old_hosts("the removed managers")
+        warn_about_old_managers()
         render.echo("If one of them returns, run swarmpy leave --force on it, then join it again.")
         render.echo("swarmpy status names the volumes that have to fail over or be restored.")
     if changed != settings:

@@ -29,7 +29,7 @@ from swarmpy.cli.lazy import command_app
 from swarmpy.cli.output import render, time
 from swarmpy.cli.output.prompts import prompt_secret
 from swarmpy.cli.output.table import Columns, format_size
-from swarmpy.cli.output.volumes import warn_about_old_hosts
+from swarmpy.cli.output.volumes import warn_about_old_hosts, warn_about_old_managers
 from swarmpy.core.findings.causes import cause_of
 from swarmpy.core.model.volumes import missing_reason
 from swarmpy.core.storage.backups.repositories import validate_repository
@@ -287,7 +287,8 @@ def _wait_for_data(client: SyncClient, volume: Volume) -> str:
 def _start(prepared: PreparedNode, keys: KeyOptions, swarm_id: str, flags: NodeFlags) -> None:
     from swarmpy.cli.local.start import run_in_foreground, start_node
 
-    warn_about_old_hosts("the swarm's other hosts")
+    warn_about_old_managers()
+    warn_about_old_hosts("the former workers")
     if flags.foreground:
         run_in_foreground(prepared)
         return

@@ -10,6 +10,7 @@ from swarmpy.cli.output import render
 from swarmpy.core.findings.catalogue.nodes import (
     MACHINE_KEEPS_PATHS,
     OLD_HOSTS_MUST_STAY_OFF,
+    OLD_MANAGERS_MUST_STAY_OFF,
     REMOVED_NODE_HAS_ONLY_COPY,
     REMOVED_NODE_KEEPS_COPY,
     REMOVED_NODE_NEEDS_FAILOVER,
@@ -37,6 +38,10 @@ from swarmpy.rpc.call_warnings import warn
 def warn_about_old_hosts(hosts: str) -> None:
     """Say what a forced recovery requires of the hosts that it could not reach."""
     warn(OLD_HOSTS_MUST_STAY_OFF(hosts))
+
+
+def warn_about_old_managers() -> None:
+    warn(OLD_MANAGERS_MUST_STAY_OFF())
 
 
 @contextmanager

@@ -27,6 +27,11 @@ OLD_HOSTS_MUST_STAY_OFF = risk(
     "{objects} must stay off, or be able to reach this swarm: an isolated host does not know of "
     "this recovery, and starts its last tasks again after a reboot",
 )
+OLD_MANAGERS_MUST_STAY_OFF = risk(
+    "OldManagersMustStayOff",
+    "the former managers must stay off: one that returns can lead a second swarm, which writes to "
+    "its own copy of the data",
+)
 REMOVED_NODE_NEEDS_FAILOVER = risk(
     "RemovedNodeNeedsFailover",
     "the current data of volume {object} is on {node}; its tasks wait until that host joins "
