@@ -31,7 +31,7 @@ class GitSourceCalls(ServiceCalls, StackCalls):
         skip_pre_releases: bool | None = None,
         watch_images: bool | None = None,
         build: bool | None = None,
-        action: Literal["check", "deploy", "pause", "resume", "stop"] = "check",
+        action: Literal["check", "deploy", "pause", "resume", "stop", "rebuild"] = "check",
         approve: str = "",
         allow_build: bool | None = None,
         take_over: bool = False,
@@ -45,15 +45,18 @@ class GitSourceCalls(ServiceCalls, StackCalls):
 
         "check" and "resume" deploy the newest commit unless that was done, and "deploy" does so in
         any case. `approve` is the id of the newest commit, which is then deployed despite its
-        risks. Pass the response to `wait_outcome`.
+        risks. "rebuild" builds the live commit on fresh base images and deploys it; it is in
+        `source.rebuild` until then. Pass the response to `wait_outcome`.
 
         Raises:
             InvalidInput, PermissionDenied: a setting or the commit was rejected, as by `deploy`.
             WrongState: the repository cannot be read.
             NotFound: the stack follows nothing, and there is no `spec`.
-            StateConflict: `approve` is not the newest commit.
+            StateConflict: `approve` is not the newest commit, or no commit is live for "rebuild".
         """
-        name = f"FOLLOW_ACTION_{'deploy' if approve else action}".upper()
+        if approve and action != "rebuild":
+            action = "deploy"
+        name = f"FOLLOW_ACTION_{action}".upper()
         if name not in FollowAction.keys():  # noqa: SIM118  not a dict
             raise InvalidInput(f"invalid action {action!r}")
         if isinstance(paths, str) or isinstance(profiles, str):
@@ -86,7 +89,10 @@ class GitSourceCalls(ServiceCalls, StackCalls):
         return await self._connection.write(lambda c: c.FollowStack, request, extra_s=_FETCH_S)
 
     async def git_sources(self, stack: str = "") -> list[GitSource]:
-        """List what one stack or all stacks follow, with their latest commits and no secrets."""
+        """List what one stack or all stacks follow, with their latest commits and no secrets.
+
+        With `stack`, a commit that is being built has the end of its output in `build_log`.
+        """
         request = ListGitSourcesRequest(stack=stack)
         return list((await self._connection.read(lambda c: c.ListGitSources, request)).sources)
 

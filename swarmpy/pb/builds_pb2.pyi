@@ -140,9 +140,12 @@ class BuildRequest(_message.Message):
     LOGINS_FIELD_NUMBER: _builtins.int
     TIMEOUT_S_FIELD_NUMBER: _builtins.int
     CACHE_MAX_BYTES_FIELD_NUMBER: _builtins.int
+    WANTS_PROGRESS_FIELD_NUMBER: _builtins.int
     namespace: _builtins.str
     timeout_s: _builtins.int
     cache_max_bytes: _builtins.int
+    wants_progress: _builtins.bool
+    """partial results may precede the final one"""
     @_builtins.property
     def steps(self) -> _containers.RepeatedCompositeFieldContainer[Global___BuildStep]: ...
     @_builtins.property
@@ -157,10 +160,11 @@ class BuildRequest(_message.Message):
         logins: _abc.Iterable[_objects_pb2.RegistryCredential] | None = ...,
         timeout_s: _builtins.int = ...,
         cache_max_bytes: _builtins.int = ...,
+        wants_progress: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cache_max_bytes", b"cache_max_bytes", "logins", b"logins", "namespace", b"namespace", "steps", b"steps", "timeout_s", b"timeout_s"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cache_max_bytes", b"cache_max_bytes", "logins", b"logins", "namespace", b"namespace", "steps", b"steps", "timeout_s", b"timeout_s", "wants_progress", b"wants_progress"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -175,13 +179,16 @@ class BuildResult(_message.Message):
     REMEDY_FIELD_NUMBER: _builtins.int
     LOG_FIELD_NUMBER: _builtins.int
     ABORTED_FIELD_NUMBER: _builtins.int
+    IS_PARTIAL_FIELD_NUMBER: _builtins.int
     error: _builtins.str
     """why the next step has failed"""
     remedy: _builtins.str
     log: _builtins.str
-    """its last complete lines"""
+    """the last complete lines that no earlier result had"""
     aborted: _builtins.bool
     """it has passed a limit, and `offers` is empty"""
+    is_partial: _builtins.bool
+    """the build continues, and only `log` is set"""
     @_builtins.property
     def offers(self) -> _containers.RepeatedCompositeFieldContainer[_images_pb2.ImageOffer]:
         """of the steps that have succeeded"""
@@ -194,10 +201,11 @@ class BuildResult(_message.Message):
         remedy: _builtins.str = ...,
         log: _builtins.str = ...,
         aborted: _builtins.bool = ...,
+        is_partial: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["aborted", b"aborted", "error", b"error", "log", b"log", "offers", b"offers", "remedy", b"remedy"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["aborted", b"aborted", "error", b"error", "is_partial", b"is_partial", "log", b"log", "offers", b"offers", "remedy", b"remedy"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -48,6 +48,8 @@ class _FollowActionEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_FollowAc
     """and check"""
     FOLLOW_ACTION_STOP: _FollowAction.ValueType  # 4
     """the stack stays as it is"""
+    FOLLOW_ACTION_REBUILD: _FollowAction.ValueType  # 1800
+    """build the live commit on fresh base images, and deploy it"""
 
 class FollowAction(_FollowAction, metaclass=_FollowActionEnumTypeWrapper): ...
 
@@ -60,6 +62,8 @@ FOLLOW_ACTION_RESUME: FollowAction.ValueType  # 3
 """and check"""
 FOLLOW_ACTION_STOP: FollowAction.ValueType  # 4
 """the stack stays as it is"""
+FOLLOW_ACTION_REBUILD: FollowAction.ValueType  # 1800
+"""build the live commit on fresh base images, and deploy it"""
 Global___FollowAction: _TypeAlias = FollowAction  # noqa: Y015
 
 class _ApplyMode:
@@ -2430,7 +2434,9 @@ class FollowStackRequest(_message.Message):
     stack: _builtins.str
     action: Global___FollowAction.ValueType
     approve: _builtins.str
-    """With DEPLOY: a prefix of the newest commit's id. Accepts its risks, or its missing images."""
+    """With DEPLOY: a prefix of the newest commit's id. Accepts its risks, or its missing images.
+    With REBUILD: the same for the rebuild's commit.
+    """
     allow_build: _builtins.bool
     """sets GitSource.build_allowed; only for administrators"""
     take_over: _builtins.bool
@@ -2482,8 +2488,11 @@ class FollowStackResponse(_message.Message):
 
     SOURCE_FIELD_NUMBER: _builtins.int
     DEPLOYMENT_FIELD_NUMBER: _builtins.int
+    REBUILT_AT_MS_FIELD_NUMBER: _builtins.int
     FINDINGS_FIELD_NUMBER: _builtins.int
     WARNINGS_FIELD_NUMBER: _builtins.int
+    rebuilt_at_ms: _builtins.int
+    """with REBUILD: identifies the rebuild in source"""
     @_builtins.property
     def source(self) -> _git_pb2.GitSource: ...
     @_builtins.property
@@ -2503,12 +2512,13 @@ class FollowStackResponse(_message.Message):
         *,
         source: _git_pb2.GitSource | None = ...,
         deployment: Global___DeployStackResponse | None = ...,
+        rebuilt_at_ms: _builtins.int = ...,
         findings: _abc.Iterable[_findings_pb2.Finding] | None = ...,
         warnings: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["deployment", b"deployment", "source", b"source"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["deployment", b"deployment", "findings", b"findings", "source", b"source", "warnings", b"warnings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["deployment", b"deployment", "findings", b"findings", "rebuilt_at_ms", b"rebuilt_at_ms", "source", b"source", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -277,6 +277,10 @@ class GitCommit(_message.Message):
     SPEC_VERSIONS_FIELD_NUMBER: _builtins.int
     WAITS_FOR_IMAGE_FIELD_NUMBER: _builtins.int
     BUILD_LOG_FIELD_NUMBER: _builtins.int
+    BUILD_LOG_OFFSET_FIELD_NUMBER: _builtins.int
+    BUILD_QUEUED_FIELD_NUMBER: _builtins.int
+    IS_REBUILD_FIELD_NUMBER: _builtins.int
+    REBUILT_AT_MS_FIELD_NUMBER: _builtins.int
     PENDING_BUILD_FIELD_NUMBER: _builtins.int
     AUTHOR_FIELD_NUMBER: _builtins.int
     CONTENT_HASH_FIELD_NUMBER: _builtins.int
@@ -301,7 +305,17 @@ class GitCommit(_message.Message):
     """the stack revision that it added or repeated; 0 for Kubernetes manifests"""
     waits_for_image: _builtins.bool
     build_log: _builtins.str
-    """the end of a failed build's output, without stored values"""
+    """The end of a failed or running build's output, without stored values. That of a running build
+    is not stored, and only a response about one stack has it.
+    """
+    build_log_offset: _builtins.int
+    """the number of characters that precede build_log"""
+    build_queued: _builtins.bool
+    """in responses only: its build waits for another one"""
+    is_rebuild: _builtins.bool
+    """a user had it built again while it was live"""
+    rebuilt_at_ms: _builtins.int
+    """its images are not older than the rebuild requested at this time"""
     pending_build: _builtins.str
     """identifies the build that it waits for"""
     author: _builtins.str
@@ -362,6 +376,10 @@ class GitCommit(_message.Message):
         spec_versions: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
         waits_for_image: _builtins.bool = ...,
         build_log: _builtins.str = ...,
+        build_log_offset: _builtins.int = ...,
+        build_queued: _builtins.bool = ...,
+        is_rebuild: _builtins.bool = ...,
+        rebuilt_at_ms: _builtins.int = ...,
         pending_build: _builtins.str = ...,
         author: _builtins.str = ...,
         content_hash: _builtins.bytes = ...,
@@ -374,7 +392,7 @@ class GitCommit(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["author", b"author", "build_log", b"build_log", "content_hash", b"content_hash", "deployed_at_ms", b"deployed_at_ms", "findings", b"findings", "holds", b"holds", "id", b"id", "images", b"images", "input_hash", b"input_hash", "is_earlier", b"is_earlier", "message", b"message", "moved_images", b"moved_images", "new_digest", b"new_digest", "pending_build", b"pending_build", "plan", b"plan", "ref", b"ref", "remedy", b"remedy", "revision", b"revision", "risks", b"risks", "seen_at_ms", b"seen_at_ms", "spec_versions", b"spec_versions", "state", b"state", "subject", b"subject", "unchanged", b"unchanged", "waits_for_image", b"waits_for_image"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["author", b"author", "build_log", b"build_log", "build_log_offset", b"build_log_offset", "build_queued", b"build_queued", "content_hash", b"content_hash", "deployed_at_ms", b"deployed_at_ms", "findings", b"findings", "holds", b"holds", "id", b"id", "images", b"images", "input_hash", b"input_hash", "is_earlier", b"is_earlier", "is_rebuild", b"is_rebuild", "message", b"message", "moved_images", b"moved_images", "new_digest", b"new_digest", "pending_build", b"pending_build", "plan", b"plan", "rebuilt_at_ms", b"rebuilt_at_ms", "ref", b"ref", "remedy", b"remedy", "revision", b"revision", "risks", b"risks", "seen_at_ms", b"seen_at_ms", "spec_versions", b"spec_versions", "state", b"state", "subject", b"subject", "unchanged", b"unchanged", "waits_for_image", b"waits_for_image"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -456,6 +474,7 @@ class GitSource(_message.Message):
     PAUSED_FIELD_NUMBER: _builtins.int
     BUILD_ALLOWED_FIELD_NUMBER: _builtins.int
     COMMITS_FIELD_NUMBER: _builtins.int
+    REBUILD_FIELD_NUMBER: _builtins.int
     ERROR_FIELD_NUMBER: _builtins.int
     REMEDY_FIELD_NUMBER: _builtins.int
     FAILING_SINCE_MS_FIELD_NUMBER: _builtins.int
@@ -496,7 +515,11 @@ class GitSource(_message.Message):
     def owner(self) -> Global___GitOwner: ...
     @_builtins.property
     def commits(self) -> _containers.RepeatedCompositeFieldContainer[Global___GitCommit]:
-        """the latest ones, oldest first"""
+        """the latest ones, oldest first; a rebuild follows its commit"""
+
+    @_builtins.property
+    def rebuild(self) -> Global___GitCommit:
+        """one that waits, is held or was rejected; a deployed one is in commits"""
 
     @_builtins.property
     def accepted(self) -> _containers.RepeatedCompositeFieldContainer[_findings_pb2.Finding]:
@@ -547,6 +570,7 @@ class GitSource(_message.Message):
         paused: _builtins.bool = ...,
         build_allowed: _builtins.bool = ...,
         commits: _abc.Iterable[Global___GitCommit] | None = ...,
+        rebuild: Global___GitCommit | None = ...,
         error: _builtins.str = ...,
         remedy: _builtins.str = ...,
         failing_since_ms: _builtins.int = ...,
@@ -560,9 +584,9 @@ class GitSource(_message.Message):
         stored_variables: _abc.Iterable[_builtins.str] | None = ...,
         stored_files: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["owner", b"owner", "secrets", b"secrets", "spec", b"spec"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["owner", b"owner", "rebuild", b"rebuild", "secrets", b"secrets", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["accepted", b"accepted", "accepted_risks", b"accepted_risks", "build_allowed", b"build_allowed", "commits", b"commits", "created_at_ms", b"created_at_ms", "drift", b"drift", "dropped_objects", b"dropped_objects", "error", b"error", "failed_digests", b"failed_digests", "failing_since_ms", b"failing_since_ms", "format", b"format", "generation", b"generation", "id", b"id", "name", b"name", "objects", b"objects", "owner", b"owner", "paused", b"paused", "rejected_ids", b"rejected_ids", "remedy", b"remedy", "secrets", b"secrets", "spec", b"spec", "stack_id", b"stack_id", "stored_files", b"stored_files", "stored_variables", b"stored_variables", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["accepted", b"accepted", "accepted_risks", b"accepted_risks", "build_allowed", b"build_allowed", "commits", b"commits", "created_at_ms", b"created_at_ms", "drift", b"drift", "dropped_objects", b"dropped_objects", "error", b"error", "failed_digests", b"failed_digests", "failing_since_ms", b"failing_since_ms", "format", b"format", "generation", b"generation", "id", b"id", "name", b"name", "objects", b"objects", "owner", b"owner", "paused", b"paused", "rebuild", b"rebuild", "rejected_ids", b"rejected_ids", "remedy", b"remedy", "secrets", b"secrets", "spec", b"spec", "stack_id", b"stack_id", "stored_files", b"stored_files", "stored_variables", b"stored_variables", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -42,6 +42,8 @@ SAFE_TO_IGNORE: dict[str, str] = {
     "Event.problem": "it records no problems, and the message has the reason too",
     "Event.stack_id": "it finds the namespace through the object, or treats it as cluster-wide",
     "FileTree.kinds": "it drops them, and nodes treat the new files as possibly ignored",
+    "GitCommit.build_log_offset": "it shows a log only after the build has failed",
+    "GitCommit.build_queued": "it is never stored",
     "ResponseCounts.spec_version": "the problem ends when the requests do, as in that release",
     "Service.upgrade_point": "its remedies name no restore point",
     "DeployStackRequest.backup_first": "it makes no restore point, and its plan announces none",

@@ -205,6 +205,14 @@ GIT_BUILDS: Final = _register(
     "build the images of a Git commit",
     fields=("GitCommit.build_log", "GitCommit.pending_build", "PushedImage.build_hashes"),
 )
+GIT_REBUILDS: Final = _register(
+    "git-rebuilds",
+    "rebuild the images of a Git commit",
+    fields=(
+        "FollowAction.FOLLOW_ACTION_REBUILD", "GitSource.rebuild", "GitCommit.is_rebuild",
+        "GitCommit.rebuilt_at_ms",
+    ),
+)  # fmt: skip
 HOOK_USERS: Final = _register_for_tasks(
     "hook-users",
     "run a hook as another user or with privileges",

@@ -5,12 +5,24 @@ from __future__ import annotations
 import hashlib
 import posixpath
 import re
+from collections.abc import Sequence
 from typing import Final, NamedTuple
 
 from google.protobuf.message import Message
 
 from swarmpy.errors import InvalidInput
-from swarmpy.pb.git_pb2 import CommitState, GitCommit, GitSecrets, GitSource, GitSourceSpec
+from swarmpy.pb.git_pb2 import (
+    COMMIT_STATE_FAILED,
+    COMMIT_STATE_HELD,
+    COMMIT_STATE_SUCCEEDED,
+    COMMIT_STATE_WAITING,
+    CommitState,
+    GitCommit,
+    GitSecrets,
+    GitSource,
+    GitSourceSpec,
+)
+from swarmpy.pb.objects_pb2 import REVISION_OUTCOME_SUCCEEDED, StackRevision
 
 FORMAT: Final = 1
 INTERVAL_S: Final = 60
@@ -147,6 +159,8 @@ def short_id(commit: GitCommit) -> str:
 def title(commit: GitCommit) -> str:
     """Return "commit 1a2b3c4 (Fix the cart)"."""
     name = f"commit {short_id(commit)}" + (f" ({commit.subject})" if commit.subject else "")
+    if commit.is_rebuild:
+        return f"rebuild of {name}"
     return f"{name} with a new {', '.join(commit.moved_images)}" if commit.moved_images else name
 
 
@@ -173,6 +187,31 @@ def last_release(source: GitSource) -> GitCommit | None:
     return next((x for x in reversed(source.commits) if x.deployed_at_ms and not x.unchanged), None)
 
 
+def all_commits(source: GitSource) -> list[GitCommit]:
+    """Return the commits, and after them a rebuild that has not been deployed."""
+    return [*source.commits, source.rebuild] if source.HasField("rebuild") else [*source.commits]
+
+
+def live_commit(source: GitSource, revisions: Sequence[StackRevision]) -> GitCommit | None:
+    """Return the newest commit with the content of the last successful deployment or rollback."""
+    good = {
+        row.number: (row.spec, row.config_ids, row.secret_ids, row.image_digests)
+        for row in revisions
+        if row.outcome == REVISION_OUTCOME_SUCCEEDED
+    }
+    # Kubernetes manifests have the revision 0.
+    live = {0, *(number for number, content in good.items() if content == good[max(good)])}
+    succeeded = (x for x in reversed(source.commits) if x.state == COMMIT_STATE_SUCCEEDED)
+    return next((one for one in succeeded if one.revision in live), None)
+
+
+def freshest_release(source: GitSource) -> GitCommit:
+    """Return the deployed commit whose `rebuilt_at_ms` new commits inherit, or an empty one."""
+    deployed = (one for one in reversed(source.commits) if one.deployed_at_ms)
+    good = (one for one in deployed if one.state != COMMIT_STATE_FAILED)
+    return max(good, key=lambda one: one.rebuilt_at_ms, default=GitCommit())
+
+
 def is_newest(source: GitSource, head: GitCommit) -> bool:
     return any((one.id, one.ref) == (head.id, head.ref) for one in source.commits[-1:])
 
@@ -180,6 +219,16 @@ def is_newest(source: GitSource, head: GitCommit) -> bool:
 def approval(source: GitSource) -> str:
     """Return the command that deploys the newest commit as it is."""
     return f"swarmpy stack follow {source.name} --approve {short_id(source.commits[-1])}"
+
+
+def how_to_deploy(stack: str, commit: GitCommit) -> str:
+    """Like `approval`, for the newest commit or a rebuild."""
+    command = f"swarmpy stack follow {stack}"
+    if not commit.is_rebuild:
+        return f"{command} --approve {short_id(commit)}"
+    if commit.state in {COMMIT_STATE_HELD, COMMIT_STATE_WAITING}:
+        return f"{command} --rebuild --approve {short_id(commit)}"
+    return f"{command} --rebuild"
 
 
 def how_to_set(source: GitSource) -> str:
