@@ -87,3 +87,19 @@ async def test_a_second_restore_does_not_expire_the_data_that_the_first_has_repl
         expected.append(response.restore.undo_point_id)
         await team.sleep(30)
     assert [one.id for one in await client.restore_points("shop")] == expected
+
+
+@pytest.mark.long
+@simulated()
+async def test_a_second_copy_from_another_stack_does_not_expire_the_replaced_data(team):
+    client = team.client()
+    await client.add_repository("main", "/backups", "hush")
+    for stack in ("shop", "staging"):
+        await deploy(team, stack, (SHOP % 1).replace('"@yearly"', '"@yearly", keep: {last: 1}'))
+    await client.backup_stack("staging")
+    expected = []
+    for _ in range(3):
+        response = await client.restore_stack("shop", source="staging", force=True)
+        expected.append(response.restore.undo_point_id)
+        await team.sleep(30)
+    assert [one.id for one in await client.restore_points("shop")] == expected

@@ -24,6 +24,16 @@ def record_rewind(volume: Volume, to_ms: int, now_ms: int) -> None:
     del volume.rewinds[:-REWINDS_KEPT]
 
 
+def record_undated_restore(volume: Volume, now_ms: int) -> None:
+    """Note that a mutable volume has got data of an unknown age.
+
+    No rewind is then known to have undone anything. Retention still needs their times.
+    """
+    for rewind in volume.rewinds:
+        rewind.to_ms = rewind.at_ms
+    record_rewind(volume, now_ms, now_ms)
+
+
 def undoing(volume: Volume, written_ms: int) -> Rewind | None:
     """Return the rewind because of which the data lacks what was written at that time.
 

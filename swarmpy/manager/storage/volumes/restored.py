@@ -6,7 +6,7 @@ from swarmpy.core.findings.causes import set_message
 from swarmpy.core.model.actions import SetVolumeIdentity
 from swarmpy.core.model.events import node_display_name, volume_event
 from swarmpy.core.model.volumes import data_kind, is_per_node
-from swarmpy.core.storage.recovery.rewinds import record_rewind
+from swarmpy.core.storage.recovery.rewinds import record_rewind, record_undated_restore
 from swarmpy.core.storage.volumes.reattach import reattach
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.apply_actions import apply_actions
@@ -27,7 +27,7 @@ def record_restored(
         if row.restore.snapshot_at_ms:
             record_rewind(volume, row.restore.snapshot_at_ms, ctx.now_ms)
         else:  # an archive states no time; see `undated_data_warnings`
-            volume.ClearField("rewinds")
+            record_undated_restore(volume, ctx.now_ms)
         if is_per_node(row):
             if node.id not in row.node_ids:
                 volume.node_ids.append(node.id)
