@@ -92,6 +92,20 @@ async def test_which_deployments_make_one(team):
         assert ("[RestorePointMade]" in await deploy(team, text, flags)) == is_expected, text
 
 
+@pytest.mark.long
+@simulated()
+async def test_a_new_image_of_a_cron_job_is_an_upgrade(team):
+    await add_repository(team)
+    for tag, schedule, is_expected in (
+        (1, "yearly", False),
+        (1, "monthly", False),
+        (2, "monthly", True),
+    ):
+        job = f"report: {{image: 'web:{tag}', x-cron: '@{schedule}'}}, "
+        output = await deploy(team, compose(1).replace("services: {", "services: {" + job))
+        assert ("[RestorePointMade]" in output) == is_expected
+
+
 @simulated()
 async def test_rollbacks_and_older_clients_do_not_wait(team):
     await add_repository(team)

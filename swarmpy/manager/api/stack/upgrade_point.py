@@ -26,7 +26,7 @@ from swarmpy.manager.storage.backups.scheduler import LeaderBackups
 from swarmpy.pb.backups_pb2 import BEFORE_DEPLOY_ALWAYS, BEFORE_DEPLOY_NEVER, UpgradePoint
 from swarmpy.pb.control_pb2 import DeployStackRequest
 from swarmpy.pb.findings_pb2 import Finding
-from swarmpy.pb.objects_pb2 import Service, Stack
+from swarmpy.pb.objects_pb2 import CronJob, Service, Stack
 from swarmpy.pb.restore_points_pb2 import RESTORE_POINT_TRIGGER_UPGRADE, RestorePoint
 from swarmpy.pb.specs_pb2 import StackSpec
 from swarmpy.pb.types_pb2 import PULL_POLICY_NEVER
@@ -156,7 +156,14 @@ def _is_due(tx: Transaction, stack: Stack, spec: StackSpec, planned: StackPlan) 
     dropped = [old for old, new in pairs if _is_dropped(new)]
     created = [new for old, new in tx.services.written() if old is None]
     pairs += ((old, new) for old in dropped for new in created)
+    pairs += ((_as_run(old), _as_run(new)) for old, new in tx.cron_jobs.written() if old)
     return any(_has_new_pulled_image(tx.view, spec, old, new) for old, new in pairs)
+
+
+def _as_run(cron_job: CronJob) -> Service:
+    run = Service(spec=cron_job.spec.job)
+    run.image_pins.digests.update(cron_job.image_digests)
+    return run
 
 
 def _replaced_services(tx: Transaction) -> Iterator[tuple[Service, Service]]:
