@@ -112,6 +112,10 @@ class Deployment:
             found = [one for one in found if one.code in _KNOWN_BEFORE_BUILD]
         if self.checkout and planned.HasField("running"):
             mismatches = await self.checkout.compare(request.spec.name, planned.running)
+            is_stale = any(one.code == origin.STALE_CHECKOUT.code for one in mismatches)
+            if is_stale and request.services:  # the other services still run the newer commit
+                request.origin.commit = planned.running.origin.commit
+                request.origin.has_changes = True
             mismatches = unsilenced(mismatches, request.spec.silence)
             found += mismatches
             planned.findings.extend(mismatches)

@@ -264,11 +264,12 @@ def test_removing_a_stack_with_fail_on_needs_an_answer(run, deploy, person):
     assert run("stack", "rm", "live", "--yes").exit_code == 0
 
 
-def test_an_unchanged_service_does_not_make_a_stale_checkout_current(shop, deploy):
+@pytest.mark.parametrize("service", ["db", "web"])
+def test_one_service_does_not_make_a_stale_checkout_current(shop, deploy, service):
     commit(shop, {"compose.yaml": SHOP.replace("web:1", "web:2")})
     deploy()
     git(shop, "checkout", "-q", "HEAD~")
-    deploy("--service", "db")
+    deploy("--service", service)
     assert deploy() == {"StaleCheckout"}
 
 
