@@ -25,6 +25,7 @@ from swarmpy.cli.flags.stack import (
     ReasonOption,
     TakeOverOption,
     VerboseOption,
+    YesOption,
     has_project,
     load_compose_files,
     stack_or_project,
@@ -178,7 +179,7 @@ def rm(
     volumes: Annotated[
         bool, typer.Option("--volumes", help="Also delete the stacks' volumes and their data.")
     ] = False,
-    yes: Annotated[bool, typer.Option("--yes", "-y", help="Answer yes to every question.")] = False,
+    yes: YesOption = False,
 ) -> None:
     """Remove one or more stacks.
 

@@ -10,13 +10,14 @@ import typer
 
 from swarmpy import SyncClient
 from swarmpy.cli.flags.base import ListFlags, with_flags
-from swarmpy.cli.flags.stack import NameArgument, stack_or_project
+from swarmpy.cli.flags.stack import NameArgument, YesOption, stack_or_project
 from swarmpy.cli.lazy import group_app
 from swarmpy.cli.output import render
 from swarmpy.cli.output.findings import FindingPrinter
 from swarmpy.cli.output.table import Columns
+from swarmpy.cli.questions import Questions
 from swarmpy.cli.stack_context import check_context
-from swarmpy.errors import InvalidInput
+from swarmpy.errors import InvalidInput, StateConflict
 from swarmpy.manifest.dotenv import load_dotenv
 from swarmpy.manifest.limits import ExpansionBudget
 from swarmpy.manifest.problems import Problems
@@ -72,10 +73,12 @@ def set_variables(
             help="Store the variables of this file, or - for stdin. Can be repeated.",
         ),
     ] = None,
+    yes: YesOption = False,
 ) -> None:
     """Store variables for the next deployments, and keep the other stored ones.
 
-    The stack need not exist yet. Anyone who may read its secrets can read these values.
+    The stack need not exist yet. Anyone who may read its secrets can read these values. In a
+    terminal, it asks before it replaces a value.
     """
     assignments = list(words or ())
     has_stack = bool(assignments) and "=" not in assignments[0]
@@ -93,6 +96,7 @@ def set_variables(
     stack = stack_or_project(stack)
     check_context(stack)
     with SyncClient.connect() as client:
+        _confirm_replacement(client, stack, values, yes=yes)
         response = client.update_stack_variables(stack, values)
     _report(stack, sorted(values), response)
 
@@ -107,6 +111,24 @@ def rm(
     with SyncClient.connect() as client:
         response = client.update_stack_variables(stack, remove=names)
     _report(stack, names, response)
+
+
+def _confirm_replacement(
+    client: SyncClient, stack: str, values: dict[str, str], *, yes: bool
+) -> None:
+    """A stored value may be the only copy of a password. Raises StateConflict for "no"."""
+    questions = Questions(assume_yes=yes)
+    if not questions.can_ask:
+        return
+    stored = client.run(client.client._stored_values(stack))
+    replaced = sorted(
+        name for name in values.keys() & stored.keys() if values[name] != stored[name]
+    )
+    if not replaced:
+        return
+    render.warn(f"stack {stack} already stores {', '.join(replaced)}; earlier values are not kept")
+    if not questions.ask("Replace them?"):
+        raise StateConflict("nothing was stored", remedy="add --yes to replace the values")
 
 
 def _read_env_files(paths: list[Path]) -> dict[str, str]:
@@ -132,5 +154,6 @@ def _report(stack: str, names: list[str], response: UpdateStackVariablesResponse
         render.echo(name)
     if response.created_stack:
         render.note(f"created stack {stack}, which has no services yet")
-    command = f"follow {stack} --now" if response.follows_git else f"deploy {stack}"
-    render.note(f"the change takes effect with the next deployment: swarmpy stack {command}")
+    # A manual deployment's command depends on its files, which are not known here.
+    command = f": swarmpy stack follow {stack} --now" if response.follows_git else ""
+    render.note(f"the change takes effect with the next deployment{command}")

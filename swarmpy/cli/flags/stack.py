@@ -27,6 +27,7 @@ if TYPE_CHECKING:
 _BUILD_KEY = re.compile(rb"""^[^#\n]*?\bbuild["']?\s*:""", re.MULTILINE)
 PEEK_BYTES = 1 << 20
 
+YesOption = Annotated[bool, typer.Option("--yes", "-y", help="Answer yes to every question.")]
 NameArgument = Annotated[
     str | None,
     typer.Argument(metavar="[STACK]", help="Default: the project in the current directory."),
@@ -104,7 +105,7 @@ class DeployFlags(WaitFlags):
     services: ServiceOption = None
     reason: ReasonOption = ""
     fail_on: FailOnOption = None
-    yes: Annotated[bool, typer.Option("--yes", "-y", help="Answer yes to every question.")] = False
+    yes: YesOption = False
     check_index: Annotated[
         int,
         typer.Option(

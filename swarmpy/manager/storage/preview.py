@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Container, Iterable, Iterator
+from collections.abc import Collection, Container, Iterable, Iterator, Sequence
 from copy import deepcopy
 from dataclasses import replace
 
@@ -53,7 +53,7 @@ from swarmpy.manager.storage.users import (
 )
 from swarmpy.pb.findings_pb2 import Finding
 from swarmpy.pb.objects_pb2 import CronJob, Service, Stack, Task, Volume
-from swarmpy.pb.specs_pb2 import CONCURRENCY_POLICY_ALLOW, StackSpec, VolumeSpec
+from swarmpy.pb.specs_pb2 import CONCURRENCY_POLICY_ALLOW, SecretSpec, StackSpec, VolumeSpec
 from swarmpy.pb.types_pb2 import FileReference
 from swarmpy.rpc.call_warnings import warn
 from swarmpy.store.view import View
@@ -293,25 +293,7 @@ class Preview:
         states = self._before, after, self._stored, self.find
         change = DataChange(*states, kept, nodes, self._updated, self._overlapping)
         yield from _data_findings(self._view, change)
-        yield from self._changed_passwords(change)
-
-    def _changed_passwords(self, change: DataChange) -> Iterator[Finding]:
-        for name in sorted(change.before.keys() & change.after.keys() & set(change.updated)):
-            old = Version(change.before[name].spec.task, self._stored_secret)
-            new = Version(change.after[name].spec.task, self._deployed_secret)
-            for variable in changed_passwords(old, new, kept_data_paths(change, name)):
-                yield storage.INITIAL_PASSWORD_CHANGED(name, variable=variable)
-
-    def _stored_secret(self, reference: FileReference) -> bytes | None:
-        secrets = self._view.secrets
-        row = secrets.find(reference.id) or newest_of(secrets.by("family", reference.name))
-        return None if row is None else row.spec.data
-
-    def _deployed_secret(self, reference: FileReference) -> bytes | None:
-        for secret in self._spec.secrets:
-            if secret.name == reference.name:
-                return secret.data
-        return self._stored_secret(reference)
+        yield from _password_findings(self._view, change, self._spec.secrets)
 
     def _kept(self) -> list[Volume]:
         """Return the stack's anonymous volumes, and its other data that no other stack uses."""
@@ -343,6 +325,27 @@ def _data_findings(view: View, change: DataChange) -> Iterator[Finding]:
     if behind:
         risks = filter(is_risk, data_warnings(replace(change, before={**change.before, **behind})))
         yield from (one for one in risks if one not in found)
+
+
+def _password_findings(
+    view: View, change: DataChange, new_secrets: Sequence[SecretSpec] = ()
+) -> Iterator[Finding]:
+    def stored_secret(reference: FileReference) -> bytes | None:
+        secrets = view.secrets
+        row = secrets.find(reference.id) or newest_of(secrets.by("family", reference.name))
+        return None if row is None else row.spec.data
+
+    def deployed_secret(reference: FileReference) -> bytes | None:
+        for secret in new_secrets:
+            if secret.name == reference.name:
+                return secret.data
+        return stored_secret(reference)
+
+    for name in sorted(change.before.keys() & change.after.keys() & set(change.updated)):
+        old = Version(change.before[name].spec.task, stored_secret)
+        new = Version(change.after[name].spec.task, deployed_secret)
+        for variable in changed_passwords(old, new, kept_data_paths(change, name)):
+            yield storage.INITIAL_PASSWORD_CHANGED(name, variable=variable)
 
 
 def _settings(spec: VolumeSpec) -> dict[str, object]:
@@ -387,5 +390,5 @@ def check_update(view: View, old: Service, new: Service) -> None:
                 warn(finding)
     anonymous = [row for row in rows if data_kind(row).is_anonymous]
     change = DataChange({name: old}, {name: new}, find, find, anonymous, nodes, [name])
-    for finding in _data_findings(view, change):
+    for finding in (*_data_findings(view, change), *_password_findings(view, change)):
         warn(finding)

@@ -203,6 +203,31 @@ def test_a_password_is_followed_into_a_secret(deploy):
     assert "InitialPasswordChanged" in deploy("--fail-on", "risk", code=6)
 
 
+def test_a_service_update_names_a_changed_password(run, deploy):
+    deploy()
+    result = run("service", "update", "-d", "--env-add", "POSTGRES_PASSWORD=two", "shop_db")
+    assert "[InitialPasswordChanged]" in result.stderr
+
+
+def test_a_person_is_asked_before_a_stored_value_is_replaced(run, shop, person):
+    def store(*words):
+        return run("stack", "env", "set", "shop", *words)
+
+    def stored():
+        with SyncClient.connect() as client:
+            return client.read_stack_variables("shop")
+
+    assert store("PASSWORD=first").exit_code == 0
+    assert store("PASSWORD=first", "SITE=a").exit_code == 0
+    refused = store("PASSWORD=second", "OTHER=b")
+    assert refused.exit_code == 6
+    assert "PASSWORD" in refused.stderr
+    assert "first" not in refused.output
+    assert stored() == {"PASSWORD": "first", "SITE": "a"}
+    assert store("PASSWORD=second", "--yes").exit_code == 0
+    assert stored()["PASSWORD"] == "second"
+
+
 def test_a_host_that_has_never_worked_can_be_corrected(deploy):
     edit("port: 80", "port: 80, tls: acme")
     deploy("-d")
