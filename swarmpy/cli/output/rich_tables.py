@@ -39,11 +39,13 @@ COLOURS = {
 
 UNTRUNCATED_COLUMNS = frozenset({"MESSAGE"})
 """Headers of last columns that must never be truncated."""
-NAME_COLUMNS = frozenset({"NAME", "HOSTNAME", "NODE", "SERVICE", "TASK", "VOLUME", "OBJECT"})
+NAME_COLUMNS = frozenset(
+    {"NAME", "HOSTNAME", "NODE", "SERVICE", "TASK", "VOLUME", "OBJECT", "COMMIT"}
+)
 """Headers of the columns that users copy into commands. Like ids, these are truncated last."""
 MINOR_COLUMNS = (
-    "ENGINE", "GOSSIP", "DRIVER", "AGE", "ZONE", "PLATFORM", "ID", "MODE", "SCOPE", "VERSION",
-    "SINCE", "ADDRESS", "IMAGE",
+    "ENGINE", "GOSSIP", "DRIVER", "SERVICES", "AGE", "ZONE", "PLATFORM", "ID", "MODE", "SCOPE",
+    "VERSION", "SINCE", "ADDRESS", "IMAGE",
 )  # fmt: skip
 """The columns that a narrow table omits to make room for names, in this order."""
 READABLE_WIDTH = 28

@@ -96,3 +96,19 @@ def test_an_unset_variable_remains_a_warning_beside_an_error(tmp_path, capsys) -
     render.fail(raised.value.message, "")
     lines = capsys.readouterr().err.splitlines()
     assert [line.split()[0] for line in lines] == ["error:", "warning:", "warning:"]
+
+
+def test_the_history_shows_the_whole_commit_and_deployer_at_80_columns(monkeypatch) -> None:
+    revision = {
+        "REVISION": "12",
+        "SERVICES": "3",
+        "REASON": "new checkout",
+        "AGE": "3d",
+        "BY": "system:admin",
+        "USER": "deploy",
+        "COMMIT": "1a2b3c4-dirty",
+        "OUTCOME": "in-progress",
+    }
+    columns = {header: itemgetter(header) for header in revision}
+    _, row = render_lines(monkeypatch, 80, [revision], columns)
+    assert {"system:admin", "1a2b3c4-dirty", "3d"} <= set(row.split())
