@@ -27,7 +27,7 @@ from swarmpy.core.storage.anonymous import path_of
 from swarmpy.core.storage.model import writes_data, written_targets
 from swarmpy.pb.objects_pb2 import Service, Task, Volume
 
-_TAG_PREFIX: Final = "hostname."
+_TAG_PREFIX: Final = "hostname.v1."
 _GENERATED: Final = re.compile(f"[a-z0-9-]{{{SHORT_ID_LENGTH}}}")
 
 

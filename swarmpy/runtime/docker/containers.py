@@ -232,7 +232,7 @@ class Containers:
         )
         self._ids: dict[str, dict[str, str]] | None = None
         """Container ids by task id and name; None if they must be listed again."""
-        self._copies = directory / "copies"
+        self._copies = directory / "copies.v1"
         """Has an empty file for each container that has a task's labels, but is another tool's."""
         self._listing = asyncio.Lock()
         self._mounting = asyncio.Lock()

@@ -1,15 +1,22 @@
 """Which running containers are reported beside a task."""
 
+import shutil
+import threading
+from pathlib import Path
+
 import pytest
 
+from swarmpy.daemon.clock import SystemClock
 from swarmpy.pb.objects_pb2 import Task
 from swarmpy.pb.specs_pb2 import DATA_POLICY_SHARED
 from swarmpy.pb.types_pb2 import MOUNT_TYPE_BIND, MOUNT_TYPE_VOLUME
 from swarmpy.runtime.docker.config import NODE_LABEL, TASK_LABEL
+from swarmpy.runtime.docker.containers import Containers
 from swarmpy.runtime.docker.foreign_containers import find_foreign
 
 SOURCES = ["files", "/srv/db", "/srv/media", "/var/run/docker.sock"]
 IMAGE_VOLUME = "a" * 64
+COPY_ID = "c" * 64
 LABELS = {TASK_LABEL: "t1", NODE_LABEL: "n1"}
 
 
@@ -44,3 +51,24 @@ def test_only_writers_of_a_tasks_data_and_copies_are_reported(other, reasons):
     own = listed("own", *SOURCES, IMAGE_VOLUME, labels=LABELS)
     found = find_foreign([own, other], "n1", {"own"}, lambda: [task])
     assert [fault.reason for _, fault in found] == reasons
+
+
+class EngineWithCopy:
+    closed = threading.Event()
+
+    async def call(self, _description, function):
+        return function(self)
+
+    def containers(self, **_filters):
+        return [listed(COPY_ID, labels=LABELS)]
+
+
+async def test_a_marked_copy_is_not_adopted_after_a_restart(tmp_path):
+    def start(directory):
+        return Containers(EngineWithCopy(), "n1", "127.0.0.1", directory, SystemClock(), None)
+
+    assert await start(tmp_path).task_ids() == ["t1"]
+    start(tmp_path).mark_as_copy(COPY_ID)
+    assert await start(tmp_path).task_ids() == []
+    shutil.copytree(Path(__file__).parent / "golden/copies.v1", tmp_path / "stored/copies.v1")
+    assert await start(tmp_path / "stored").task_ids() == []

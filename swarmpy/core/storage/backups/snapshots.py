@@ -12,7 +12,7 @@ The tags are a stored format. restic shows each as KEY=VALUE.
     identity=TEXT     Volume.identity, percent-encoded
     content=files     or `output`: the file OUTPUT_FILE has the output of the backup command
     trigger=schedule  or `manual`
-    hostname.SERVICE.SLOT=NAME    optional: one for each entry of Volume.task_hostnames
+    hostname.v1.SERVICE.SLOT=NAME    optional: one for each entry of Volume.task_hostnames
 
 The engine adds `root=UID:GID:MODE` for a directory, and `empty=true` if that has no entries.
 A member of a restore point also has the tags of core/storage/restore_points/tags.py.

@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 
 from swarmpy.core.storage.backups.snapshots import Snapshot
+from swarmpy.core.storage.hostnames import hostname_tags, restored_hostnames
 from swarmpy.core.storage.restore_points.decisions import revision_that_ran
 from swarmpy.core.storage.restore_points.retention import kept_member_ids, unneeded_pins
 from swarmpy.core.storage.restore_points.tags import member_tags, restore_points, trigger_name
@@ -34,6 +35,16 @@ def test_format_1_is_read_and_written():
     assert (trigger_name(point), point.revision, point.revision_id) == ("upgrade", 7, "r7")
     assert (member.key, member.volume, member.snapshot.id) == ("./a, b", "/a, b", "s")
     assert member_tags(point, member.key) == GOLDEN
+
+
+def test_hostname_tags_of_format_1_are_read_and_written():
+    tags = json.loads((Path(__file__).parent / "golden/hostname-tags-1.json").read_text())
+    stored = tags | {"namespace": "shop", "hostname.v2.shop_queue.3": "aaaaaaaaaaaa"}
+    assert restored_hostnames(stored, "staging") == {
+        "staging_queue.1": "0123456789ab",
+        "staging_queue.2": "ba9876543210",
+    }
+    assert hostname_tags(restored_hostnames(stored, "shop")) == tags
 
 
 @pytest.mark.parametrize(
