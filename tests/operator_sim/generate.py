@@ -75,6 +75,8 @@ DIRECTORIES_SHARE = 0.12
 """Of all seeds, those that end with edits to a project directory and a backup of the stack."""
 HEALTH_SHARE = 0.2
 """Of all seeds, those that end with a slow start, a failing check or a server that hangs."""
+SLIP_SHARE = 0.1
+"""Of all seeds, those that end with a risky file for a stack that has `fail_on`."""
 IMAGES_SHARE = 0.4
 """Of all seeds, those in which each release has a new image."""
 FOLLOWING_SHARE = 0.25
@@ -130,6 +132,9 @@ def without_commits(seed: int) -> Scenario:
     if (health_rng := random.Random(f"health {seed}")).random() < HEALTH_SHARE:
         last = [step for step in steps if (step.action, step.stack) == ("deploy", STACK)][-1]
         steps += HealthIncident(health_rng, last).steps()
+    if (slip_rng := random.Random(f"slips {seed}")).random() < SLIP_SHARE:
+        last = [step for step in steps if (step.action, step.stack) == ("deploy", STACK)][-1]
+        steps += slip_after(slip_rng, last)
     return with_versions(replace(scenario, steps=tuple(with_secret(steps))))
 
 
@@ -149,6 +154,20 @@ def _routed_failure(rng: random.Random, steps: list[Step]) -> list[Step]:
         return Step("deploy", file=file, client=last.client, wait_s=wait_s)
 
     return [deploy(good, rng.choice((20, 45))), deploy(bad, 130 + bad.replicas * bad.start_s)]
+
+
+def slip_after(rng: random.Random, last: Step) -> list[Step]:
+    """Protect a stack with data, and deploy a file with another volume and no `fail_on`."""
+    others = [replace(one, flaw="") for one in last.file.services]
+
+    def deploy(volume: str, *, refuses_risks: bool = False) -> Step:
+        ledger = Service("ledger", mounts=(Mount("/mnt/ledger", volume),))
+        file = replace(last.file, services=(*others, ledger), refuses_risks=refuses_risks)
+        return Step("deploy", file=file, client=last.client, wait_s=30)
+
+    slip = _in_services(deploy("ledger_old"), lambda one: replace(one, release=one.release + 100))
+    variants = (slip, replace(slip, name="ledger"), replace(slip, client="sdk"))
+    return [deploy("ledger"), deploy("ledger", refuses_risks=True), rng.choice(variants)]
 
 
 def _with_filters(seed: int, step: Step) -> Step:

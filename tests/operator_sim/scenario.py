@@ -137,6 +137,8 @@ class File:
     """The profile that the command enables."""
     has_backup: bool = False
     """It has the backup setting for the whole stack."""
+    refuses_risks: bool = False
+    """It has `fail_on: risk`."""
 
     @property
     def active(self) -> tuple[Service, ...]:

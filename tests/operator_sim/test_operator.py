@@ -1,5 +1,6 @@
 """The operator itself: determinism, stored scenarios, excuses, shrinking and printed scripts."""
 
+import random
 import subprocess
 from collections import Counter
 from copy import deepcopy
@@ -11,7 +12,7 @@ from swarmpy.manager.auth.namespaces import Namespaces
 from tests.operator_sim import __main__ as command
 from tests.operator_sim import known_failures
 from tests.operator_sim.driver import FAULTS
-from tests.operator_sim.generate import RESTORE_AND_UNDO, generate
+from tests.operator_sim.generate import RESTORE_AND_UNDO, generate, slip_after
 from tests.operator_sim.observations import Command, Line, Run, StepResult
 from tests.operator_sim.oracle import check, data
 from tests.operator_sim.oracle.history import History
@@ -99,6 +100,17 @@ def test_a_restore_that_cannot_be_undone_is_a_violation(monkeypatch):
     job = "swarmpy.manager.storage.stack_restore.job.StackRestoreJob"
     monkeypatch.setattr(f"{job}._save_current_data", save_nothing)
     assert "restore-not-undone" in {violation.kind for violation in check(simulate(scenario))}
+
+
+@pytest.mark.long
+def test_a_risk_that_passes_the_stored_fail_on_is_a_violation(monkeypatch):
+    steps = slip_after(random.Random(0), Step("deploy", file=File((WEB,))))
+    scenario = with_versions(Scenario(tuple(steps)))
+    run = simulate(scenario)
+    assert [result.command.exit_code for result in run.results] == [0, 0, 6]
+    assert check(run) == []
+    monkeypatch.setattr("swarmpy.core.findings.policy.is_refused", lambda *_: False)
+    assert "fail-on-ignored" in {violation.kind for violation in check(simulate(scenario))}
 
 
 def test_snapshots_are_checked_while_a_stack_is_removed(monkeypatch):

@@ -67,7 +67,12 @@ def _deployment(history: History, period: Period) -> Iterator[Violation]:
     yield from _interrupted_migration(history, period)
     state = replace(period.after, scaled={})
     flawed = [one for one in period.file.active if state.flaw(one)]
-    if period.step.action == "deploy" and not was_applied(period.command):
+    if _must_be_refused(period):
+        history.cases["judged: risks under fail_on"] += 1
+        if was_applied(period.command):
+            message = "a risk was deployed, although the stack has fail_on"
+            yield Violation(5, "fail-on-ignored", period.started_s, message)
+    elif period.step.action == "deploy" and not was_applied(period.command):
         is_left = period.result.commit and period.result.commit.state in {"held", "superseded"}
         is_left = is_left and (period.step.in_background or not period.step.approves)
         yield from () if flawed or is_left or adds_writer(period) else _refused(history, period)
@@ -107,6 +112,17 @@ def _false_rollbacks(history: History) -> Iterator[Violation]:
                 facts = circumstances(*(fault.kind for fault in faults))
                 yield Violation(2, "false-rollback", result.ended_s, message, facts)
                 break
+
+
+def _must_be_refused(period: Period) -> bool:
+    """The stored `fail_on` applies to a file that lacks the key. An approval overrides it."""
+    commit = period.result.commit
+    if period.step.action != "deploy" or (commit and commit.is_approved):
+        return False
+    if not any(file and file.refuses_risks for file in (period.before.deployed, period.file)):
+        return False
+    lines = (*period.command.lines, *(commit.findings if commit else ()))
+    return any(line.text.startswith("risk: ") for line in lines)
 
 
 def _refused(history: History, period: Period) -> Iterator[Violation]:
