@@ -137,14 +137,14 @@ class Unavailable(SwarmPyError):
 
 def lost_managers_hint(*, on_manager: bool | None) -> str:
     """Return how to continue without a quorum, on a manager, a worker or (None) any other host."""
-    manager = (
-        "run swarmpy stop and swarmpy init --force-new-cluster on a remaining manager, and then "
-        "swarmpy volume failover --force VOLUME for the volumes that swarmpy status names"
-    )
-    worker = "run swarmpy leave --force and swarmpy restore --repository REPOSITORY on a worker"
+    manager = "run swarmpy init --force-new-cluster on a remaining manager"
+    worker = "run swarmpy restore --repository REPOSITORY on a worker, or else on a new host"
     steps = {True: manager, False: worker, None: f"{manager}; with no manager left, {worker}"}
     hosts = "all managers" if on_manager is False else "the missing managers"
-    return f"only if {hosts} are permanently lost, {steps[on_manager]} (docs/guides/standby.md)"
+    return (
+        f"only if {hosts} are permanently lost, {steps[on_manager]}; swarmpy status then shows "
+        "the remaining steps (docs/operations/recovery.md)"
+    )
 
 
 class NoLeader(Unavailable):

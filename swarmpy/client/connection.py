@@ -286,6 +286,7 @@ class Connection:
         """Return the result of `attempt_once`, retrying while `is_retryable` and time remains."""
         loop = asyncio.get_running_loop()
         give_up_at = loop.time() + self._retry_timeout_s
+        no_leader: NoLeader | None = None
         for tries, delay_s in enumerate(delays(), start=1):
             address = self._address
             try:
@@ -293,8 +294,12 @@ class Connection:
             except SwarmPyError as error:
                 if address == self._address:  # otherwise a concurrent call has moved on already
                     self._address = self._next_address(error)
+                if isinstance(error, NoLeader):
+                    no_leader = error
                 none_reachable = not self._reached and tries >= len(self._addresses)
                 if not is_retryable(error) or none_reachable or loop.time() + delay_s > give_up_at:
+                    if no_leader is not None and isinstance(error, DaemonUnreachable):
+                        raise no_leader from error  # what a manager has reported says more
                     raise
             await asyncio.sleep(delay_s)
         raise AssertionError("delays() is infinite")

@@ -354,17 +354,41 @@ class SshConnection(Connection):
         self._opening = asyncio.Lock()
         self._tunnel: Tunnel | None = None
         self._failures: dict[str, DaemonUnreachable] = {}
+        self._responding = ""
+        """The first address whose node has responded, but could not serve the control API."""
 
     async def open(self) -> None:
-        """Connect to the first host that works. The error has the reason for each host."""
+        """Connect to the first host that works.
+
+        The error has the reason for each host. Its `fields["responding_host"]` is the address of
+        a node that can report its own status, or "".
+        """
         try:
             await super().open()
+        except NoLeader as error:
+            error.fields["responding_host"] = self._responding
+            raise
         except DaemonUnreachable as error:
             failures = list(self._failures.values()) if len(self._failures) > 1 else [error]
+            if await self._open_other_machine():
+                return
             message, remedy = "\n".join(one.message for one in failures), failures[0].remedy
             if self._context and remedy.startswith(_CHECK_HOST):
                 remedy += f"; {lost_managers_hint(on_manager=None)}"
-            raise DaemonUnreachable(message, remedy=remedy) from error
+            fields = {"responding_host": self._responding}
+            raise DaemonUnreachable(message, remedy=remedy, fields=fields) from error
+
+    async def _open_other_machine(self) -> bool:
+        """Try the context's other hosts, because a recovery can make a worker the manager."""
+        loop = asyncio.get_running_loop()
+        give_up_at = loop.time() + self._retry_timeout_s
+        for address in self._context.machines.values() if self._context else ():
+            if address not in self._failures and loop.time() < give_up_at:
+                with suppress(DaemonUnreachable, NoLeader, NotLeader):
+                    await self._open_link(address)
+                    self._address = address
+                    return True
+        return False
 
     def connected_node_id(self, nodes: Sequence[Node]) -> str:
         """Return the ID of the node at `address`, or "" if it is not known."""
@@ -422,8 +446,10 @@ class SshConnection(Connection):
                 cluster = await call
         except (NoLeader, NotLeader):
             self._reached = True  # an election is worth waiting for
+            self._responding = self._responding or link.address
             raise
         except SwarmPyError as error:
+            self._responding = self._responding or link.address
             message = f"cannot use {link.address}: {error.message}"
             raise DaemonUnreachable(message, remedy=error.remedy) from error
         if self.cluster_id not in {"", cluster.id}:

@@ -24,15 +24,15 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1bswarmpy/pb/monitoring.proto\x12\nswarmpy.v1\"<\n\x16\x41uthorizeScrapeRequest\x12\x12\n\ncredential\x18\x01 \x01(\t\x12\x0e\n\x06source\x18\x02 \x01(\t\"\x19\n\x17\x41uthorizeScrapeResponse\"\xb5\x01\n\rHealthProblem\x12&\n\x08severity\x18\x01 \x01(\x0e\x32\x14.swarmpy.v1.Severity\x12\x0e\n\x06reason\x18\x02 \x01(\t\x12\x0c\n\x04kind\x18\x03 \x01(\t\x12\n\n\x02id\x18\x04 \x01(\t\x12\x0c\n\x04name\x18\x05 \x01(\t\x12\x11\n\tnamespace\x18\x06 \x01(\t\x12\r\n\x05\x63\x61use\x18\x07 \x01(\t\x12\x0e\n\x06remedy\x18\x08 \x01(\t\x12\x12\n\tcaused_by\x18\xd2\x06 \x01(\t\"\xf9\x01\n\x0cHealthTotals\x12\r\n\x05nodes\x18\x01 \x01(\r\x12\x13\n\x0bnodes_ready\x18\x02 \x01(\r\x12\x10\n\x08managers\x18\x03 \x01(\r\x12\x1a\n\x12managers_reachable\x18\x04 \x01(\r\x12\x10\n\x08services\x18\x05 \x01(\r\x12\x18\n\x10services_healthy\x18\x06 \x01(\r\x12\x18\n\x10replicas_desired\x18\x07 \x01(\r\x12\x16\n\x0ereplicas_ready\x18\x08 \x01(\r\x12\x15\n\rtasks_pending\x18\t \x01(\r\x12\x10\n\x08\x63ritical\x18\n \x01(\r\x12\x10\n\x08warnings\x18\x0b \x01(\r\"\x12\n\x10GetHealthRequest\"\xc1\x01\n\x06Health\x12&\n\x08severity\x18\x01 \x01(\x0e\x32\x14.swarmpy.v1.Severity\x12+\n\x08problems\x18\x02 \x03(\x0b\x32\x19.swarmpy.v1.HealthProblem\x12(\n\x06totals\x18\x03 \x01(\x0b\x32\x18.swarmpy.v1.HealthTotals\x12\r\n\x05\x61t_ms\x18\x04 \x01(\x03\x12)\n\x05notes\x18\x8c\x06 \x03(\x0b\x32\x19.swarmpy.v1.HealthProblem*H\n\x08Severity\x12\x0f\n\x0bSEVERITY_OK\x10\x00\x12\x14\n\x10SEVERITY_WARNING\x10\x01\x12\x15\n\x11SEVERITY_CRITICAL\x10\x02\x32h\n\nMonitoring\x12Z\n\x0f\x41uthorizeScrape\x12\".swarmpy.v1.AuthorizeScrapeRequest\x1a#.swarmpy.v1.AuthorizeScrapeResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1bswarmpy/pb/monitoring.proto\x12\nswarmpy.v1\"<\n\x16\x41uthorizeScrapeRequest\x12\x12\n\ncredential\x18\x01 \x01(\t\x12\x0e\n\x06source\x18\x02 \x01(\t\"\x19\n\x17\x41uthorizeScrapeResponse\"\xb5\x01\n\rHealthProblem\x12&\n\x08severity\x18\x01 \x01(\x0e\x32\x14.swarmpy.v1.Severity\x12\x0e\n\x06reason\x18\x02 \x01(\t\x12\x0c\n\x04kind\x18\x03 \x01(\t\x12\n\n\x02id\x18\x04 \x01(\t\x12\x0c\n\x04name\x18\x05 \x01(\t\x12\x11\n\tnamespace\x18\x06 \x01(\t\x12\r\n\x05\x63\x61use\x18\x07 \x01(\t\x12\x0e\n\x06remedy\x18\x08 \x01(\t\x12\x12\n\tcaused_by\x18\xd2\x06 \x01(\t\"\xf9\x01\n\x0cHealthTotals\x12\r\n\x05nodes\x18\x01 \x01(\r\x12\x13\n\x0bnodes_ready\x18\x02 \x01(\r\x12\x10\n\x08managers\x18\x03 \x01(\r\x12\x1a\n\x12managers_reachable\x18\x04 \x01(\r\x12\x10\n\x08services\x18\x05 \x01(\r\x12\x18\n\x10services_healthy\x18\x06 \x01(\r\x12\x18\n\x10replicas_desired\x18\x07 \x01(\r\x12\x16\n\x0ereplicas_ready\x18\x08 \x01(\r\x12\x15\n\rtasks_pending\x18\t \x01(\r\x12\x10\n\x08\x63ritical\x18\n \x01(\r\x12\x10\n\x08warnings\x18\x0b \x01(\r\"\x12\n\x10GetHealthRequest\"\xd9\x01\n\x06Health\x12&\n\x08severity\x18\x01 \x01(\x0e\x32\x14.swarmpy.v1.Severity\x12+\n\x08problems\x18\x02 \x03(\x0b\x32\x19.swarmpy.v1.HealthProblem\x12(\n\x06totals\x18\x03 \x01(\x0b\x32\x18.swarmpy.v1.HealthTotals\x12\r\n\x05\x61t_ms\x18\x04 \x01(\x03\x12)\n\x05notes\x18\x8c\x06 \x03(\x0b\x32\x19.swarmpy.v1.HealthProblem\x12\x16\n\rlost_node_ids\x18\xcc\r \x03(\t*H\n\x08Severity\x12\x0f\n\x0bSEVERITY_OK\x10\x00\x12\x14\n\x10SEVERITY_WARNING\x10\x01\x12\x15\n\x11SEVERITY_CRITICAL\x10\x02\x32h\n\nMonitoring\x12Z\n\x0f\x41uthorizeScrape\x12\".swarmpy.v1.AuthorizeScrapeRequest\x1a#.swarmpy.v1.AuthorizeScrapeResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'swarmpy.pb.monitoring_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
-  _globals['_SEVERITY']._serialized_start=784
-  _globals['_SEVERITY']._serialized_end=856
+  _globals['_SEVERITY']._serialized_start=808
+  _globals['_SEVERITY']._serialized_end=880
   _globals['_AUTHORIZESCRAPEREQUEST']._serialized_start=43
   _globals['_AUTHORIZESCRAPEREQUEST']._serialized_end=103
   _globals['_AUTHORIZESCRAPERESPONSE']._serialized_start=105
@@ -44,7 +44,7 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_GETHEALTHREQUEST']._serialized_start=568
   _globals['_GETHEALTHREQUEST']._serialized_end=586
   _globals['_HEALTH']._serialized_start=589
-  _globals['_HEALTH']._serialized_end=782
-  _globals['_MONITORING']._serialized_start=858
-  _globals['_MONITORING']._serialized_end=962
+  _globals['_HEALTH']._serialized_end=806
+  _globals['_MONITORING']._serialized_start=882
+  _globals['_MONITORING']._serialized_end=986
 # @@protoc_insertion_point(module_scope)

@@ -204,6 +204,7 @@ class Health(_message.Message):
     TOTALS_FIELD_NUMBER: _builtins.int
     AT_MS_FIELD_NUMBER: _builtins.int
     NOTES_FIELD_NUMBER: _builtins.int
+    LOST_NODE_IDS_FIELD_NUMBER: _builtins.int
     severity: Global___Severity.ValueType
     """the highest severity among the problems"""
     at_ms: _builtins.int
@@ -217,6 +218,10 @@ class Health(_message.Message):
     def notes(self) -> _containers.RepeatedCompositeFieldContainer[Global___HealthProblem]:
         """risks to data; they have no effect on the severity"""
 
+    @_builtins.property
+    def lost_node_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The nodes that cause problems because they are down or were removed. NodeWhatIf accepts them."""
+
     def __init__(
         self,
         *,
@@ -225,10 +230,11 @@ class Health(_message.Message):
         totals: Global___HealthTotals | None = ...,
         at_ms: _builtins.int = ...,
         notes: _abc.Iterable[Global___HealthProblem] | None = ...,
+        lost_node_ids: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["totals", b"totals"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["at_ms", b"at_ms", "notes", b"notes", "problems", b"problems", "severity", b"severity", "totals", b"totals"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["at_ms", b"at_ms", "lost_node_ids", b"lost_node_ids", "notes", b"notes", "problems", b"problems", "severity", b"severity", "totals", b"totals"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

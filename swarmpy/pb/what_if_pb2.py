@@ -24,7 +24,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x18swarmpy/pb/what_if.proto\x12\nswarmpy.v1\"J\n\x11NodeWhatIfRequest\x12\x0c\n\x04node\x18\x01 \x01(\t\x12\x10\n\x07planned\x18\xc8\x0b \x03(\t\x12\x15\n\x0cmove_volumes\x18\xc9\x0b \x01(\x08\"\xdf\x02\n\x08NodeLoss\x12\x0c\n\x04node\x18\x01 \x01(\t\x12\x14\n\x0ckeeps_quorum\x18\x02 \x01(\x08\x12\"\n\x04\x64\x61ta\x18\x03 \x03(\x0b\x32\x14.swarmpy.v1.LostData\x12)\n\x0bonly_copies\x18\x04 \x03(\x0b\x32\x14.swarmpy.v1.OnlyCopy\x12\x31\n\x0bunplaceable\x18\x05 \x03(\x0b\x32\x1c.swarmpy.v1.UnplaceableTasks\x12\x10\n\x08\x63ommands\x18\x06 \x03(\t\x12\x15\n\rcommands_host\x18\x07 \x01(\t\x12\x0e\n\x06wait_s\x18\x08 \x01(\x01\x12\r\n\x05notes\x18\t \x03(\t\x12\r\n\x05\x61t_ms\x18\n \x01(\x03\x12)\n\x05\x64rain\x18\xf4\x08 \x01(\x0b\x32\x19.swarmpy.v1.DrainForecast\x12+\n\x06reboot\x18\xc8\x0b \x01(\x0b\x32\x1a.swarmpy.v1.RebootForecast\"w\n\x0eRebootForecast\x12\x0e\n\x06moving\x18\x01 \x03(\t\x12*\n\x07volumes\x18\x02 \x03(\x0b\x32\x19.swarmpy.v1.MovingVolumes\x12)\n\x07staying\x18\x03 \x03(\x0b\x32\x18.swarmpy.v1.StayingTasks\"C\n\rMovingVolumes\x12\r\n\x05names\x18\x01 \x03(\t\x12\x0e\n\x06target\x18\x02 \x01(\t\x12\x13\n\x0bis_handover\x18\x03 \x01(\x08\"T\n\x0cStayingTasks\x12\x0f\n\x07service\x18\x01 \x01(\t\x12\x0e\n\x06reason\x18\x02 \x01(\t\x12\x11\n\tis_outage\x18\x03 \x01(\x08\x12\x10\n\x08is_final\x18\x04 \x01(\x08\"\\\n\rDrainForecast\x12\x31\n\x0bunplaceable\x18\x01 \x03(\x0b\x32\x1c.swarmpy.v1.UnplaceableTasks\x12\x18\n\x0f\x62locked_volumes\x18\x88\x0b \x03(\t\"\x92\x01\n\x08LostData\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0c\n\x04kind\x18\x02 \x01(\t\x12\x10\n\x08services\x18\x03 \x03(\t\x12$\n\x06\x63opies\x18\x04 \x03(\x0b\x32\x14.swarmpy.v1.DataCopy\x12\x10\n\x08recovery\x18\x05 \x01(\t\x12\x10\n\x08\x63ommands\x18\x06 \x03(\t\x12\x0e\n\x06remedy\x18\x07 \x01(\t\"a\n\x08\x44\x61taCopy\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12\r\n\x05where\x18\x02 \x01(\t\x12\x13\n\x0btaken_at_ms\x18\x03 \x01(\x03\x12\x11\n\tis_usable\x18\x04 \x01(\x08\x12\x10\n\x08obstacle\x18\x05 \x01(\t\"6\n\x08OnlyCopy\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0e\n\x06remedy\x18\x03 \x01(\t\"B\n\x10UnplaceableTasks\x12\x0f\n\x07service\x18\x01 \x01(\t\x12\r\n\x05\x63ount\x18\x02 \x01(\r\x12\x0e\n\x06reason\x18\x03 \x01(\tb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x18swarmpy/pb/what_if.proto\x12\nswarmpy.v1\"J\n\x11NodeWhatIfRequest\x12\x0c\n\x04node\x18\x01 \x01(\t\x12\x10\n\x07planned\x18\xc8\x0b \x03(\t\x12\x15\n\x0cmove_volumes\x18\xc9\x0b \x01(\x08\"\xf9\x02\n\x08NodeLoss\x12\x0c\n\x04node\x18\x01 \x01(\t\x12\x14\n\x0ckeeps_quorum\x18\x02 \x01(\x08\x12\"\n\x04\x64\x61ta\x18\x03 \x03(\x0b\x32\x14.swarmpy.v1.LostData\x12)\n\x0bonly_copies\x18\x04 \x03(\x0b\x32\x14.swarmpy.v1.OnlyCopy\x12\x31\n\x0bunplaceable\x18\x05 \x03(\x0b\x32\x1c.swarmpy.v1.UnplaceableTasks\x12\x10\n\x08\x63ommands\x18\x06 \x03(\t\x12\x15\n\rcommands_host\x18\x07 \x01(\t\x12\x0e\n\x06wait_s\x18\x08 \x01(\x01\x12\r\n\x05notes\x18\t \x03(\t\x12\r\n\x05\x61t_ms\x18\n \x01(\x03\x12)\n\x05\x64rain\x18\xf4\x08 \x01(\x0b\x32\x19.swarmpy.v1.DrainForecast\x12+\n\x06reboot\x18\xc8\x0b \x01(\x0b\x32\x1a.swarmpy.v1.RebootForecast\x12\x18\n\x0freplace_command\x18\xcc\r \x01(\t\"w\n\x0eRebootForecast\x12\x0e\n\x06moving\x18\x01 \x03(\t\x12*\n\x07volumes\x18\x02 \x03(\x0b\x32\x19.swarmpy.v1.MovingVolumes\x12)\n\x07staying\x18\x03 \x03(\x0b\x32\x18.swarmpy.v1.StayingTasks\"C\n\rMovingVolumes\x12\r\n\x05names\x18\x01 \x03(\t\x12\x0e\n\x06target\x18\x02 \x01(\t\x12\x13\n\x0bis_handover\x18\x03 \x01(\x08\"T\n\x0cStayingTasks\x12\x0f\n\x07service\x18\x01 \x01(\t\x12\x0e\n\x06reason\x18\x02 \x01(\t\x12\x11\n\tis_outage\x18\x03 \x01(\x08\x12\x10\n\x08is_final\x18\x04 \x01(\x08\"\\\n\rDrainForecast\x12\x31\n\x0bunplaceable\x18\x01 \x03(\x0b\x32\x1c.swarmpy.v1.UnplaceableTasks\x12\x18\n\x0f\x62locked_volumes\x18\x88\x0b \x03(\t\"\x92\x01\n\x08LostData\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0c\n\x04kind\x18\x02 \x01(\t\x12\x10\n\x08services\x18\x03 \x03(\t\x12$\n\x06\x63opies\x18\x04 \x03(\x0b\x32\x14.swarmpy.v1.DataCopy\x12\x10\n\x08recovery\x18\x05 \x01(\t\x12\x10\n\x08\x63ommands\x18\x06 \x03(\t\x12\x0e\n\x06remedy\x18\x07 \x01(\t\"a\n\x08\x44\x61taCopy\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12\r\n\x05where\x18\x02 \x01(\t\x12\x13\n\x0btaken_at_ms\x18\x03 \x01(\x03\x12\x11\n\tis_usable\x18\x04 \x01(\x08\x12\x10\n\x08obstacle\x18\x05 \x01(\t\"6\n\x08OnlyCopy\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0e\n\x06remedy\x18\x03 \x01(\t\"B\n\x10UnplaceableTasks\x12\x0f\n\x07service\x18\x01 \x01(\t\x12\r\n\x05\x63ount\x18\x02 \x01(\r\x12\x0e\n\x06reason\x18\x03 \x01(\tb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -34,21 +34,21 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_NODEWHATIFREQUEST']._serialized_start=40
   _globals['_NODEWHATIFREQUEST']._serialized_end=114
   _globals['_NODELOSS']._serialized_start=117
-  _globals['_NODELOSS']._serialized_end=468
-  _globals['_REBOOTFORECAST']._serialized_start=470
-  _globals['_REBOOTFORECAST']._serialized_end=589
-  _globals['_MOVINGVOLUMES']._serialized_start=591
-  _globals['_MOVINGVOLUMES']._serialized_end=658
-  _globals['_STAYINGTASKS']._serialized_start=660
-  _globals['_STAYINGTASKS']._serialized_end=744
-  _globals['_DRAINFORECAST']._serialized_start=746
-  _globals['_DRAINFORECAST']._serialized_end=838
-  _globals['_LOSTDATA']._serialized_start=841
-  _globals['_LOSTDATA']._serialized_end=987
-  _globals['_DATACOPY']._serialized_start=989
-  _globals['_DATACOPY']._serialized_end=1086
-  _globals['_ONLYCOPY']._serialized_start=1088
-  _globals['_ONLYCOPY']._serialized_end=1142
-  _globals['_UNPLACEABLETASKS']._serialized_start=1144
-  _globals['_UNPLACEABLETASKS']._serialized_end=1210
+  _globals['_NODELOSS']._serialized_end=494
+  _globals['_REBOOTFORECAST']._serialized_start=496
+  _globals['_REBOOTFORECAST']._serialized_end=615
+  _globals['_MOVINGVOLUMES']._serialized_start=617
+  _globals['_MOVINGVOLUMES']._serialized_end=684
+  _globals['_STAYINGTASKS']._serialized_start=686
+  _globals['_STAYINGTASKS']._serialized_end=770
+  _globals['_DRAINFORECAST']._serialized_start=772
+  _globals['_DRAINFORECAST']._serialized_end=864
+  _globals['_LOSTDATA']._serialized_start=867
+  _globals['_LOSTDATA']._serialized_end=1013
+  _globals['_DATACOPY']._serialized_start=1015
+  _globals['_DATACOPY']._serialized_end=1112
+  _globals['_ONLYCOPY']._serialized_start=1114
+  _globals['_ONLYCOPY']._serialized_end=1168
+  _globals['_UNPLACEABLETASKS']._serialized_start=1170
+  _globals['_UNPLACEABLETASKS']._serialized_end=1236
 # @@protoc_insertion_point(module_scope)

@@ -26,7 +26,7 @@ class NodeWhatIfRequest(_message.Message):
     PLANNED_FIELD_NUMBER: _builtins.int
     MOVE_VOLUMES_FIELD_NUMBER: _builtins.int
     node: _builtins.str
-    """id, unique id prefix or hostname"""
+    """id, unique id prefix or hostname; or the id of a removed node that has data"""
     move_volumes: _builtins.bool
     """the drain or reboot first moves every volume that can move"""
     @_builtins.property
@@ -64,6 +64,7 @@ class NodeLoss(_message.Message):
     AT_MS_FIELD_NUMBER: _builtins.int
     DRAIN_FIELD_NUMBER: _builtins.int
     REBOOT_FIELD_NUMBER: _builtins.int
+    REPLACE_COMMAND_FIELD_NUMBER: _builtins.int
     node: _builtins.str
     """its hostname"""
     keeps_quorum: _builtins.bool
@@ -73,6 +74,8 @@ class NodeLoss(_message.Message):
     """how long after the loss the automatic failovers begin; `commands` follow them"""
     at_ms: _builtins.int
     """the leader's time"""
+    replace_command: _builtins.str
+    """gives a host its place; USER@HOST is a placeholder"""
     @_builtins.property
     def data(self) -> _containers.RepeatedCompositeFieldContainer[Global___LostData]:
         """sorted by name"""
@@ -114,10 +117,11 @@ class NodeLoss(_message.Message):
         at_ms: _builtins.int = ...,
         drain: Global___DrainForecast | None = ...,
         reboot: Global___RebootForecast | None = ...,
+        replace_command: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["drain", b"drain", "reboot", b"reboot"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["at_ms", b"at_ms", "commands", b"commands", "commands_host", b"commands_host", "data", b"data", "drain", b"drain", "keeps_quorum", b"keeps_quorum", "node", b"node", "notes", b"notes", "only_copies", b"only_copies", "reboot", b"reboot", "unplaceable", b"unplaceable", "wait_s", b"wait_s"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["at_ms", b"at_ms", "commands", b"commands", "commands_host", b"commands_host", "data", b"data", "drain", b"drain", "keeps_quorum", b"keeps_quorum", "node", b"node", "notes", b"notes", "only_copies", b"only_copies", "reboot", b"reboot", "replace_command", b"replace_command", "unplaceable", b"unplaceable", "wait_s", b"wait_s"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -10,6 +10,7 @@ from typer.testing import CliRunner
 from swarmpy.cli.main import app
 from swarmpy.pb.specs_pb2 import ServiceSpec
 from tests.client.served import Endpoint, ServedSwarm, served
+from tests.fake_dns import use_records
 
 Run = Callable[..., Any]
 
@@ -30,6 +31,7 @@ def endpoint(swarm: ServedSwarm, tmp_path: Path) -> Iterator[Endpoint]:
 def run(endpoint: Endpoint, monkeypatch: pytest.MonkeyPatch) -> Run:
     """Return a function that runs `swarmpy` with the given arguments against `swarm`."""
     monkeypatch.setenv("SWARMPY_HOST", endpoint.address)
+    use_records(monkeypatch, {})
     monkeypatch.delenv("SWARMPY_DEBUG", raising=False)
     return lambda *words, stdin=None: CliRunner().invoke(app, list(words), input=stdin)
 

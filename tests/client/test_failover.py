@@ -97,6 +97,15 @@ def hold_calls(endpoint, method):
     return released
 
 
+async def test_a_manager_without_a_leader_is_reported_instead_of_an_unreachable_one(first):
+    first.failures["ListNodes"] = [NoLeader.counted(1, 2)]
+    address = first.address.replace("unix://", "unix:")
+    missing = [f"{address}.{number}" for number in range(9)]
+    async with Client(Connection([address, *missing], dial_local, patience_s=0.5)) as client:
+        with pytest.raises(NoLeader):
+            await client.nodes()
+
+
 async def test_moving_to_another_manager_does_not_cancel_a_write_in_flight(
     swarm, first, other, tmp_path
 ):

@@ -140,6 +140,19 @@ async def test_a_context_does_not_follow_its_host_into_another_swarm(start_manag
     assert "ssh://configured@10.0.0.2: ssh: connect to host 10.0.0.2" in second
 
 
+async def test_a_context_finds_the_worker_that_a_restore_has_made_the_manager(start_manager):
+    endpoint, _ = start_manager("worker")
+    with contexts.edit() as stored:
+        stored.contexts["shop"] = Context("shop", "ssh://lost", machines={"w1": "ssh://worker"})
+    endpoint.failures["GetCluster"] = [WrongState("this node is a worker")]
+    with pytest.raises(DaemonUnreachable, match="ssh://lost") as caught:
+        await Client.connect(context="shop")
+    assert caught.value.fields == {"responding_host": "ssh://worker"}
+
+    await (await Client.connect(context="shop")).close()
+    assert contexts.load().get("shop").managers[0] == "ssh://worker"
+
+
 async def test_a_manager_that_became_a_worker_is_skipped(start_manager):
     (worker, _), (manager, _) = start_manager("first"), start_manager("second")
     worker.failures["GetCluster"] = [WrongState("this node is a worker")]

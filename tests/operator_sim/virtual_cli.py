@@ -26,6 +26,7 @@ from swarmpy import Client, SyncClient
 from swarmpy.cli.main import app
 from swarmpy.client.connection import Connection
 from swarmpy.testing.clock import VirtualClock
+from tests.fake_dns import use_records
 from tests.operator_sim.observations import Command, Line
 
 _PROGRAM: contextvars.ContextVar[_Program] = contextvars.ContextVar("program")
@@ -42,6 +43,7 @@ def virtual_clients() -> Iterator[None]:
     ):
         patch.setattr(SyncClient, "connect", lambda *_, **__: _VirtualSyncClient())
         patch.setattr("swarmpy.cli.output.time.SystemClock", lambda: clock)
+        use_records(patch, {})
         patch.setenv("SWARMPY_HOST", "simulated:2377")  # so that no command looks for a local node
         patch.setenv("XDG_CONFIG_HOME", os.devnull)
         patch.delenv("SWARMPY_CONTEXT", raising=False)

@@ -80,7 +80,7 @@ async def test_nothing_is_rebuilt_while_the_source_is_down(scene: Scene):
     status = scene.row.standby
     assert (status.node_id, status.next_node_id, status.epoch) == (standby, "", 1)
     assert status.error == f"its node {source} is down"
-    assert status.remedy.endswith(f"swarmpy volume failover {scene.row.spec.name}")
+    assert "swarmpy node what-if" in status.remedy
 
 
 @simulated()

@@ -177,6 +177,44 @@ def test_the_commands_return_the_copies_that_the_answer_names(simulate):
     simulate(scenario, managers=3, workers=0)
 
 
+def printed_commands(text):
+    return re.findall(r"^ +(swarmpy (?:node|volume) .*)$", text, re.MULTILINE)
+
+
+@pytest.mark.sample(1)
+@pytest.mark.parametrize(
+    ("mounts", "verbs"),
+    [
+        (("db", "files"), ["demote", "rm", "restore", "failover"]),
+        (("db",), ["failover", "demote", "rm"]),
+    ],
+)
+def test_status_and_why_print_the_remaining_steps_of_the_answer(simulate, mounts, verbs):
+    async def scenario(site):
+        await site.add_repository()
+        await site.label("m1")
+        await site.deploy({"db": service(*mounts)}, db=STANDBY, files=BACKUP)
+        await site.label("m2")
+        await asyncio.sleep(45)
+        answer = await site.what_if("m1")
+        commands = answer["commands"]
+        assert [command.split()[2] for command in commands] == verbs
+        await site.swarm.break_node("lose", "m1")
+        await asyncio.sleep(40)
+
+        assert printed_commands(await site.run("why", "shop_db")) == commands
+        for number, command in enumerate(commands):
+            status = await site.run("status", exit_code=4)
+            assert printed_commands(status) == commands[number:], status
+            assert "swarmpy machine add --replace m1 USER@HOST" in status
+            await site.run(*shlex.split(command)[1:])
+            await asyncio.sleep(10)
+            if "failover" in command:
+                site.check_copy(by_name(answer)["shop_db"], "db", "/mnt/0")
+
+    simulate(scenario, managers=3, workers=0)
+
+
 def test_data_that_no_running_task_writes_is_listed(simulate):
     async def scenario(site):
         await site.add_repository()
@@ -228,10 +266,10 @@ def test_data_that_no_running_task_writes_is_listed(simulate):
         (
             2,
             "",
-            ["stop", "init --force-new-cluster", "volume failover --force shop_db"],
+            ["init --force-new-cluster", "volume failover --force shop_db"],
             "failover",
         ),
-        (1, REMOTE, ["leave --force", f"restore --repository {REMOTE}"], "restore"),
+        (1, REMOTE, [f"restore --repository {REMOTE}"], "restore"),
         (1, "", [], "none"),
     ],
 )

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Annotated
 
@@ -36,6 +37,7 @@ from swarmpy.cli.output.volumes import (
 )
 from swarmpy.core.cluster.protocol_versions import UPGRADE_REMEDY
 from swarmpy.core.model.node import is_closed_for_reboot, is_incompatible, task_obstacle
+from swarmpy.errors import NotFound
 from swarmpy.pb.control_pb2 import NodeGossip
 from swarmpy.pb.gossip_pb2 import GossipState
 from swarmpy.pb.objects_pb2 import Node
@@ -192,14 +194,18 @@ def what_if(node: NodeArgument, output: FormatOption = Format.TABLE) -> None:
     It lists the node's data with the age of each copy, and changes nothing. The exit code is 0
     whatever the cost is.
     """
-    with SyncClient.connect() as client:
-        loss = client.node_what_if(resolve_self(client, node))
-    if output is Format.TABLE:
-        from swarmpy.cli.output.what_if import print_loss  # noqa: PLC0415  slow to import
+    from swarmpy.cli.machine.route_names import warn_about_route_names  # noqa: PLC0415  slow to import
+    from swarmpy.cli.output.what_if import print_loss  # noqa: PLC0415
 
-        print_loss(loss)
-    else:
-        render.inspect(loss, output)
+    with SyncClient.connect() as client:
+        reference = resolve_self(client, node)
+        loss = client.node_what_if(reference)
+        if output is Format.TABLE:
+            print_loss(loss)
+        else:
+            render.inspect(loss, output)
+        with suppress(NotFound):  # a removed node has no address
+            warn_about_route_names(client, [client.node(reference)])
 
 
 def _gossip_to_dict(gossip: NodeGossip | None) -> dict[str, object] | None:

@@ -1,1 +1,1 @@
-"""Network diagnostics: `swarmpy network doctor` and the interpretation of probe results."""
+"""Diagnostics: support bundles, `swarmpy network doctor` and the status of a remote node."""

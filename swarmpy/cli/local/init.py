@@ -21,7 +21,7 @@ from swarmpy.cli.output.volumes import warn_about_old_managers
 from swarmpy.client.identity import read_stored_identity
 from swarmpy.client.local import LocalClient
 from swarmpy.daemon.settings import Settings
-from swarmpy.errors import InvalidInput, SwarmPyError
+from swarmpy.errors import InvalidInput, NoLeader, SwarmPyError
 from swarmpy.pb.local_pb2 import LOCK_KIND_NONE, LOCK_KIND_UNLOCK_KEY
 from swarmpy.pb.types_pb2 import AVAILABILITY_ACTIVE, NODE_ROLE_MANAGER, NODE_ROLE_WORKER
 
@@ -29,11 +29,11 @@ from swarmpy.pb.types_pb2 import AVAILABILITY_ACTIVE, NODE_ROLE_MANAGER, NODE_RO
 def force_new_cluster(settings: Settings, advertise_address: str, *, foreground: bool) -> None:
     """Make the manager in `settings.state_dir` the only manager, and start it.
 
-    A running daemon is stopped first if it is locked, and is left untouched otherwise. A non-empty
+    A running daemon is stopped first if it is locked or has no leader. A non-empty
     `advertise_address` replaces the stored one.
 
     Raises:
-        WrongState: the daemon is running and unlocked, or the node is not a manager.
+        WrongState: the daemon is running and has a leader, or the node is not a manager.
         PermissionDenied, InvalidInput: the key is wrong.
     """
     from swarmpy.daemon import bootstrap  # noqa: PLC0415  keeps --help fast
@@ -45,12 +45,15 @@ def force_new_cluster(settings: Settings, advertise_address: str, *, foreground:
     settings = bootstrap.stored_settings(settings)
     changed = AddressChange(advertise_address).applied_to(settings)
     is_locked = _is_locked(settings)
-    if not is_locked and read_stored_identity(settings.state_dir).role == NODE_ROLE_MANAGER:
+    lacks_leader = _lacks_leader(settings)
+    must_stop = is_locked or lacks_leader
+    if not must_stop and read_stored_identity(settings.state_dir).role == NODE_ROLE_MANAGER:
         with lock_state_dir(settings.state_dir):
             pass  # raises if the daemon is running, before any prompt
     manager = offline.open_manager(settings, prompt_for_key)
-    manager.read()  # fail before the daemon is stopped, not after
-    if is_locked:
+    if not lacks_leader:  # otherwise the daemon has read its log, and still has it open
+        manager.read()  # fail before the daemon is stopped, not after
+    if must_stop:
         bootstrap.stop(settings)
     lost = disaster_recovery.force_new_cluster(manager)
     render.echo(
@@ -58,8 +61,8 @@ def force_new_cluster(settings: Settings, advertise_address: str, *, foreground:
     )
     if lost:
         warn_about_old_managers()
-        render.echo("If one of them returns, run swarmpy leave --force on it, then join it again.")
-        render.echo("swarmpy status names the volumes that have to fail over or be restored.")
+        render.echo("swarmpy status shows the steps for the data that they had.")
+        render.echo("To add a host again: swarmpy machine add --replace NODE USER@HOST")
     if changed != settings:
         recovery.reconfigure(settings, changed, [])
     if foreground:
@@ -74,6 +77,16 @@ def _is_locked(settings: Settings) -> bool:
         return LocalClient(settings.socket_path).lock() != LOCK_KIND_NONE
     except SwarmPyError:
         return False
+
+
+def _lacks_leader(settings: Settings) -> bool:
+    """Return whether the daemon runs, and has had no leader for longer than an election takes."""
+    try:
+        with SyncClient.connect(f"unix://{settings.socket_path}") as client:
+            client.cluster()
+    except SwarmPyError as error:
+        return isinstance(error, NoLeader)
+    return False
 
 
 def _unlock(local: LocalClient, unlock_key: str) -> None:

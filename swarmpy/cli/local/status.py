@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import sys
 from collections import defaultdict
+from contextlib import suppress
 from dataclasses import asdict, dataclass, field
 from enum import StrEnum
 from pathlib import Path
@@ -36,7 +37,7 @@ from swarmpy.errors import (
     Unhealthy,
     WrongState,
 )
-from swarmpy.pb.local_pb2 import NodeCondition
+from swarmpy.pb.local_pb2 import GetStatusResponse, NodeCondition
 from swarmpy.pb.monitoring_pb2 import (
     SEVERITY_CRITICAL,
     SEVERITY_WARNING,
@@ -73,6 +74,11 @@ class LocalNode:
     def set_state(self, state: str, *conditions: NodeCondition) -> None:
         self.state, self.conditions = state, [plain(item) for item in conditions]
 
+    def set_reported(self, reported: GetStatusResponse) -> None:
+        if not reported.ready:
+            is_locked = any(item.reason == Reason.LOCKED for item in reported.conditions)
+            self.set_state("locked" if is_locked else "not-ready", *reported.conditions)
+
 
 @app.command()
 def status(
@@ -85,7 +91,8 @@ def status(
     """Show the state of the local node and the problems of the swarm.
 
     A worker shows only its own state. With --context, SWARMPY_CONTEXT or a remote SWARMPY_HOST,
-    only that swarm is shown. The current context applies only on a host without a node.
+    only that swarm is shown. The current context applies only on a host without a node. If a
+    swarm that is reached over SSH has no leader, the state of a node that responds is shown.
 
     Exit codes: 0 no problem (replicas may still be starting), 4 the node is not ready or the swarm
     has a problem, 1 the status could not be determined.
@@ -97,15 +104,25 @@ def status(
             node, address = _local_node(socket_path, state_dir), f"unix://{socket_path}"
         except (StorageCorrupt, InvalidInput, WrongState) as error:
             node = _damaged_node(local_state_dir(state_dir, default_state_dir()), error)
-    health, failure = None, None
-    try:
-        health = _health(node, address) if address or node is None else None
-    except SwarmPyError as error:
-        failure = error
+    health, failure = _reported_health(node), None
+    recovery: list[str] = []
+    if node is None or (address and health is None and _serves_control_api(node)):
+        try:
+            with SyncClient.connect(address) as client:
+                health = client.health()
+                recovery = _recovery_lines(client, health) if output is Format.TABLE else []
+        except NoLeader as error:
+            node = node or _remote_node(error)
+            health = _reported_health(node) or _without_leader(error.message, error.remedy)
+        except SwarmPyError as error:
+            node = node or _remote_node(error)
+            failure = error
     threshold = SEVERITY_WARNING if fail_on is FailOn.WARNING else SEVERITY_CRITICAL
     is_unhealthy = bool(node and node.conditions) or bool(health and health.severity >= threshold)
     if output is Format.TABLE:
         _print(node, health)
+        for line in recovery:
+            render.echo(line)
     else:
         is_starting = fail_on is FailOn.WARNING and health is not None and _lacks_replicas(health)
         document = {
@@ -115,7 +132,8 @@ def status(
         }
         render.dump(document, output)
     if failure is not None:
-        render.fail(f"cannot get the health of the swarm: {failure.message}", failure.remedy)
+        remedy = "" if is_unhealthy else failure.remedy  # the node's own remedies are more exact
+        render.fail(f"cannot get the health of the swarm: {failure.message}", remedy)
     if is_unhealthy or failure is not None:
         raise typer.Exit(Unhealthy.exit_code if is_unhealthy else 1)
 
@@ -164,10 +182,21 @@ def _local_node(socket_path: Path, state_dir: Path | None) -> LocalNode:
         return node
     if reported is None:
         node.set_state("running")
-    elif not reported.ready:
-        is_locked = any(item.reason == Reason.LOCKED for item in reported.conditions)
-        node.set_state("locked" if is_locked else "not-ready", *reported.conditions)
+    else:
+        node.set_reported(reported)
     return node
+
+
+def _remote_node(error: SwarmPyError) -> LocalNode | None:
+    """Return the state of a node that responds over SSH, although the swarm fails with `error`."""
+    from swarmpy.cli.diagnose import remote_status  # noqa: PLC0415  slow to import
+
+    with suppress(SwarmPyError):
+        if address := remote_status.responding_host(error):
+            node = LocalNode(address=address)
+            node.set_reported(remote_status.status_of(address))
+            return node
+    return None
 
 
 def _damaged_node(state_dir: Path, error: SwarmPyError) -> LocalNode:
@@ -207,21 +236,26 @@ def _stored_node(socket_path: Path, state_dir: Path) -> LocalNode:
     )
 
 
-def _health(node: LocalNode | None, address: str | None) -> Health | None:
-    """Return the swarm's health, or None if the local node cannot serve the control API."""
-    if node is not None:
-        for item in node.conditions:
-            if item["reason"] == Reason.NO_LEADER:  # the call would only wait for its timeout
-                return _without_leader(item["message"], item["remedy"])
-            if item["reason"] == Reason.MANAGER_STATE_DAMAGED:
-                return None
-        if node.role == "worker" or node.state in {"stopped", "unresponsive", "locked"}:
-            return None
-    try:
-        with SyncClient.connect(address) as client:
-            return client.health()
-    except NoLeader as error:
-        return _without_leader(error.message, error.remedy)
+def _reported_health(node: LocalNode | None) -> Health | None:
+    """Return the swarm's health if a node knows that it has no leader. A call would only wait."""
+    for item in node.conditions if node else ():
+        if item["reason"] == Reason.NO_LEADER:
+            return _without_leader(item["message"], item["remedy"])
+    return None
+
+
+def _serves_control_api(node: LocalNode) -> bool:
+    if node.role == "worker" or node.state in {"stopped", "unresponsive", "locked"}:
+        return False
+    return all(item["reason"] != Reason.MANAGER_STATE_DAMAGED for item in node.conditions)
+
+
+def _recovery_lines(client: SyncClient, health: Health) -> list[str]:
+    if not health.lost_node_ids:
+        return []
+    from swarmpy.cli.output.what_if import recovery_lines  # noqa: PLC0415  slow to import
+
+    return recovery_lines(client, health.lost_node_ids)
 
 
 def _without_leader(cause: str, remedy: str) -> Health:
@@ -238,7 +272,8 @@ def _without_leader(cause: str, remedy: str) -> Health:
 
 def _print(node: LocalNode | None, health: Health | None) -> None:
     if node is not None:
-        details = f" ({node.role} {node.id} at {node.address})" if node.id else ""
+        identity = f"{node.role} {node.id} at " if node.id else ""
+        details = f" ({identity}{node.address})" if node.address else ""
         render.echo(f"Node:   {node.state.replace('-', ' ')}{details}")
         causes = {problem.cause for problem in health.problems} if health else set()
         for item in node.conditions:

@@ -13,6 +13,7 @@ from swarmpy import SyncClient
 from swarmpy.cli.machine import inventory, reboot_required, rolling
 from swarmpy.cli.machine.host import Host, log_in, secret_line
 from swarmpy.cli.machine.inventory import node_name
+from swarmpy.cli.machine.route_names import warn_about_route_names
 from swarmpy.cli.output import render
 from swarmpy.errors import DaemonUnreachable, NotFound, SwarmPyError, TimedOut, WrongState
 from swarmpy.pb import reboot_pb2 as pb
@@ -52,6 +53,7 @@ class Reboot:
             losses = list(map(self._show_cost, due))
             if any(loss.reboot.moving or loss.reboot.volumes for loss in losses[:-1]):
                 render.echo("What moves to a later host moves again before that host reboots.")
+            warn_about_route_names(self.client, due)
             if dry_run or not hosts:
                 return
             self._confirm(losses)

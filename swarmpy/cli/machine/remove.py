@@ -9,6 +9,7 @@ from swarmpy.cli.local.locate import local_node_id
 from swarmpy.cli.machine import inventory
 from swarmpy.cli.machine.drain import left_on
 from swarmpy.cli.machine.host import Host, log_in, report
+from swarmpy.cli.machine.route_names import warn_about_route_names
 from swarmpy.cli.machine.volumes import check_moved, check_volumes
 from swarmpy.cli.output import render
 from swarmpy.cli.output.volumes import warn_about_old_hosts
@@ -57,6 +58,7 @@ def remove(text: str, *, force: bool, uninstall: bool, timeout_s: float) -> None
             _require_stopped(client, host, node)
         is_last = node is not None and _is_last_node(node, client, force=force)
         if node is not None and not is_last:
+            warn_about_route_names(client, [node])
             will_move = bool(found and timeout_s) and is_ready(node)
             check_volumes(client, node, force=force, will_move=will_move)
             if node.HasField("manager"):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import shlex
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
@@ -24,11 +25,31 @@ if TYPE_CHECKING:
 
 LOCAL_TIMEOUT_S: Final = 3.0
 """A node must be able to stop while the swarm has no leader."""
+RECOVERIES_SHOWN: Final = 3
+"""For further nodes, the problems name `node what-if`."""
 
 
 def print_loss(loss: NodeLoss) -> None:
     outcome = "keeps its quorum" if loss.keeps_quorum else "loses its quorum, and replaces no task"
     render.echo(f"If {loss.node} is lost now, the swarm {outcome}.")
+    for line in _loss_lines(loss):
+        render.echo(line)
+
+
+def recovery_lines(client: SyncClient, node_ids: Sequence[str]) -> list[str]:
+    """Return the cost and the steps for nodes that are down or removed, if the user may ask."""
+    lines = []
+    for node_id in node_ids[:RECOVERIES_SHOWN]:
+        with suppress(SwarmPyError):
+            loss = client.node_what_if(node_id)
+            if loss.keeps_quorum:  # otherwise its manager still votes, so the host is not lost
+                lines += ["", f"Start {loss.node} if you can. If it does not return:"]
+                lines += (f"  {line}" for line in _loss_lines(loss) if line)
+    return lines
+
+
+def _loss_lines(loss: NodeLoss) -> Iterator[str]:
+    replacement = [loss.replace_command] if loss.replace_command else []
     sections = {
         "Data": [line for data in loss.data for line in _data_lines(data, loss.at_ms)] or ["none"],
         "For data that no command returns": sorted({data.remedy for data in loss.data} - {""}),
@@ -37,11 +58,13 @@ def print_loss(loss: NodeLoss) -> None:
             f"{one.service} ({one.count}): {one.reason}" for one in loss.unplaceable
         ],
         _commands_title(loss): loss.commands,
+        "To give its place to a new, reinstalled or returning host": replacement,
         "Notes": loss.notes,
     }
     for title, lines in sections.items():
-        for line in ("", f"{title}:", *(f"  {line}" for line in lines)) if lines else ():
-            render.echo(line)
+        if lines:
+            yield from ("", f"{title}:")
+            yield from (f"  {line}" for line in lines)
 
 
 def _commands_title(loss: NodeLoss) -> str:

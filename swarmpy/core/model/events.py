@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Mapping
 from dataclasses import dataclass
 from datetime import UTC, datetime
@@ -21,7 +22,6 @@ from swarmpy.pb.objects_pb2 import (
     TaskStatus,
     Volume,
 )
-from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER
 
 
 @dataclass(frozen=True, slots=True)
@@ -117,11 +117,10 @@ def node_display_name(node: Node) -> str:
     return node_name(node, node.id)
 
 
-def removal_commands(node: Node) -> str:
-    """Return the commands that remove a lost node. A manager has to be demoted first."""
-    name = node_display_name(node)
-    is_manager = node.HasField("manager") or node.spec.role == NODE_ROLE_MANAGER
-    return f"swarmpy node demote {name}, then " * is_manager + f"swarmpy node rm {name}"
+def lost_node_hint(node: Node | None, node_id: str) -> str:
+    """Return the remedy for a node that does not return. Only storage/what_if.py has the steps."""
+    command = shlex.join(("swarmpy", "node", "what-if", node_name(node, node_id)))
+    return f"if it is permanently lost, follow the steps of: {command}"
 
 
 def port_name(protocol: int, number: int) -> str:

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from swarmpy.core.model.events import (
     describe_failing_check,
     format_ms_as_seconds,
-    removal_commands,
+    lost_node_hint,
     task_name,
     termination_reason,
 )
@@ -127,10 +127,8 @@ def _wait_reasons(
     elif info is not None and info.node.status.state != NODE_STATE_READY:
         yield f"{info.name} is not responding"
         if task.volumes and task.slot and should_run(task) and is_down(info.node):
-            yield (
-                f"it waits for its data there; if {info.name} is lost, run "
-                f"{removal_commands(info.node)}, and then swarmpy volume restore"
-            )
+            hint = lost_node_hint(info.node, info.id)
+            yield f"it waits for its data there: start {info.name}; {hint}"
 
 
 def _at_most_one_waits(
@@ -147,8 +145,7 @@ def _at_most_one_waits(
         else:
             yield (
                 f"starts when {task.name} on {name}, which is down, is known to have stopped: "
-                f"bring {name} back; or, if it is permanently off, run "
-                f"{removal_commands(info.node)}"
+                f"bring {name} back; {lost_node_hint(info.node, info.id)}"
             )
 
 

@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import TypeAlias
 
 from swarmpy.core.model.actions import Action, SetPendingReason
-from swarmpy.core.model.events import RecordEvent, removal_commands, task_event
+from swarmpy.core.model.events import RecordEvent, lost_node_hint, task_event
 from swarmpy.core.model.node import is_down, needs_repair
 from swarmpy.core.scheduler.filters.base import Filter, TaskRequirements
 from swarmpy.core.scheduler.filters.node import Ready
@@ -55,13 +55,11 @@ def volume_bound_reason(requirements: TaskRequirements, task: Task, info: NodeIn
     volumes = f"volume {names[0]} is" if len(names) == 1 else f"volumes {task.bound_by} are"
     commands = " and ".join(f"`swarmpy volume reattach {name} NODE`" for name in names)
     reattach = f"{commands} (`swarmpy volume ls` shows which nodes hold the data)"
-    failover = f"`swarmpy volume failover {names[0]}` if it has a standby, or else"
-    restore = f"`swarmpy volume restore {names[0]} FILE`"
     if info is None:
         return (
             f"{volumes} on node {task.node_id}, which is no longer in the swarm; join the "
             "host that has the data and stop its old containers; if this task stays pending, run "
-            f"{reattach}; if the host is lost: {failover} {restore}"
+            f"{reattach}; {lost_node_hint(None, task.node_id)}"
         )
     where = f"{volumes} on node {info.name}"
     if not _READY.passes(requirements, info):
@@ -71,8 +69,8 @@ def volume_bound_reason(requirements: TaskRequirements, task: Task, info: NodeIn
         )
         may_have_left = is_down(info.node) and not info.node.status.engine_silence
         return (
-            f"{message}, or, if it rejoined as a new node, run {reattach}; if it is lost: "
-            f"{failover} {removal_commands(info.node)}, and {restore}"
+            f"{message}, or, if it rejoined as a new node, run {reattach}; "
+            f"{lost_node_hint(info.node, info.id)}"
             if may_have_left
             else message
         )

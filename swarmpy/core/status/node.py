@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from swarmpy.core.model.events import format_utc_time, node_name, removal_commands
+from swarmpy.core.model.events import format_utc_time, lost_node_hint, node_name
 from swarmpy.core.model.node import ENGINE_REMEDY, is_down, is_drained, is_incompatible
 from swarmpy.core.network.connectivity import DNS_UNREACHABLE, VIRTUAL_IP_UNREACHABLE
 from swarmpy.core.network.node_problems import address_problems, closed_port_problems
@@ -30,10 +30,8 @@ def node_problems(node: Node) -> Iterator[Problem]:
     elif is_down(node) and not is_drained(node):
         cause = f"down since {format_utc_time(status.since_ms)}"
         check = f", and check that {status.address} is reachable" if status.address else ""
-        remedy = (
-            f"run swarmpy status on that host{check}; if it is permanently lost, remove it, "
-            f"which gives up the data on it: {removal_commands(node)}"
-        )
+        hint = lost_node_hint(node, node.id)
+        remedy = f"start that host, or run swarmpy status on it{check}; {hint}"
         detail = f": {status.message}" if status.message else ""
         yield Problem(SEVERITY_CRITICAL, "NodeDown", cause + detail, remedy)
     if not is_down(node):  # otherwise its reports are outdated

@@ -6,6 +6,9 @@ The commands are in this order, because each step needs the ones before it:
 2. Restore or give up the volumes that do not fail over. Tasks need all their volumes on one node,
    so these would keep the others from failing over.
 3. Fail over.
+
+If failovers are all that the tasks need, they come before the removal. `status`, `why` and errors
+have no steps of their own for a lost node; they print these, or refer to them.
 """
 
 from __future__ import annotations
@@ -30,11 +33,12 @@ from swarmpy.core.model.volumes import (
     is_derived,
     volume_uses,
 )
+from swarmpy.core.orchestrator.stop_first import is_at_most_one
 from swarmpy.core.stack.forecast import ClusterSnapshot, forecast
 from swarmpy.core.storage import protection
 from swarmpy.core.storage.backups.repositories import local_path, shown_location
 from swarmpy.core.storage.leases.decision import Silence, failover_obstacle
-from swarmpy.core.storage.protection import ANONYMOUS, PER_NODE, VOLUME, NodeData
+from swarmpy.core.storage.protection import ANONYMOUS, HOST_PATH, PER_NODE, NodeData
 from swarmpy.core.storage.recovery.volume_restore import choose_node
 from swarmpy.core.storage.survey import Survey
 from swarmpy.core.storage.volumes.archive_node import restore_node
@@ -104,18 +108,19 @@ class _Recovery:
         nodes = {key: _as_down(row) if key in gone else row for key, row in cluster.nodes.items()}
         self._after = replace(cluster, nodes=nodes)
         self._remaining = {key: deepcopy(row) for key, row in nodes.items() if key not in gone}
-        for row in () if self._has_manager else self._remaining.values():
-            row.spec.ClearField("labels")  # the hosts join a restored swarm as new nodes
-            if row.id == self._host.id:
-                row.spec.role = NODE_ROLE_MANAGER
-                row.manager.SetInParent()
+        if not self._has_manager and self._host.id:
+            promoted = self._remaining[self._host.id]
+            promoted.spec.role = NODE_ROLE_MANAGER
+            promoted.manager.SetInParent()
+        self._regains_leader = self._has_manager or self._state_backup() is not None
         self._new_nodes: dict[str, list[str]] = {}
         """Volume id -> its `node_ids` after the commands so far."""
         self._recovered = _with_volumes_on(self._new_nodes, self._after)
 
     def result(self) -> NodeLoss:
         loss = self._loss
-        loss.commands.extend(self._swarm_commands())
+        if not loss.keeps_quorum:
+            loss.commands.extend(self._leader_commands())
         entries = [(one, self._entry(one)) for one in self._data]
         rows = [(one.row, entry) for one, entry in entries if one.row and one.kind != PER_NODE]
         for row, entry in rows:
@@ -128,12 +133,13 @@ class _Recovery:
                 self._fail_over(row, entry)
         for _, entry in entries:
             entry.remedy = entry.remedy if entry.copies else protection.BACKUP_REMEDY
-        if any(entry.commands and entry.recovery == "none" for _, entry in entries):
-            loss.notes.append(
-                "volume rm --force lets tasks start without their data; if you have an archive of "
-                "a volume, use swarmpy volume restore NAME FILE instead"
-            )
         loss.data.extend(entry for _, entry in entries)
+        loss.notes.extend(self._data_notes())
+        if loss.keeps_quorum and self._node.id in self._after.nodes:
+            self._add_removal()
+        if self._regains_leader and self._host.id:
+            name = self._reference(self._node)
+            loss.replace_command = _command("machine", "add", "--replace", name, "USER@HOST")
         loss.only_copies.extend(self._only_copies())
         loss.unplaceable.extend(
             _unplaceable([self._node.id], self._recovered, self._remaining.values(), self._state)
@@ -176,18 +182,24 @@ class _Recovery:
         name, names = node_display_name(node), map(node_display_name, self._after.nodes.values())
         return name if Counter(names)[name] == 1 else node.id
 
-    def _swarm_commands(self) -> Iterator[str]:
+    def _add_removal(self) -> None:
+        loss, name = self._loss, self._reference(self._node)
+        removal = [_command("node", "rm", "--force", name)]
+        if self._node.id in self._state.managers:
+            removal.insert(0, _command("node", "demote", name))
+        only_fails_over = all("failover" in entry.recovery for entry in loss.data)
+        blocks_slots = any(map(is_at_most_one, self._after.tasks_on(self._node.id)))
+        if only_fails_over and not blocks_slots:
+            loss.commands.extend(removal)
+        else:
+            loss.commands[:] = [*removal, *loss.commands]
+
+    def _leader_commands(self) -> Iterator[str]:
         loss = self._loss
-        if loss.keeps_quorum:
-            name = self._reference(self._node)
-            if self._node.id in self._state.managers:
-                yield _command("node", "demote", name)
-            yield _command("node", "rm", "--force", name)
-            return
         loss.commands_host = node_display_name(self._host) if self._host.id else ""
         if self._has_manager:
-            loss.notes.append("the recovery removes all other managers; join new ones afterwards")
-            yield from (_command("stop"), _command("init", "--force-new-cluster"))
+            loss.notes.append("the recovery removes all other managers")
+            yield _command("init", "--force-new-cluster")
         elif (repository := self._state_backup()) is None:
             loss.notes.append(
                 "no repository elsewhere has a backup of the swarm's state, so its services and "
@@ -195,7 +207,6 @@ class _Recovery:
                 "with swarmpy repository add, or use three managers"
             )
         else:
-            yield from [_command("leave", "--force")] if self._host.id else ()
             options = ("--env-file", "CREDENTIALS_FILE") if repository.access.environment else ()
             location = shown_location(repository.access.location)
             yield _command("restore", "--repository", location, *options)
@@ -206,15 +217,25 @@ class _Recovery:
         yield f"stacks and secrets return to their backup of {saved}; repeat any later deployment"
         yield "the restore asks for the recovery key, and exits with 1 if a volume is not back"
         if self._after.nodes.keys() - {self._node.id, self._host.id}:
-            yield "the restore removes all nodes and their labels; let the others leave and join"
-        rows = (row for row in self._after.volumes if protection.kind_of(row) == VOLUME)
-        if names := [row.spec.name for row in rows if set(row.node_ids) - {self._node.id}]:
             yield (
-                f"to keep the current data of {protection.name_list(names)}, which is on other "
-                "nodes, choose it afterwards with swarmpy volume reattach"
+                "the restore removes the other nodes too; add each one again with swarmpy machine "
+                "add --replace"
             )
 
     # --- data
+
+    def _data_notes(self) -> Iterator[str]:
+        unrecovered = [entry for entry in self._loss.data if entry.recovery == "none"]
+        if any(entry.commands for entry in unrecovered):
+            yield (
+                "volume rm --force lets tasks start without their data; if you have an archive of "
+                "a volume, use swarmpy volume restore NAME FILE instead"
+            )
+        if any(entry.kind == HOST_PATH for entry in unrecovered):
+            yield (
+                "if you have your own copy of a directory, put it at the same path on another "
+                "node, and run swarmpy volume reattach PATH NODE"
+            )
 
     def _entry(self, data: NodeData) -> LostData:
         row = data.row
@@ -311,7 +332,7 @@ class _Recovery:
             obstacle = (
                 "its task starts without it; get the files with swarmpy volume restore --into"
             )
-        elif not (self._has_manager or self._state_backup()):
+        elif not self._regains_leader:
             obstacle = "no manager is left, and the swarm's state has no backup"
         elif self._has_manager:
             try:
@@ -355,6 +376,9 @@ class _Recovery:
         elif self._may_start_empty(row, entry):
             self._new_nodes[row.id] = []
             self._add(entry, "volume", "rm", "--force", name)
+        elif holders := sorted(map(self._after.name_of, self._other_holders(row))):
+            reattach = _command("volume", "reattach", name, "NODE")
+            self._loss.notes.append(f"if the copy on {' or '.join(holders)} is current: {reattach}")
 
     def _standby_of_group(self, row: Volume) -> Node | None:
         """Return the node to which the other volumes of the same tasks can fail over."""
@@ -363,13 +387,17 @@ class _Recovery:
         return next((self._after.nodes[one.standby.node_id] for one in usable), None)
 
     def _may_start_empty(self, row: Volume, entry: LostData) -> bool:
-        """No command deletes a standby copy, or passes over a backup that can still be restored."""
+        """No command deletes a copy on another node, or passes over a usable backup."""
         is_restorable = (
             row.backup.repository in self._repositories and not row.spec.backup.command.args
         )
-        has_copy = is_restorable or bool(row.standby.snapshot.id)
+        has_copy = is_restorable or bool(row.standby.snapshot.id or self._other_holders(row))
         is_awaited = not _starts_without(row) and bool(entry.services)
-        return is_awaited and not has_copy and bool(self._loss.commands)
+        return is_awaited and not has_copy and self._regains_leader
+
+    def _other_holders(self, row: Volume) -> set[str]:
+        """Return the nodes with data under the volume's name, such as a host that joined again."""
+        return self._remaining.keys() & row.candidate_node_ids
 
     def _fail_over(self, row: Volume, entry: LostData) -> None:
         group = volumes_with(row, self._with_standbys(row))

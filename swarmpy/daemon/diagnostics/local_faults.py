@@ -67,7 +67,7 @@ def damaged_manager(
         )
     elif others:
         remedy = (
-            "on the other manager, run swarmpy stop and swarmpy init --force-new-cluster; then run "
+            "on the other manager, run swarmpy init --force-new-cluster; then run "
             f"{leave} here, which keeps the volumes, and join again"
         )
     else:

@@ -57,6 +57,7 @@ def require_member(view: View, node_id: str) -> Node:
     if node is None:
         raise PermissionDenied(
             f"node {node_id} is no longer a member of this swarm",
-            remedy="on that node: swarmpy leave, then swarmpy join with a new token",
+            remedy="add its host again with swarmpy machine add --replace NODE USER@HOST; or run "
+            "swarmpy leave --force there, then swarmpy join with a new token",
         )
     return node

@@ -228,7 +228,7 @@ class SessionRegistry:
                 session.scope.cancel(
                     PermissionDenied(
                         f"node {session.node_id} was removed from this swarm",
-                        remedy="on that node: swarmpy leave",
+                        remedy="on that node: swarmpy leave --force",
                     )
                 )
 

@@ -26,6 +26,14 @@ def mark_consequences(snapshot: Snapshot, problems: Sequence[HealthProblem]) -> 
             problem.caused_by = problem.id
 
 
+def lost_nodes(snapshot: Snapshot, problems: Sequence[HealthProblem]) -> list[str]:
+    """Return the ids of the down or removed nodes in the problems, first those with needed data."""
+    volumes = (one.id for one in problems if one.reason == "VolumeUnreachable")
+    owners = [key for volume_id in volumes for key in snapshot.view.volumes.get(volume_id).node_ids]
+    down = [one.id for one in problems if one.reason == "NodeDown"]
+    return list(dict.fromkeys([*owners, *down]))
+
+
 def is_planned(snapshot: Snapshot, problem: HealthProblem) -> bool:
     """Return whether a reboot that is on schedule explains a problem.
 

@@ -45,7 +45,7 @@ from swarmpy.core.storage.protection import (
 )
 from swarmpy.core.storage.standby.quota import is_unlimited
 from swarmpy.manager.auth.rbac import namespace_of, permission_for
-from swarmpy.manager.health.causes import is_planned, mark_consequences
+from swarmpy.manager.health.causes import is_planned, lost_nodes, mark_consequences
 from swarmpy.manager.health.certificates import certificate_states, dns_problems, expiry_problems
 from swarmpy.manager.health.gateway import gateway_problems, own_proxy_problems
 from swarmpy.manager.health.offline import unstored_secrets_note
@@ -104,6 +104,8 @@ def health_with_notes(
     summary = _Summary(snapshot, rights)
     health = summary.for_status(unconfirmed)
     health.notes.extend((*summary.reboot_notes(), *summary.notes()))
+    if rights is None or rights.allows(EVERYTHING):  # as NodeWhatIf requires
+        health.lost_node_ids.extend(lost_nodes(snapshot, health.problems))
     return health
 
 
@@ -486,8 +488,8 @@ def _quorum_problems(snapshot: Snapshot) -> Iterator[Problem]:
         f"{needed} are needed; unreachable: {', '.join(names)}"
     )
     remedy = (
-        "start or unlock these managers, open their cluster port (by default 2377/tcp), "
-        "or replace them: swarmpy node demote NODE"
+        "start or unlock these managers, or open their cluster port (by default 2377/tcp); if one "
+        "is permanently lost, follow the steps of: swarmpy node what-if NODE"
     )
     if len(snapshot.reachable) <= needed:
         yield Problem(SEVERITY_CRITICAL, "QuorumAtRisk", cause, remedy)

@@ -13,7 +13,9 @@ from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.health.snapshot import take_snapshot
 from swarmpy.manager.storage.users import all_workloads, workloads_mounting
 from swarmpy.manager.storage.volumes.controllers import cluster_state
+from swarmpy.pb.objects_pb2 import Node
 from swarmpy.pb.what_if_pb2 import NodeLoss, NodeWhatIfRequest
+from swarmpy.store.view import View
 
 
 async def predict_loss(
@@ -36,7 +38,15 @@ async def predict_loss(
         list(ctx.store.view.pushed_images),
         survey,
     )
-    node, *planned = (find_node(view, one) for one in (request.node, *request.planned))
+    node = _find_lost_node(view, request.node)
+    planned = [find_node(view, one) for one in request.planned]
     return await ctx.executor(
         partial(what_if, node, state, planned, move_volumes=request.move_volumes)
     )
+
+
+def _find_lost_node(view: View, reference: str) -> Node:
+    """A recovery continues after the removal of its node, for as long as volumes refer to that."""
+    if reference not in view.nodes and view.volumes.by("node_id", reference):
+        return Node(id=reference)
+    return find_node(view, reference)

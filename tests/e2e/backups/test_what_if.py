@@ -28,7 +28,7 @@ pytestmark = [pytest.mark.hosts, pytest.mark.timeout(600)]
 
 PORTS = {"db": 5432, "archive": 5433, "cache": 5434}
 """Each of these services is a database with a volume of the same name."""
-LOCAL_COMMANDS = {"stop", "init", "leave", "restore"}
+LOCAL_COMMANDS = {"init", "restore"}
 HOURLY = {"backup": {"schedule": "MINUTE * * * *"}}
 STANDBY = {"every": "5m", "pool_size": "512m"}
 """The first round is the only one before the loss."""
@@ -60,13 +60,13 @@ CASES = {
         ("manager",) * 2,
         {"db": {"standby": STANDBY, **HOURLY}, "archive": HOURLY},
         {"db": "failover standby", "archive": "restore backup"},
-        ("stop", "init --force-new-cluster", "volume restore", "volume failover"),
+        ("init --force-new-cluster", "volume restore", "volume failover"),
     ),
     "manager-and-worker": Case(
         ("manager", "worker"),
         {"db": {"standby": STANDBY, **HOURLY}},
         {"db": "restore standby"},
-        ("leave --force", "restore --repository"),
+        ("restore --repository",),
     ),
 }
 
@@ -231,10 +231,7 @@ def follow(site, answer):
     for printed in answer["commands"]:
         command = printed.removeprefix("swarmpy ")
         command = command.replace("CREDENTIALS_FILE", str(site.s3.env_file))
-        result = site.run(command, stdin=site.key)
-        if command.startswith("leave"):
-            assert result.stdout == "✔ this node has left the swarm\n"
-            assert "a standby copy of" in result.stderr
+        site.run(command, stdin=site.key)
 
 
 def compare_rows(site, name, committed, copy):

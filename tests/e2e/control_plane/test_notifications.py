@@ -42,7 +42,7 @@ def test_a_dead_node_and_a_lost_quorum_are_reported(swarm):
         swarm.kill(3)
         until(lambda: subjects()[1:] and bodies("/url-secret"), 150, "the node is reported")
         assert subjects()[1].startswith("Critical: NodeDown node ")
-        assert "swarmpy node rm" in json.loads(bodies("/url-secret")[0])["message"]
+        assert "swarmpy node what-if" in json.loads(bodies("/url-secret")[0])["message"]
         outputs += [
             swarm.swarmpy(1, "notify", "ls"),
             swarm.swarmpy(1, "notify", "ls", "--format", "json"),

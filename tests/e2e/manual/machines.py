@@ -52,6 +52,7 @@ def machines(directory: Path, count: int) -> Iterator[Reader]:
         laptop.create_network()
         ssh_hosts.make_files_private(laptop, [])
         files |= {
+            "/etc/host.conf": "multi on\n",
             f"{HOME}/.ssh/config": f"IdentityFile {directory}/hosts/key\n",
             f"{HOME}/.ssh/known_hosts": known,
             f"{HOME}/.netrc": f"machine git.example.com login git password {TOKEN}\n",

@@ -5,6 +5,7 @@
 | `console` | Commands after `$ `, each with its output. A line `...` matches any lines. |
 | `diff` | An edit of the file that its first line names. `@@` separates its parts. |
 | `yaml` | The content that the file in its first line has at this point. |
+| `text dns` | All A records of one name, which the client's machine resolves from then on. |
 | `text notification` | A message that a receiver gets. |
 
 A command must succeed unless it has the comment `# exits with N`. With a comment `# after ...`,

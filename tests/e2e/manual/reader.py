@@ -14,7 +14,7 @@ from pathlib import Path
 
 from tests.e2e.manual import pages
 from tests.e2e.paths import REPO_ROOT
-from tests.e2e.remote.ssh_hosts import Laptop
+from tests.e2e.remote.ssh_hosts import Laptop, write
 
 HOME = "/mnt/root"
 COMMAND_S, REPEAT_S = 1200, 150
@@ -68,6 +68,8 @@ class Reader:
             )
         if kind == "text notification":
             return self._notification(text)
+        if kind == "text dns":
+            self._set_records(text)
         if kind in {"diff", "yaml"}:
             name, _, content = text.removeprefix("# ").partition("\n")
             path = self.home / Path(self.directory).relative_to(HOME) / name
@@ -85,6 +87,16 @@ class Reader:
                 assert code == expected, f"{command} exited with {code}:\n{output}"
                 return pages.rewritten(shown, output)
             time.sleep(10)
+
+    def _set_records(self, text: str) -> None:
+        """A record's comment names the host whose address it has."""
+        records = re.findall(r"^(\S+)\. .* ; (\w+)$", text, re.MULTILINE)
+        names = {name for name, _ in records}
+        known = self.laptop.host.exec("cat", "/etc/hosts").splitlines()
+        addresses = {line.split()[1]: line.split()[0] for line in known}
+        lines = [line for line in known if names.isdisjoint(line.split())]
+        lines += (f"{addresses[host]} {name}" for name, host in records)
+        write(self.laptop.host, "/etc/hosts", "\n".join(lines) + "\n")
 
     def _notification(self, shown: str) -> str:
         deadline_s = time.monotonic() + REPEAT_S

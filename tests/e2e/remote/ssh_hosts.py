@@ -109,11 +109,16 @@ def start_sshd(host: Host, client_key: str, pip: dict[str, str], *, forwards: bo
     for user in (SUDO_USER, LIMITED_USER, PLAIN_USER):
         host.exec("useradd", "-m", "-b", "/mnt", "-p", "*", "-s", "/bin/bash", user)
     write(host, f"/mnt/{SUDO_USER}/.bashrc", "echo 'a start-up file that prints'\n")
+    run_sshd(host)
+    return f"{host.name},{host.address} {host_key}"
+
+
+def run_sshd(host: Host) -> None:
+    (host.root / "sshd.pid").unlink(missing_ok=True)
     script = f'hostname {host.name}; exec "$0" -D -e -f {host.root}/sshd_config'
     sshd = shutil.which("sshd") or "/usr/sbin/sshd"
     run_detached(host.inside("unshare", "--uts", "sh", "-c", script, sshd), host.root / "sshd.log")
     wait_for((host.root / "sshd.pid").exists)
-    return f"{host.name},{host.address} {host_key}"
 
 
 @dataclass(frozen=True)
@@ -181,6 +186,21 @@ def set_up(hosts: list[Host], laptop: Host, open_port: int) -> Laptop:
     }}"""
     laptop.exec("nft", rules)
     return client
+
+
+def reinstall(host: Host, all_hosts: list[Host], laptop: Laptop) -> None:
+    """Start a powered-off host with empty disks, and let the laptop accept its new key."""
+    pip_conf = host.exec("cat", "/etc/pip.conf")
+    host.reset_kernel_state()
+    for name in ("layers", "home", "data"):
+        shutil.rmtree(host.root / name)
+    (host.root / "host_key").unlink()
+    host.start_engine(120)
+    make_files_private(host, all_hosts)
+    client_key = (laptop.ssh_dir / "id_ed25519.pub").read_text()
+    with (laptop.ssh_dir / "known_hosts").open("a") as known:
+        known.write(start_sshd(host, client_key, {"PIP_FIND_LINKS": ""}, forwards=False))
+    write(host, "/etc/pip.conf", pip_conf)
 
 
 def wait_for(condition, timeout_s: float = 90):

@@ -105,15 +105,11 @@ def test_the_printed_commands_recover_from_the_loss_of_one_of_two_managers(make_
         result = cluster.swarmpy(survivor, *command.split(), check=False)
         print(f"$ {command}\n{result.stdout}{result.stderr}")
         assert result.returncode
-        assert (
-            "permanently lost, run swarmpy stop and swarmpy init --force"
-            in result.stdout + result.stderr
-        )
+        assert "permanently lost, run swarmpy init --force" in result.stdout + result.stderr
     logs = cluster.swarmpy(survivor, "service", "logs", "shop_agent")
     assert logs.stdout == f"shop_agent@{survivor.name} | started\n"
     assert "all other nodes" in logs.stderr
 
-    local(cluster, survivor, "stop")
     local(cluster, survivor, "init", "--force-new-cluster")
 
     def remedies():

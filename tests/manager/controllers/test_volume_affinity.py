@@ -62,9 +62,8 @@ async def test_a_task_is_scheduled_on_a_node_with_its_volume_driver(manager: Man
     [
         ("down", "volume data-db-0 is on node b, which is down: its heartbeats have stopped; "
          "restart b, or, if it rejoined as a new node, run `swarmpy volume reattach data-db-0 "
-         "NODE` (`swarmpy volume ls` shows which nodes hold the data); if it is lost: "
-         "`swarmpy volume failover data-db-0` if it has a standby, or else "
-         "swarmpy node rm b, and `swarmpy volume restore data-db-0 FILE`"),
+         "NODE` (`swarmpy volume ls` shows which nodes hold the data); if it is permanently lost, "
+         "follow the steps of: swarmpy node what-if b"),
         ("drained", "volume data-db-0 is on node b, which is drained: its tasks are moved to "
          "other nodes; swarmpy node update --availability active b"),
         ("maintained", "volume data-db-0 is on node b, which is in maintenance: it is drained "
@@ -72,8 +71,8 @@ async def test_a_task_is_scheduled_on_a_node_with_its_volume_driver(manager: Man
         ("gone", "volume data-db-0 is on node b, which is no longer in the swarm; "
          "join the host that has the data and stop its old containers; if this task stays "
          "pending, run `swarmpy volume reattach data-db-0 NODE` (`swarmpy volume ls` shows which "
-         "nodes hold the data); if the host is lost: `swarmpy volume failover data-db-0` if it has "
-         "a standby, or else `swarmpy volume restore data-db-0 FILE`"),
+         "nodes hold the data); if it is permanently lost, follow the steps of: "
+         "swarmpy node what-if b"),
     ],
 )  # fmt: skip
 async def test_a_task_that_waits_for_its_volumes_node_reports_a_remedy(

@@ -256,12 +256,11 @@ def test_each_fault_is_one_problem_with_a_cause_and_a_remedy(reason, severity, c
     assert all((problem.kind, problem.id, problem.name, problem.remedy))
 
 
-@pytest.mark.parametrize("role", [t.NODE_ROLE_WORKER, t.NODE_ROLE_MANAGER])
-def test_the_remedy_for_a_lost_manager_demotes_it_first(role):
-    lost = b.node("n1", role=role, state=t.NODE_STATE_DOWN)
+def test_the_first_remedy_for_a_down_node_is_to_start_it():
+    lost = b.node("n1", state=t.NODE_STATE_DOWN)
     [problem] = health_of(snapshot(nodes=[lost])).problems
-    assert problem.remedy.endswith("swarmpy node rm n1")
-    assert ("swarmpy node demote n1, then" in problem.remedy) == (role == t.NODE_ROLE_MANAGER)
+    assert problem.remedy.startswith("start that host")
+    assert problem.remedy.endswith("swarmpy node what-if n1")
 
 
 def test_critical_problems_come_first_and_are_counted():

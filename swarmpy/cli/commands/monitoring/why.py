@@ -13,6 +13,8 @@ from swarmpy.cli.lazy import command_app
 from swarmpy.cli.output import render
 from swarmpy.cli.task_lookup import in_project
 from swarmpy.core.model.events import task_name
+from swarmpy.core.model.node import is_down
+from swarmpy.core.model.task import should_run
 from swarmpy.pb.control_pb2 import Explanation, NodeVerdict, TaskExplanation
 
 app = command_app()
@@ -29,11 +31,18 @@ def why(
     """
     with SyncClient.connect() as client:
         explanation = client.explain(in_project(client, ref))
-        hostnames = {node.id: node.description.hostname for node in client.visible_nodes()}
-    if output is Format.TABLE:
-        _print(explanation, hostnames)
-    else:
-        render.inspect(explanation, output)
+        if output is not Format.TABLE:
+            render.inspect(explanation, output)
+            return
+        nodes = client.visible_nodes()
+        _print(explanation, {node.id: node.description.hostname for node in nodes})
+        needed = {one.task.node_id for one in explanation.tasks if should_run(one.task)}
+        available = {node.id for node in nodes if not is_down(node)}
+        if nodes and (lost := sorted(needed - available - {""})):
+            from swarmpy.cli.output.what_if import recovery_lines  # noqa: PLC0415  slow to import
+
+            for line in recovery_lines(client, lost):
+                render.echo(line)
 
 
 def _print(explanation: Explanation, hostnames: Mapping[str, str]) -> None:

@@ -58,6 +58,11 @@ TWO_MANAGERS = warning(
     "TwoManagers", "with two managers, the swarm needs both to accept changes; add a third"
 )
 NO_OTHER_NODE = risk("NoOtherNode", "no other node can run {objects}")
+NAME_RESOLVES_TO_ONE_NODE = warning(
+    "NameResolvesToOneNode",
+    "the DNS records of {objects} lead only to {node}: without that host, visitors get no response",
+    "point them at an address that survives it; see docs/guides/ingress-failover.md",
+)
 ONLY_COPY_ON_NODE = note(
     "OnlyCopyOnNode",
     "no copy of {objects} exists outside {node}",

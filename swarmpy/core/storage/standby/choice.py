@@ -9,6 +9,7 @@ from dataclasses import dataclass, field, replace
 from typing import Final
 
 from swarmpy.core.model.clock_steps import is_in_future
+from swarmpy.core.model.events import lost_node_hint
 from swarmpy.core.model.node import is_down, is_drained, is_ready, reboot_phase
 from swarmpy.core.model.standby import interval_s, snapshots_error
 from swarmpy.core.model.volumes import data_kind, describe
@@ -106,6 +107,8 @@ def _source_problem(volumes: Sequence[Volume], state: ClusterState) -> Problem |
         return None
     if not first.standby.HasField("snapshot"):
         return Problem(f"{error}, and there is no standby copy", "see swarmpy status")
+    if missing is None:
+        return Problem(error, f"start that host; {lost_node_hint(source, source_id)}")
     standby = state.name_of(first.standby.node_id)
     return Problem(
         error, f"to continue with the copy on {standby}: swarmpy volume failover {first.spec.name}"

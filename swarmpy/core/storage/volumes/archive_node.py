@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
-from swarmpy.core.model.events import node_name, removal_commands
+from swarmpy.core.model.events import lost_node_hint, node_name
 from swarmpy.core.model.node import is_ready, is_schedulable
 from swarmpy.core.model.volumes import (
     backup_obstacle,
@@ -110,8 +110,8 @@ def _holder(volume: Volume, nodes: Nodes, requested: Node | None) -> Node | None
     if holders and is_bound(volume):
         raise WrongState(
             f"volume {name!r} is on node {_names(holders)}, not on {_names([requested])}",
-            remedy="omit --node; or use swarmpy volume move first; or, if that node and its data "
-            f"are permanently lost, {removal_commands(holders[0])}",
+            remedy="omit --node, or first take it off its node with swarmpy volume move; "
+            + lost_node_hint(holders[0], holders[0].id),
         )
     return None
 
@@ -120,8 +120,7 @@ def _ready(volume: Volume, node: Node) -> Node:
     if not is_ready(node):
         raise WrongState(
             f"cannot reach volume {volume.spec.name!r}: node {_names([node])} is not ready",
-            remedy="start the node; if it and its data are permanently lost, run "
-            f"{removal_commands(node)}, and restore a backup on another node",
+            remedy=f"start the node; {lost_node_hint(node, node.id)}",
         )
     return node
 

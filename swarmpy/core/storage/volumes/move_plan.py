@@ -16,7 +16,7 @@ from typing import TypeAlias
 
 from swarmpy.core.model.actions import AssignTask
 from swarmpy.core.model.binds import all_constraints, bind_mounts
-from swarmpy.core.model.events import node_name
+from swarmpy.core.model.events import lost_node_hint, node_name
 from swarmpy.core.model.node import as_recovered, is_ready, is_schedulable
 from swarmpy.core.model.service import (
     desired_slots,
@@ -125,10 +125,8 @@ def plan_move(
         raise WrongState(
             f"volume {volume.spec.name!r} is on node {state.name_of(owner_id(volume))}, which is "
             + ("no longer in the swarm" if source is None else "not ready"),
-            remedy=f"start that node, or use its standby copy: swarmpy volume failover "
-            f"{volume.spec.name}"
-            if volume.standby.snapshot.id
-            else "start that node; if its host has joined again: swarmpy volume reattach",
+            remedy="start that node; if its host has joined again: swarmpy volume reattach; "
+            + lost_node_hint(source, owner_id(volume)),
         )
     group = _group_of(volume, state)
     for member in group.volumes:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from swarmpy.core.model.events import node_display_name, removal_commands
+from swarmpy.core.model.events import lost_node_hint, node_display_name
 from swarmpy.core.model.node import is_ready
 from swarmpy.core.model.volumes import describe
 from swarmpy.core.storage.recovery.volume_restore import choose_node
@@ -33,8 +33,7 @@ def choose_nodes(view: View, volumes: Iterable[Volume], now_ms: int) -> dict[str
         if not is_ready(node):
             raise Unavailable(
                 f"node {node_display_name(node)}, which has {describe(row)}, is not ready",
-                remedy=f"start the node; if it is permanently lost, run {removal_commands(node)}, "
-                "so that another node can get the data",
+                remedy=f"start the node; {lost_node_hint(node, node.id)}",
             )
         chosen[row.id] = node
     return chosen

@@ -2,7 +2,13 @@
 
 from __future__ import annotations
 
-from swarmpy.core.model.events import format_utc_time, node_display_name, stack_event, task_name
+from swarmpy.core.model.events import (
+    format_utc_time,
+    lost_node_hint,
+    node_display_name,
+    stack_event,
+    task_name,
+)
 from swarmpy.core.model.node import is_down
 from swarmpy.core.model.service import is_bare, is_one_off, phase
 from swarmpy.core.model.task import has_node, is_live, occupies_slot
@@ -76,7 +82,7 @@ def require_reachable(view: View, tasks: list[Task]) -> None:
             name = node_display_name(node)
             raise Unavailable(
                 f"cannot stop {task_name(task)}: node {name} is down",
-                remedy=f"start the node, or if it is lost: swarmpy node rm --force {name}",
+                remedy=f"start the node; {lost_node_hint(node, node.id)}",
             )
 
 

@@ -67,7 +67,7 @@ def test_nothing_is_copied_while_another_volume_of_the_group_is_missing():
 
 
 def test_a_lost_source_is_reported_with_what_can_be_done():
-    assert "swarmpy volume failover data" in chosen(down("a")).problem.remedy
+    assert "swarmpy node what-if a" in chosen(down("a")).problem.remedy
     assert "no standby copy" in chosen(down("a"), NO_SNAPSHOT).problem.error
     assert chosen(connecting("a")).problem is None
 
