@@ -4,6 +4,7 @@ import asyncio
 import functools
 import os
 import runpy
+import subprocess
 import sys
 from pathlib import Path
 
@@ -13,6 +14,7 @@ from swarmpy import Client, SyncClient
 from swarmpy.dashboard.pages import editor
 from swarmpy.errors import InvalidInput, NotFound, StateConflict
 from tests.client.served import served, with_docker
+from tests.gitops.servers import Repository
 from tests.gitops.team import URL, simulated
 from tests.gitops.test_follow import DB, WEB
 from tests.images import SampleImage, install_docker
@@ -138,6 +140,53 @@ async def test_the_example_reports_a_held_commit_and_keeps_other_settings(team):
     assert await client.wait_outcome(await client.follow_stack("shop", approve=held))
     [source] = await client.git_sources("shop")
     assert (source.spec.paths, source.spec.interval_s) == (["prod.yaml"], 30)
+
+
+@pytest.mark.long
+@simulated()
+async def test_the_example_follows_branches_and_removes_only_its_own_stacks(team):
+    client = team.client()
+    repository = Repository(team.directory)
+    repository.commit("Start", {})
+
+    async def previews(prefix="shop"):
+        with pytest.MonkeyPatch.context() as patch:  # git reads the branches from the directory
+            patch.setenv("GIT_CONFIG_COUNT", "1")
+            patch.setenv("GIT_CONFIG_KEY_0", f"url.{repository.path}.insteadOf")
+            patch.setenv("GIT_CONFIG_VALUE_0", URL)
+            connect = functools.partial(team.swarm._connect, "")
+            command = await run_program(example, ["previews.py", prefix, URL, "fix*"], connect)
+        await team.sleep(30)
+        return command.exit_code
+
+    async def followed():
+        return {one.name: one.spec.branch for one in await client.git_sources()}
+
+    branches = ["fix-a", "fix/a", "fix/b"]
+    for branch in branches:
+        repository.git("branch", branch)
+    team.push("Break the file", "services: [")
+    assert await previews() == 1
+    team.push("Release", "services: {web: {image: 'web:${PREVIEW_NAME:-www}'}}")
+    assert await previews() == 0
+    names = {branch: name for name, branch in (await followed()).items()}
+    assert sorted(names) == branches
+    assert team.images() == sorted(f"web:{name}" for name in names.values())
+
+    # A person follows one branch under the name that the program would give it.
+    await client.follow_stack(names["fix/b"], action="stop")
+    await client.follow_stack(names["fix/b"], URL, branch="fix/b")
+    assert await previews() == 0
+    assert await previews("other") == 0
+    expected = (await followed()).keys() - {names["fix/a"]}
+    repository.git("branch", "-D", "fix/a", "fix/b")
+    assert await previews() == 0
+    assert {row.name for row in team.view.stacks} == expected
+
+    repository.path.rename(team.directory / "unreachable")
+    with pytest.raises(subprocess.CalledProcessError):
+        await previews()
+    assert (await followed()).keys() == expected
 
 
 async def test_the_sdk_and_the_dashboard_use_stored_variables(client, tmp_path):
