@@ -10,6 +10,8 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
+from google.protobuf.descriptor import Descriptor, EnumDescriptor
+
 from swarmpy import Client, SyncClient, errors
 
 PAGE = Path(__file__).parents[2] / "docs/reference/sdk-api.md"
@@ -65,21 +67,67 @@ def _signature(name: str, method: Any) -> str:
     return f"{name}({inner}) -> {signature.return_annotation}"
 
 
-def _is_record(value: Any) -> bool:
-    return dataclasses.is_dataclass(value) or hasattr(getattr(value, "DESCRIPTOR", None), "fields")
+def _types_in(annotations: Any, module: str) -> list[Any]:
+    """Return the dataclasses that annotations name, and the descriptors of their protobuf types."""
+    scope = vars(sys.modules[module])
+    found = []
+    for name in dict.fromkeys(re.findall(r"\w+", " ".join(map(str, annotations)))):
+        kind = getattr(scope.get(name), "DESCRIPTOR", scope.get(name))
+        if dataclasses.is_dataclass(kind) or isinstance(kind, Descriptor | EnumDescriptor):
+            found.append(kind)
+    return found
 
 
-def _types_in(annotations: Any, module: str) -> dict[str, Any]:
-    scope, names = vars(sys.modules[module]), re.findall(r"\w+", " ".join(map(str, annotations)))
-    return {name: scope[name] for name in names if _is_record(scope.get(name))}
+def _name(kind: Any) -> str:
+    if dataclasses.is_dataclass(kind):
+        return kind.__name__
+    return kind.full_name.removeprefix(f"{kind.file.package}.")
+
+
+def _link(kind: Any) -> str:
+    return f"[{_name(kind)}](#type-{_name(kind).lower().replace('.', '')})"
+
+
+def _is_mapping(field: Any) -> bool:
+    return bool(field.message_type) and field.message_type.GetOptions().map_entry
+
+
+def _value_type(field: Any) -> Any:
+    """Return the descriptor of a field's values, or None if they are scalars."""
+    if _is_mapping(field):
+        field = field.message_type.fields_by_name["value"]
+    return field.message_type or field.enum_type
+
+
+def _field_types(kind: Any) -> list[Any]:
+    if dataclasses.is_dataclass(kind):
+        return _types_in((one.type for one in dataclasses.fields(kind)), kind.__module__)
+    if isinstance(kind, EnumDescriptor):
+        return []
+    return [nested for nested in map(_value_type, kind.fields) if nested]
+
+
+def _reachable(types: list[Any]) -> dict[str, Any]:
+    """Return these types and those of their fields at any depth, by name."""
+    found: dict[str, Any] = {}
+    pending = list(types)
+    while pending:
+        kind = pending.pop()
+        name = _name(kind)
+        if name not in found:
+            found[name] = kind
+            pending += _field_types(kind)
+        assert found[name] is kind, f"two types are named {name}"
+    return found
 
 
 def _field(field: Any) -> str:
-    nested = field.message_type or field.enum_type
-    if field.message_type and nested.GetOptions().map_entry:
-        return f"`{field.name}` (mapping)"
-    kind = " of ".join(filter(None, ("list" * field.is_repeated, nested and nested.name)))
-    return f"`{field.name}`" + f" ({kind})" * bool(kind)
+    words = []
+    if field.is_repeated:
+        words.append("mapping" if _is_mapping(field) else "list")
+    if nested := _value_type(field):
+        words.append(_link(nested))
+    return f"`{field.name}` ({' of '.join(words)})" if words else f"`{field.name}`"
 
 
 def _describe(kind: Any) -> Iterator[str]:
@@ -88,14 +136,20 @@ def _describe(kind: Any) -> Iterator[str]:
         fields += [f"`{name}`" for name, one in vars(kind).items() if isinstance(one, property)]
         yield _doc(kind)
         yield f"From `{kind.__module__}`: {', '.join(fields)}."
+        return
+    module = kind.file.name.removesuffix(".proto").replace("/", ".") + "_pb2"
+    link = f"[`{module}`](../../proto/{kind.file.name})"
+    if isinstance(kind, EnumDescriptor):
+        values = (f"`{one.name}` ({one.number})" for one in kind.values)
+        yield f"An enum from {link}: {', '.join(values)}."
     else:
-        link = f"[`{kind.__module__}`](../../proto/{kind.DESCRIPTOR.file.name})"
-        yield f"From {link}: {', '.join(map(_field, kind.DESCRIPTOR.fields)) or 'no fields'}."
+        yield f"From {link}: {', '.join(map(_field, kind.fields)) or 'no fields'}."
 
 
 def _paragraphs() -> Iterator[str]:
     yield HEAD
-    left, types = methods(), dict[str, Any]()
+    left = methods()
+    types: list[Any] = []
     for title, modules in SECTIONS.items():
         yield f"## {title}"
         for name in [x for x in left if left[x].__module__.split(".")[-1] in modules.split()]:
@@ -107,12 +161,12 @@ def _paragraphs() -> Iterator[str]:
             yield f"```python\n{_signature(name, method)}\n```"
             yield _doc(method)
             if used := _types_in(method.__annotations__.values(), method.__module__):
-                yield "Types: " + ", ".join(f"[{x}](#type-{x.lower()})" for x in used) + "."
-                types |= used
+                yield f"Types: {', '.join(map(_link, used))}."
+                types += used
     assert not left, f"add the modules of these methods to SECTIONS: {list(left)}"
     yield "## Types"
-    yield "The linked `.proto` files describe the fields and the nested messages."
-    for name, kind in sorted(types.items()):
+    yield "The linked `.proto` files explain the fields."
+    for name, kind in sorted(_reachable(types).items()):
         yield f"### Type `{name}`"
         yield from _describe(kind)
     yield "## Errors"

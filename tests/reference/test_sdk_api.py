@@ -33,6 +33,14 @@ def test_the_page_is_up_to_date():
     assert PAGE.read_text() == page(), "run: python -m tests.reference.sdk_api"
 
 
+def test_the_page_lists_the_fields_of_nested_types():
+    text = page()
+    sections = dict(re.findall(r"### Type `(.+)`\n\n(.+)", text))
+    assert "`remedy`" in sections["HealthProblem"]
+    assert "`COMMIT_STATE_HELD` (2)" in sections["CommitState"]
+    assert set(re.findall(r"\[([\w.]+)\]\(#type-", text)) <= sections.keys()
+
+
 def test_the_guide_has_a_call_for_each_command():
     assert {command for command, _, _ in ROWS} == COMMANDS.keys() - OFFLINE
     for _, name, arguments in ROWS:
