@@ -159,6 +159,17 @@ export function useView<T>(view: string | null, params: Params = {}): Live<T> {
   return state.view === view ? state : {};
 }
 
+/** Returns a stream's first model for these `params`. A reconnection does not replace it. */
+export function useFirstMessage<T>(view: string, params: Params): Live<T> {
+  const key = JSON.stringify([view, params]);
+  const [state, setState] = useState<Live<T> & { key?: string }>({});
+  const current: Live<T> = state.key === key ? state : {};
+  useStream<T>(current.data ? null : view, params, (message) => {
+    if (message.data || message.error) setState({ ...message, key });
+  });
+  return current;
+}
+
 /** Sends a JSON request. Failures are returned, never thrown. */
 export async function post<T>(path: string, body: Params = {}): Promise<Live<T>> {
   try {

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import base64
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import asdict, dataclass
 from typing import Any, Literal, TypeAlias, TypeVar
@@ -46,6 +47,29 @@ class Params:
         if not (value := self.text(name)):
             raise InvalidInput(f"invalid parameter {name!r}: expected a name or an ID")
         return value
+
+    def confirmed(self, name: str) -> str:
+        """Return a name that the user has also typed into the field `repeated`."""
+        value = self.reference(name)
+        if self.text("repeated", "") != value:
+            raise InvalidInput("the action was not confirmed", remedy=f"type {value}")
+        return value
+
+    def content(self, name: str, default: str | None = None) -> bytes:
+        """Return the value of a `content` field."""
+        if not _is_unicode(name):  # the name of a file's field includes its key
+            raise InvalidInput(f"invalid parameter name {name!r}")
+        encoded = self.text(name, default)
+        try:
+            return base64.b64decode(encoded, validate=True)
+        except ValueError:
+            raise InvalidInput(f"invalid parameter {name!r}: expected Base64") from None
+
+    def text_content(self, name: str, default: str | None = None) -> str:
+        try:
+            return self.content(name, default).decode("utf-8-sig")
+        except UnicodeDecodeError:
+            raise InvalidInput(f"invalid parameter {name!r}: expected UTF-8 text") from None
 
     def mapping(self, name: str) -> dict[str, str]:
         value = self.values.get(name, {})
@@ -136,6 +160,8 @@ class Field:
     """The values of a `select`, each with its label."""
     hint: str = ""
     required: bool = True
+    group: str = ""
+    """The title of a collapsed section, for an optional field that few users need."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -153,7 +179,7 @@ class Offer:
     submit: str = ""
     """The label of the dialog's button, if it is not `label`."""
     next_page: Sequence[str] = ()
-    """The path to open afterwards, if the action removes the page's object."""
+    """The path to open afterwards, for example if the action removes the page's object."""
 
     @property
     def permissions(self) -> Sequence[AccessQuestion]:

@@ -67,6 +67,7 @@ class Matrix:
     def __init__(self, managers, administrator):
         self.address, self.store = managers.addresses["m1"], managers.stores["m1"]
         self.administrator, self.clients = administrator, {}
+        self.backup_engine = managers.backup_engine
         self.mismatches = []
         self.save()
 

@@ -13,7 +13,7 @@ from swarmpy.dashboard.pages import ACTIONS, VIEWS
 from swarmpy.dashboard.pages.kinds import kind_views
 from swarmpy.dashboard.permissions import Permissions
 from swarmpy.dashboard.views import Params, View, ViewContext
-from swarmpy.errors import NotFound, PermissionDenied, SwarmPyError, WrongState
+from swarmpy.errors import NotFound, PermissionDenied, SwarmPyError
 from swarmpy.pb.backups_pb2 import Repository
 from swarmpy.pb.types_pb2 import TASK_STATE_RUNNING
 from swarmpy.task_group import TaskGroup
@@ -41,7 +41,8 @@ EXPECTED_VIEWS = {
     **rows(
         ANYONE,
         """access health activity events stacks services tasks cron_jobs volumes networks routes
-        configs secrets members kinds new_stack new_config new_secret new_member new_node""",
+        configs secrets members kinds new_stack new_config new_secret new_member new_node
+        new_git_stack""",
     ),
     **rows(ANYONE, "kind_objects", kind="pods"),
     **rows("view", "kind_object", kind="deployments", namespace="NS", name="web"),
@@ -52,7 +53,8 @@ EXPECTED_VIEWS = {
     **rows("view", "previous_run", task="NS-task"),
     **rows("view", "logs", target="NS_web"),
     **rows("view", "cron_job", name="NS_nightly"),
-    **rows("view", "restore_points", name="NS"),
+    **rows("view", "restore_points stack_variables", name="NS"),
+    **rows("edit", "restore_plan", name="NS", point="abc"),
     **rows("edit", "stack_source", name="NS"),
     **rows(CLUSTER, "nodes node node_map node_usage node_what_if audit registries", id="w1"),
 }
@@ -60,7 +62,20 @@ CONTENT = {"content:": "eA=="}
 EXPECTED_ACTIONS = {
     **rows("edit", "plan_stack deploy_stack", name="NS", text=TEXT, index="1"),
     **rows("edit", "roll_back_stack remove_stack back_up_stack", name="NS", revision=1),
-    **rows("edit", "approve_commit pause_git stop_stack", name="NS", commit="abcdef0"),
+    **rows(
+        "edit", "approve_commit rebuild_stack pause_git stop_stack", name="NS", commit="abcdef0"
+    ),
+    **rows("edit", "follow_repository poll_git", name="NS", url="https://git.example/a.git"),
+    **rows(CLUSTER, "create_git_stack", name="new", url="https://git.example/a.git"),
+    **rows("edit", "restore_stack cancel_restore", name="NS", point="abc", repeated="NS"),
+    **rows(
+        "edit",
+        "add_variable replace_variable remove_variable",
+        name="NS",
+        variable="KEY",
+        repeated="KEY",
+        value="eA==",
+    ),
     **rows(
         "edit",
         """scale_service restart_service roll_back_service pause_service resume_service
@@ -104,7 +119,9 @@ async def test_each_role_may_open_exactly_its_views():
                 with tx.tasks.edit(f"{name}-task") as task:
                     task.node_id, task.status.state = "w1", TASK_STATE_RUNNING
             # Without one, a listing of restore points fails with NotFound.
-            tx.repositories.create(Repository(id="backups", name="backups", is_default=True))
+            repository = Repository(id="backups", name="backups", is_default=True)
+            await swarm.backup_engine.init(repository.access)
+            tx.repositories.create(repository)
         swarm.save()
         caches = {role: WatchCache(client) for role, client in swarm.clients.items()}
         watches = [group.create_task(cache.run()) for cache in caches.values()]
@@ -119,12 +136,12 @@ async def test_each_role_may_open_exactly_its_views():
                 )
                 try:
                     return await first_model(view, context)
-                except (PermissionDenied, NotFound):  # the state lacks what it may not read
+                except PermissionDenied:
                     return DENIED
-                except WrongState as error:
-                    if "without a backup engine" not in error.message:
-                        raise
-                    return error  # the call was authorized
+                except NotFound as error:
+                    if view is ALL_VIEWS["restore_plan"]:  # the repository is empty
+                        return error
+                    return DENIED  # the state lacks what the role may not read
 
             await swarm.check(name, smallest, attempt)
         for watch in watches:

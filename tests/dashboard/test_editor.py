@@ -54,8 +54,8 @@ async def deploy_file(client, directory, **variables: str) -> None:
     )
 
 
-async def source_of(client, name: str = "shop") -> dict:
-    params = Params({"name": name})
+async def source_of(client, name: str = "shop", **others) -> dict:
+    params = Params({"name": name, **others})
     ctx = ViewContext(Session(client, ""), SwarmState(), Permissions(client), SystemClock(), params)
     [found] = [item async for item in editor.source(ctx)]
     return found
@@ -72,7 +72,14 @@ async def deploy(client, text: str, planned: dict) -> None:
 async def test_an_edit_keeps_the_content_of_secrets_and_configs(tmp_path) -> None:
     async with tenants() as swarm:
         await deploy_file(swarm.admin, tmp_path)
-        assert await source_of(swarm.admin) == {"text": SHOP, "exported": False, "missing": []}
+        found = await source_of(swarm.admin)
+        assert found == {
+            "text": SHOP,
+            "exported": False,
+            "missing": [],
+            "follows": "",
+            "stored": [],
+        }
         text = SHOP.replace("replicas: 1", "replicas: 2")
         planned = await plan(swarm.admin, text)
         [change] = planned["changes"]
@@ -136,6 +143,18 @@ async def test_variables_are_substituted_and_set_a_secret_but_are_not_stored(
         assert (await swarm.admin.stack("shop")).stack.source == SHOP
         [error] = (await plan(swarm.admin, SHOP, variables="A=1\nnot valid"))["errors"]
         assert (error["line"], error["message"][:12]) == (0, "variables:2:")
+
+
+async def test_a_stored_value_that_was_replaced_is_shown_only_on_request() -> None:
+    text = "services: {web: {image: web, environment: {URL: 'db://u:${KEY}@db'}}}"
+    async with team() as swarm:
+        await swarm.admin.update_stack_variables("shop", {"KEY": "canary-1"})
+        await deploy(swarm.admin, text, await plan(swarm.admin, text))
+        await swarm.admin.update_stack_variables("shop", {"KEY": "canary-2"})
+        found = await source_of(swarm.admin)
+        assert (found["text"], found["stored"], found["export_hidden"]) == (text, ["KEY"], True)
+        assert "canary" not in json.dumps(found)
+        assert "canary-1" in (await source_of(swarm.admin, show_values=True))["text"]
 
 
 async def test_a_new_stack_cannot_replace_one_but_can_fill_an_empty_namespace() -> None:

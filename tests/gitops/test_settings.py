@@ -5,8 +5,8 @@ import re
 
 import pytest
 
+from swarmpy.core.stack.git_source import live_commit
 from swarmpy.core.stack.stored_inputs import refuse_stored, used_stored_files
-from swarmpy.dashboard.pages.commits import live_commit
 from swarmpy.errors import InvalidInput
 from swarmpy.manifest.dotenv import load_dotenv, merge_dotenv
 from swarmpy.manifest.limits import ExpansionBudget

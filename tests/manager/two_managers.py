@@ -31,6 +31,7 @@ from swarmpy.rpc.peer import LOCAL, Peer, account_peer, peer_of
 from swarmpy.store.store import Store
 from swarmpy.testing import builders
 from swarmpy.testing.fake_neighbours import FakeGossip, FakeNeighbours
+from swarmpy.testing.volume_sim.fake_backups import FakeBackupEngine
 from tests.manager.fake_quorum import FakeConsensus, FakeQuorum
 from tests.manager.one_manager import AUTHORITY, GOSSIP_KEY, put
 
@@ -111,6 +112,7 @@ class Managers:
             node_id: AuditLog(audit_dir / node_id) for node_id in ("m1", "m2") if audit_dir
         }
         self.quorum = FakeQuorum()
+        self.backup_engine = FakeBackupEngine({}, {}, SystemClock())
         self.transports = {node_id: Loopback(node_id) for node_id in ("m1", "m2")}
         self.stores: dict[str, Store] = {}
         self.addresses: dict[str, str] = {}
@@ -135,6 +137,7 @@ class Managers:
             identify_peer=_identify_peer,
             audit=self.audit_logs.get(node_id),
             kubernetes=Backend(),
+            backup_engine=lambda: self.backup_engine,
         )
         server = grpc.aio.server(interceptors=[ErrorInterceptor()])
         manager.register(server)

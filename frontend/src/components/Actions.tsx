@@ -133,6 +133,19 @@ function Dialog({ offer, onClose }: { offer: Offer; onClose: () => void }) {
     if (data?.commands) setResult(data);
     else if (data) close();
   }
+  const groups = new Set(offer.fields.map((field) => field.group).filter(Boolean));
+  const inputsOf = (group: string) =>
+    offer.fields
+      .filter((field) => field.group === group)
+      .map((field) => (
+        <FieldInput
+          key={field.name}
+          field={field}
+          subject={offer.subject}
+          value={values[field.name] ?? ""}
+          onChange={(value) => setValues((old) => ({ ...old, [field.name]: value }))}
+        />
+      ));
   const isWide = result || offer.fields.some((field) => field.kind === "content");
   return (
     <dialog ref={dialog} class={isWide ? "wide" : ""} onClose={onClose} aria-labelledby={titleId}>
@@ -142,14 +155,12 @@ function Dialog({ offer, onClose }: { offer: Offer; onClose: () => void }) {
         <form class="column" onSubmit={submit}>
           <h2 id={titleId}>{offer.subject ? `${offer.label} ${offer.subject}?` : offer.label}</h2>
           {offer.confirm && <p>{offer.confirm}</p>}
-          {offer.fields.map((field) => (
-            <FieldInput
-              key={field.name}
-              field={field}
-              subject={offer.subject}
-              value={values[field.name] ?? ""}
-              onChange={(value) => setValues((old) => ({ ...old, [field.name]: value }))}
-            />
+          {inputsOf("")}
+          {[...groups].map((group) => (
+            <details key={group}>
+              <summary>{group}</summary>
+              <div class="column">{inputsOf(group)}</div>
+            </details>
           ))}
           {error && <ErrorNotice error={error} />}
           <div class="actions end">

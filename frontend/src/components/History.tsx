@@ -3,7 +3,7 @@ import { useState } from "preact/hooks";
 import { capitalize, userName } from "../format";
 import { useView } from "../live";
 import { Actions, type Offer, useActionCount } from "./Actions";
-import { Badge, Card, Empty, Loaded, Time } from "./basics";
+import { Badge, Card, Empty, Loaded, Time, type Tone } from "./basics";
 import { type Status, StatusBadge } from "./status";
 
 /** If `before` and `after` hide environment values, the texts with the values follow. */
@@ -47,6 +47,35 @@ export function Diff({ changes }: { changes: Change[] }) {
           Show values
         </label>
       )}
+    </>
+  );
+}
+
+/** One result of `planned_changes` in swarmpy/dashboard/pages/services.py. */
+export interface PlannedChange {
+  kind: string;
+  name: string;
+  action: string;
+  fields: Change[];
+}
+
+const ACTION_TONES: Record<string, Tone> = { created: "ok", updated: "info", removed: "bad" };
+const ACTION_LABELS: Record<string, string> = {
+  created: "create",
+  updated: "update",
+  removed: "remove",
+};
+
+export function ObjectDiff({ change }: { change: PlannedChange }) {
+  const { kind, name, action, fields } = change;
+  return (
+    <>
+      <div class="row">
+        <Badge tone={ACTION_TONES[action]}>{ACTION_LABELS[action] ?? action}</Badge>
+        <span class="muted">{kind}</span>
+        <strong class="wrap">{name}</strong>
+      </div>
+      <Diff changes={fields} />
     </>
   );
 }
@@ -104,8 +133,9 @@ interface Commit {
   outcome: Status;
   author: string;
   live: boolean;
+  rebuild: boolean;
   findings: string[];
-  /** The plan of a held commit, or the log of a failed build. */
+  /** The plan of a held commit, or the log of a running or failed build. */
   output: string;
   offers: Offer[];
 }
@@ -124,11 +154,12 @@ export function Commits({ id }: { id: string }) {
                 <Actions offers={offers} />
               </div>
             </li>
-            {commits.map((commit) => (
+            {commits.map((commit, index) => (
               <li key={`${commit.id}-${commit.at_ms}`}>
                 <div class="row">
                   <h2>{commit.id}</h2>
                   <StatusBadge status={commit.outcome} />
+                  {commit.rebuild && <Badge>rebuild</Badge>}
                   {commit.live && <Badge tone="info">live</Badge>}
                   <Actions offers={commit.offers} />
                 </div>
@@ -142,7 +173,15 @@ export function Commits({ id }: { id: string }) {
                     {text}
                   </p>
                 ))}
-                {commit.output && <pre class="output">{commit.output}</pre>}
+                {commit.output && (
+                  <section
+                    class="output tail"
+                    aria-label={`Output ${index + 1}, of ${commit.id}`}
+                    tabIndex={0}
+                  >
+                    <pre>{commit.output}</pre>
+                  </section>
+                )}
               </li>
             ))}
           </ol>

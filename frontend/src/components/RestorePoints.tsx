@@ -1,5 +1,6 @@
 // The restore points of a stack.
 import { capitalize } from "../format";
+import { href } from "../router";
 import { Actions, type Offer } from "./Actions";
 import { Notice, Time } from "./basics";
 import { type Column, PagedTable } from "./Table";
@@ -8,7 +9,10 @@ export interface BackupSummary {
   name: string;
   /** The newest restore point. The list is loaded again when it changes. */
   last_id: string;
+  /** The point that the last restore has saved. It also reloads the list. */
+  undo_id: string;
   error: string;
+  can_restore: boolean;
   offers: Offer[];
 }
 
@@ -28,7 +32,16 @@ const COLUMNS: Column<RestorePoint>[] = [
   { title: "Data", cell: (row) => row.data.join(", "), optional: true },
 ];
 
-export function RestorePoints({ name, last_id, error, offers }: BackupSummary) {
+export function RestorePoints(summary: BackupSummary) {
+  const { name, last_id, undo_id, error, offers } = summary;
+  const restore: Column<RestorePoint> = {
+    title: "Actions",
+    cell: (row) => (
+      <a class="button" href={href(["stacks", name, "restore", row.id])}>
+        Restore…
+      </a>
+    ),
+  };
   return (
     <>
       {error && (
@@ -39,8 +52,8 @@ export function RestorePoints({ name, last_id, error, offers }: BackupSummary) {
       <PagedTable
         label="Restore points"
         view="restore_points"
-        params={{ name, last_id }}
-        columns={COLUMNS}
+        params={{ name, last_id, undo_id }}
+        columns={summary.can_restore ? [...COLUMNS, restore] : COLUMNS}
         filters={<Actions offers={offers} />}
       />
     </>

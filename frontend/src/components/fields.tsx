@@ -11,6 +11,7 @@ export interface Field {
   options: [value: string, label: string][];
   hint: string;
   required: boolean;
+  group: string;
 }
 export type Value = string | boolean | File;
 export type Values = Record<string, Value>;

@@ -3,7 +3,6 @@ import type { RefObject } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
 import { type Result, report } from "../components/Actions";
 import {
-  Badge,
   Card,
   Empty,
   ErrorNotice,
@@ -14,9 +13,9 @@ import {
   TONE_ICONS,
   type Tone,
 } from "../components/basics";
-import { type Change, Diff } from "../components/History";
+import { ObjectDiff, type PlannedChange } from "../components/History";
 import { capitalize, plural } from "../format";
-import { type ApiError, type Live, runAction, useStream, useView } from "../live";
+import { type ApiError, runAction, useFirstMessage, useView } from "../live";
 import { href, useRoute } from "../router";
 import type { CodeEditor, Marks } from "./codemirror";
 import { variablesIn } from "./variables";
@@ -27,6 +26,12 @@ interface Source {
   missing: string[];
   /** The stored file, if `text` is an export because the file alone does not suffice. */
   original?: string;
+  /** The stored file does not suffice, but an export would show stored values. */
+  export_hidden?: boolean;
+  /** The branch and repository that the stack follows. */
+  follows?: string;
+  /** The names of the stored variables that a deploy gets. */
+  stored?: string[];
 }
 /** The names that a new stack can get. */
 interface Names {
@@ -54,7 +59,7 @@ interface Plan {
   call_warnings: string[];
   index?: string;
   digests?: Record<string, string>;
-  changes?: { kind: string; name: string; action: string; fields: Change[] }[];
+  changes?: PlannedChange[];
   forecasts?: Record<string, Forecast>;
 }
 
@@ -65,12 +70,6 @@ const EXAMPLE = `services:
     deploy:
       replicas: 2
 `;
-const ACTION_TONES: Record<string, Tone> = { created: "ok", updated: "info", removed: "bad" };
-const ACTION_LABELS: Record<string, string> = {
-  created: "create",
-  updated: "update",
-  removed: "remove",
-};
 
 /** Edits that were not deployed, by stack, with the text that they started from. */
 const drafts = new Map<string, { base: string; text: string; variables: string }>();
@@ -83,11 +82,8 @@ export function NewStack() {
 }
 
 export function EditStack({ name }: { name: string }) {
-  const [source, setSource] = useState<Live<Source>>({});
-  // Unsubscribing keeps a reconnection from replacing the text.
-  useStream<Source>(source.data ? null : "stack_source", { name }, (message) => {
-    if (message.data || message.error) setSource(message);
-  });
+  const show_values = useRoute().query.has("show_values");
+  const source = useFirstMessage<Source>("stack_source", { name, show_values });
   return (
     <ObjectPage view={source} kind={`Edit ${name}`} parent={[name, href(["stacks", name])]}>
       {(data) => <Editor source={data} stack={name} />}
@@ -171,6 +167,28 @@ function Editor({ source, stack }: { source: Source; stack: string }) {
   }
   return (
     <Page title={stack ? `Edit ${stack}` : "New stack"} crumbs={crumbs}>
+      {source.follows && (
+        <Notice tone="warn" title="This stack follows Git">
+          <p class="wrap">
+            It deploys {source.follows}. The next commit that changes the stack replaces what you
+            deploy here.
+          </p>
+        </Notice>
+      )}
+      {source.export_hidden && (
+        <Notice tone="info" title="Stored values are hidden">
+          <p>
+            {source.text
+              ? "This is the stored file. With the current variables, it does not reproduce the last deploy, so check the plan."
+              : "The original file is not stored."}{" "}
+            A generated text reproduces the last deploy, but has values such as passwords in place
+            of the variables.
+          </p>
+          <a href={href(["stacks", stack, "edit"], { show_values: "1" })}>
+            Show the generated text with its values
+          </a>
+        </Notice>
+      )}
       {source.exported && (
         <Notice tone="info" title="This text was generated from the last deploy">
           <div class="spread">
@@ -212,7 +230,12 @@ function Editor({ source, stack }: { source: Source; stack: string }) {
           onChange={setText}
           onSubmit={() => form.current?.requestSubmit()}
         />
-        <Variables used={variablesIn(text)} value={variables} onChange={setVariables} />
+        <Variables
+          used={variablesIn(text)}
+          stored={source.stored ?? []}
+          value={variables}
+          onChange={setVariables}
+        />
       </form>
       <div class="column plan" aria-live="polite">
         {error && <ErrorNotice error={error} />}
@@ -311,8 +334,13 @@ function Code(props: {
   );
 }
 
-function Variables(props: { used: string[]; value: string; onChange: (text: string) => void }) {
-  const { used, value } = props;
+function Variables(props: {
+  used: string[];
+  stored: string[];
+  value: string;
+  onChange: (text: string) => void;
+}) {
+  const { used, stored, value } = props;
   return (
     <div class="field variables">
       <label for="variables">Variables</label>
@@ -335,7 +363,8 @@ function Variables(props: { used: string[]; value: string; onChange: (text: stri
       />
       <p id="variables-hint" class="hint wrap">
         {used.length > 0 && `The file uses ${used.join(", ")}. `}
-        Write them as in a .env file. They apply to this deploy only.
+        {stored.length > 0 && `The stack stores ${stored.join(", ")}. `}
+        Values that you write here, as in a .env file, apply to this deploy only.
       </p>
     </div>
   );
@@ -384,16 +413,12 @@ function PlanDetails(props: { plan: Plan; busy: boolean; onDeploy: (reason: stri
   return (
     <>
       <ul class="list history">
-        {changes.map(({ kind, name, action, fields }) => {
+        {changes.map((change) => {
+          const { kind, name } = change;
           const forecast = kind === "service" ? forecasts[name] : undefined;
           return (
             <li key={`${kind} ${name}`}>
-              <div class="row">
-                <Badge tone={ACTION_TONES[action]}>{ACTION_LABELS[action] ?? action}</Badge>
-                <span class="muted">{kind}</span>
-                <strong class="wrap">{name}</strong>
-              </div>
-              <Diff changes={fields} />
+              <ObjectDiff change={change} />
               {forecast && <p class="muted">{describeForecast(forecast)}</p>}
               {forecast?.ports?.map((note) => (
                 <p key={note} class="muted">

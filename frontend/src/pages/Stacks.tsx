@@ -1,16 +1,18 @@
 import { Pencil, Plus } from "lucide";
-import { Actions, type Offer } from "../components/Actions";
+import { Actions, NewObject, type Offer } from "../components/Actions";
 import { Card, Facts, Icon, Notice, ObjectPage, Page, Time } from "../components/basics";
 import { Commits, History } from "../components/History";
 import { type BackupSummary, RestorePoints } from "../components/RestorePoints";
 import { Replicas, type Status, StatusBadge } from "../components/status";
 import { type Column, PagedTable } from "../components/Table";
 import { Tabs } from "../components/Tabs";
+import { StoredVariables } from "../components/Variables";
 import { EditStack, NewStack } from "../editor/StackEditor";
 import { capitalize, count } from "../format";
 import { useView } from "../live";
 import { StackLogs } from "../observe/Logs";
 import { href, useRoute } from "../router";
+import { RestoreStack } from "./Restore";
 import { ServiceTable } from "./Services";
 import type { Access, PageProps } from "./types";
 
@@ -23,15 +25,22 @@ interface StackRow {
   wanted: number;
   created_at_ms: number;
 }
+/** A restore that is running or has just ended. */
+interface Restore {
+  status: Status;
+  offers: Offer[];
+}
 interface StackDetail extends StackRow {
   objects: Record<keyof typeof OBJECT_LABELS, string[]>;
   can_deploy: boolean;
   /** It is only a namespace so far, and the user may deploy its first file. */
   can_create: boolean;
   can_read_logs: boolean;
+  can_list_variables: boolean;
   offers: Offer[];
   has_history: boolean;
   backup: BackupSummary | null;
+  restore: Restore | null;
   follows_git: boolean;
   notices: Status[];
 }
@@ -60,10 +69,13 @@ export function Stacks() {
       subtitle="Compose stacks and Kubernetes namespaces"
       actions={
         access?.deploy && (
-          <a class="button primary" href="#/stacks?new=1">
-            <Icon of={Plus} />
-            New stack
-          </a>
+          <div class="actions">
+            <NewObject view="new_git_stack" primary={false} />
+            <a class="button primary" href="#/stacks?new=1">
+              <Icon of={Plus} />
+              New stack
+            </a>
+          </div>
         )
       }
     >
@@ -73,7 +85,20 @@ export function Stacks() {
 }
 
 export function StackPage({ id, path }: PageProps) {
-  return path[1] === "edit" ? <EditStack name={id} /> : <Stack id={id} />;
+  if (path[1] === "edit") return <EditStack name={id} />;
+  if (path[1] === "restore") return <RestoreStack name={id} point={path[2] ?? ""} />;
+  return <Stack id={id} />;
+}
+
+function RestoreNotice({ status: [label, tone, reason], offers }: Restore) {
+  return (
+    <Notice tone={tone} title={label}>
+      <div class="spread">
+        <p>{capitalize(reason)}</p>
+        <Actions offers={offers} />
+      </div>
+    </Notice>
+  );
 }
 
 function objectLinks(page: string, names: string[]) {
@@ -120,6 +145,7 @@ function Stack({ id }: { id: string }) {
             </div>
           }
         >
+          {stack.restore && <RestoreNotice {...stack.restore} />}
           {stack.notices.map(([label, tone, reason]) => (
             <Notice key={label} tone={tone} title={capitalize(label)}>
               <p>{capitalize(reason)}</p>
@@ -161,6 +187,11 @@ function Stack({ id }: { id: string }) {
                 id: "history",
                 label: "History",
                 render: () => <History view="stack_history" id={stack.id} />,
+              },
+              stack.can_list_variables && {
+                id: "variables",
+                label: "Variables",
+                render: () => <StoredVariables name={stack.name} />,
               },
               stack.backup !== null && {
                 id: "restore-points",

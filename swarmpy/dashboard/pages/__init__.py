@@ -22,6 +22,7 @@ from swarmpy.dashboard.pages import (
     services,
     stacks,
     tasks,
+    variables,
 )
 from swarmpy.dashboard.views import Action, Stream, View
 
@@ -30,6 +31,7 @@ VIEWS: Mapping[str, View | Stream] = {
     **stacks.VIEWS,
     **commits.VIEWS,
     **restore_points.VIEWS,
+    **variables.VIEWS,
     **editor.VIEWS,
     **services.VIEWS,
     **tasks.VIEWS,
@@ -48,6 +50,7 @@ ACTIONS: Mapping[str, Action] = {
     **stacks.ACTIONS,
     **commits.ACTIONS,
     **restore_points.ACTIONS,
+    **variables.ACTIONS,
     **editor.ACTIONS,
     **services.ACTIONS,
     **nodes.ACTIONS,

@@ -15,7 +15,8 @@ from swarmpy.client.client import Client
 from swarmpy.core.auth.rbac import EVERYTHING
 from swarmpy.core.findings.policy import at_least
 from swarmpy.core.model.file_versions import family_of
-from swarmpy.dashboard.pages.services import change_models
+from swarmpy.dashboard.pages.commits import describe_source
+from swarmpy.dashboard.pages.services import planned_changes
 from swarmpy.dashboard.pages.stacks import deployable_namespaces, unused_stacks
 from swarmpy.dashboard.views import Json, Params, Stream, View, ViewContext
 from swarmpy.errors import AlreadyExists, InvalidInput, InvalidManifest, NotFound, WrongState
@@ -64,7 +65,12 @@ async def _load(client: Client, name: str, text: str, variables: str = "") -> Lo
 
 
 async def source(ctx: ViewContext) -> AsyncGenerator[Json, None]:
-    """Yield the stack's own file if that alone reproduces its last deploy, or else an export."""
+    """Yield the stack's own file if that alone reproduces its last deploy, or else an export.
+
+    An export has the values of variables in place of their names, including values that have been
+    replaced since or that no client may read. If the stack stores values, it is therefore sent only
+    with the parameter `show_values`.
+    """
     client, name = ctx.client, ctx.params.reference("name")
     revisions = await client.stack_revisions(name)
     if not revisions:
@@ -77,10 +83,22 @@ async def source(ctx: ViewContext) -> AsyncGenerator[Json, None]:
         is_complete = _matches((await _load(client, name, text)).spec, revisions[-1])
     except InvalidInput:
         is_complete = False
+    sources = await client.git_sources(name)
+    variables = await client._listed_variables(name)  # noqa: SLF001  not a part of the released SDK
+    stores_values = bool(variables) or any(one.stored_files for one in sources)
+    model = {
+        "text": text,
+        "exported": False,
+        "missing": [],
+        "follows": describe_source(sources[0]) if sources else "",
+        "stored": [one.name for one in variables if one.readable],
+    }
     if is_complete:
-        yield {"text": text, "exported": False, "missing": []}
+        yield model
+    elif stores_values and not ctx.params.flag("show_values"):
+        yield {**model, "export_hidden": True}
     else:
-        yield {**await _export(client, revisions[-1]), "original": text}
+        yield {**model, **await _export(client, revisions[-1]), "original": text}
 
 
 async def new_stack(ctx: ViewContext) -> Json:
@@ -172,16 +190,7 @@ async def plan(client: Client, params: Params) -> Json:
         "warnings": _located(loaded.important_warnings),
         "index": str(planned.index),  # too large for a JavaScript number
         "digests": dict(planned.image_digests),
-        "changes": [
-            {
-                "kind": item.kind,
-                "name": item.name,
-                "action": item.action,
-                "fields": change_models(item.fields),
-            }
-            for item in planned.changes
-            if item.action != "unchanged"
-        ],
+        "changes": planned_changes(planned.changes),
         "forecasts": {
             item.service: {
                 "started": item.started,

@@ -216,11 +216,7 @@ def _content(params: Params) -> Json:
     entries = {}
     for name in params.values:
         if name.startswith(CONTENT):
-            try:
-                data = base64.b64decode(params.text(name), validate=True)
-                name.encode()
-            except ValueError:
-                raise InvalidInput(f"invalid parameter {name!r}: expected Base64") from None
+            data = params.content(name)
             reject_encrypted(data, "the content")
             entries[name.removeprefix(CONTENT)] = data
     if not entries or ("" in entries and len(entries) > 1):

@@ -1,17 +1,56 @@
-"""The restore points of a stack, and the action that makes one."""
+"""The restore points of a stack, and the actions that make and restore one."""
 
 from __future__ import annotations
 
+from collections.abc import AsyncGenerator
+from functools import partial
+
 from swarmpy.client.client import Client
+from swarmpy.core.auth.rbac import needed_to_deploy
+from swarmpy.core.model.events import format_utc_time
 from swarmpy.core.storage.restore_points.tags import trigger_name
-from swarmpy.dashboard.views import Json, Offer, Params, View, ViewContext, paged, permitted
+from swarmpy.dashboard.pages.services import planned_changes
+from swarmpy.dashboard.status import Status
+from swarmpy.dashboard.views import (
+    Field,
+    Json,
+    Offer,
+    Params,
+    Stream,
+    View,
+    ViewContext,
+    paged,
+    permitted,
+)
+from swarmpy.errors import StateConflict, WrongState
 from swarmpy.pb.access_pb2 import AccessQuestion
 from swarmpy.pb.objects_pb2 import Stack
 from swarmpy.pb.restore_points_pb2 import RestorePoint
+from swarmpy.pb.stack_restore_pb2 import (
+    STACK_RESTORE_PHASE_DOWNLOADING,
+    STACK_RESTORE_PHASE_REPLACING,
+    STACK_RESTORE_PHASE_SAVING,
+    StackRestore,
+)
+from swarmpy.rpc import call_warnings
 
 REFRESH_S = 300.0
 """Each listing runs restic on the leader. The page also lists again when there is a new point."""
 THROTTLE_S = 15.0
+OUTCOME_SHOWN_MS = 3600_000
+STEPS = {
+    STACK_RESTORE_PHASE_DOWNLOADING: "Downloading the data. The stack keeps running.",
+    STACK_RESTORE_PHASE_SAVING: "Stopping the stack. Its data has not been replaced yet.",
+    STACK_RESTORE_PHASE_REPLACING: "Replacing the data.",
+}
+
+
+def _needed_to_restore(stack: str) -> list[AccessQuestion]:
+    resource = "persistentvolumeclaims/restore"
+    return [
+        *needed_to_deploy(stack),
+        AccessQuestion(verb="create", resource=resource, namespace=stack),
+    ]
 
 
 async def backup_summary(ctx: ViewContext, stack: Stack) -> Json | None:
@@ -32,9 +71,44 @@ async def backup_summary(ctx: ViewContext, stack: Stack) -> Json | None:
     return {
         "name": stack.name,
         "last_id": status.snapshot_id,
+        "undo_id": stack.last_restore.undo_point_id,
         "error": status.error,
+        "can_restore": await ctx.may_act(*_needed_to_restore(stack.name)),
         "offers": await permitted(ctx, stack.name, [offer]),
     }
+
+
+async def restore_notice(ctx: ViewContext, stack: Stack) -> Json | None:
+    """Describe the restore that is running or has just ended, if there is one."""
+    if not stack.HasField("restore"):
+        if ctx.now_ms - stack.last_restore.finished_at_ms > OUTCOME_SHOWN_MS:
+            return None
+        return {"status": _outcome(stack.last_restore), "offers": []}
+    cancellation = Offer(
+        "cancel_restore", "Cancel the restore", {"name": stack.name}, _needed_to_restore(stack.name)
+    )
+    offers = [] if stack.restore.phase == STACK_RESTORE_PHASE_REPLACING else [cancellation]
+    return {"status": _progress(stack.restore), "offers": await permitted(ctx, stack.name, offers)}
+
+
+def _progress(state: StackRestore) -> Status:
+    label = f"Restoring the data from {format_utc_time(state.at_ms)}"
+    if state.error:
+        return Status(label, "warn", f"Trying again: {_error_text(state)}")
+    return Status(label, "info", STEPS.get(state.phase, ""))
+
+
+def _outcome(state: StackRestore) -> Status:
+    if state.error:
+        return Status("The data was not restored", "warn", _error_text(state))
+    label = f"Restored the data from {format_utc_time(state.at_ms)}"
+    if state.undo_point_id:
+        return Status(label, "ok", f"To undo this, restore the point {state.undo_point_id}.")
+    return Status(label, "warn", "The previous data was not saved, so this cannot be undone.")
+
+
+def _error_text(state: StackRestore) -> str:
+    return "; ".join(filter(None, (state.error, state.remedy)))
 
 
 def _row(point: RestorePoint) -> Json:
@@ -58,5 +132,76 @@ async def back_up(client: Client, params: Params) -> Json:
     return {"message": f"Saved restore point {point.id} of {point.stack}"}
 
 
-VIEWS = {"restore_points": View(restore_points, (), REFRESH_S, THROTTLE_S)}
-ACTIONS = {"back_up_stack": back_up}
+async def restore_plan(ctx: ViewContext) -> AsyncGenerator[Json, None]:
+    """Yield what restoring the parameter `point` would do. Nothing is written."""
+    name = ctx.params.reference("name")
+    data_only = ctx.params.flag("data_only")
+    warnings: list[str] = []
+    with call_warnings.handled_by(warnings.append):
+        plan = await ctx.client.restore_stack(
+            name, ctx.params.reference("point"), data_only=data_only, dry_run=True
+        )
+    planned = plan.restore
+    loss = f"All writes to the restored data since {format_utc_time(planned.at_ms)} will be lost."
+    fields = [Field("repeated", "Type the stack's name to confirm", "repeat")]
+    if plan.obstacles:
+        fields.insert(0, Field("allow_incomplete", "Accept an incomplete restore", "checkbox"))
+    offer = Offer(
+        "restore_stack",
+        "Restore",
+        {
+            "name": name,
+            "point": planned.point_id,
+            "data_only": data_only,
+            "obstacles": "; ".join(plan.obstacles),
+        },
+        _needed_to_restore(name),
+        confirm=loss,
+        danger=True,
+        fields=fields,
+        next_page=["stacks", name],
+    )
+    yield {
+        "loss": loss,
+        "at_ms": planned.at_ms,
+        "volumes": [one.volume for one in planned.volumes],
+        "revision": planned.revision,
+        "changes": planned_changes(plan.changes),
+        "obstacles": list(plan.obstacles),
+        "warnings": list(dict.fromkeys(warnings)),
+        "offers": await permitted(ctx, name, [offer]),
+    }
+
+
+async def restore(client: Client, params: Params) -> Json:
+    """Start a restore, unless it has obstacles that the user has not seen and accepted."""
+    name = params.confirmed("name")
+    request = partial(
+        client.restore_stack, name, params.reference("point"), data_only=params.flag("data_only")
+    )
+    obstacles = "; ".join((await request(dry_run=True)).obstacles)
+    if obstacles != params.text("obstacles", ""):
+        raise StateConflict(
+            f"stack {name!r} has changed since the plan, so nothing was restored",
+            remedy="reload the page to see the new plan",
+        )
+    if obstacles and not params.flag("allow_incomplete"):
+        raise WrongState(
+            f"nothing was restored: {obstacles}",
+            remedy="correct that, or accept an incomplete restore",
+        )
+    await request(allow_incomplete=bool(obstacles), force=True, wait=False)
+    return {"message": f"Restoring {name}"}
+
+
+async def cancel(client: Client, params: Params) -> Json:
+    name = params.reference("name")
+    await client.cancel_stack_restore(name)
+    return {"message": f"Cancelled the restore of {name}; its data is unchanged"}
+
+
+VIEWS: dict[str, View | Stream] = {
+    "restore_points": View(restore_points, (), REFRESH_S, THROTTLE_S),
+    "restore_plan": Stream(restore_plan),
+}
+ACTIONS = {"back_up_stack": back_up, "restore_stack": restore, "cancel_restore": cancel}

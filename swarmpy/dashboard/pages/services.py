@@ -54,7 +54,7 @@ from swarmpy.dashboard.views import (
     permitted,
 )
 from swarmpy.pb.access_pb2 import AccessQuestion
-from swarmpy.pb.control_pb2 import FieldChange
+from swarmpy.pb.control_pb2 import FieldChange, StackChange
 from swarmpy.pb.objects_pb2 import (
     CANARY_STATE_RUNNING,
     ROLLOUT_STATE_PAUSED,
@@ -312,6 +312,20 @@ def change_models(changes: Iterable[FieldChange]) -> list[list[str]]:
     if len(models) > CHANGES_MAX:
         models[-1] = ["further changes are not shown", "", ""]
     return models
+
+
+def planned_changes(changes: Iterable[StackChange]) -> list[Json]:
+    """Return the objects that a plan creates, updates or removes."""
+    return [
+        {
+            "kind": item.kind,
+            "name": item.name,
+            "action": item.action,
+            "fields": change_models(item.fields),
+        }
+        for item in changes
+        if item.action != "unchanged"
+    ]
 
 
 def changes_between(state: SwarmState, before: Message, after: Message) -> list[list[str]]:

@@ -12,8 +12,8 @@ from swarmpy.core.model.service import is_job, phase, rules_of
 from swarmpy.core.stack.history import describe_outcome
 from swarmpy.core.stack.origin import describe_origin
 from swarmpy.dashboard.cache import SwarmState
-from swarmpy.dashboard.pages.commits import git_statuses
-from swarmpy.dashboard.pages.restore_points import backup_summary
+from swarmpy.dashboard.pages.commits import follow_offer, git_statuses
+from swarmpy.dashboard.pages.restore_points import backup_summary, restore_notice
 from swarmpy.dashboard.pages.services import STATUS_REFRESH_S, changes_between, with_statuses
 from swarmpy.dashboard.status import Status, outcome_status, replicas_of, worst_of
 from swarmpy.dashboard.views import Field, Json, Offer, Params, View, ViewContext, paged, permitted
@@ -118,16 +118,24 @@ async def stack(ctx: ViewContext) -> Json:
     states = {phase(row).is_stopped for row, _ in services if is_compose and not row.removing}
     offers[:0] = (_stop_or_start(found.name, stop=not state) for state in sorted(states))
     sources = await _git_sources(ctx)
+    follows_git = any(one.name == found.name for one in sources)
+    git_offers = [] if follows_git or found.removing else [follow_offer(found.name)]
+    list_variables = AccessQuestion(verb="get", resource="deployments", namespace=found.name)
     return {
         **_row(ctx, found, services, sources),
         "objects": objects,
         "can_deploy": may_deploy and is_compose and not is_unused,
         "can_create": may_deploy and is_unused,
         "can_read_logs": await ctx.permissions.allows(read_logs),
-        "offers": await permitted(ctx, found.name, offers),
+        "can_list_variables": await ctx.may_read(list_variables),
+        "offers": [
+            *await permitted(ctx, "", git_offers),
+            *await permitted(ctx, found.name, offers),
+        ],
         "has_history": is_compose and may_read_history,
         "backup": await backup_summary(ctx, found),
-        "follows_git": any(one.name == found.name for one in sources),
+        "restore": await restore_notice(ctx, found),
+        "follows_git": follows_git,
     }
 
 

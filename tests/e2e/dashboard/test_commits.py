@@ -67,3 +67,55 @@ def test_the_page_of_a_followed_stack_shows_what_needs_attention(browser, tmp_pa
             check_page(page, "error-responses")
             go(page, "")
             expect(page.get_by_text("requests get a 5xx response")).to_be_visible()
+
+
+def test_a_stack_is_created_from_git_and_gets_a_new_variable_and_a_rebuild(browser, tmp_path):
+    repository = Repository(tmp_path)
+    files = {
+        "compose.yaml": SHOP % "build: .\n    environment: {KEY: '${KEY:?}'}",
+        "Dockerfile": "FROM swarmpy/hello:1\nRUN seq 60 && echo compiled $((6 * 7)) && sleep 15",
+    }
+    repository.commit("Add web", files)
+    with (
+        local_swarm(workers=0) as swarm,
+        swarmpy_ui(swarm.host(1)) as url,
+        open_tab(browser, url) as page,
+    ):
+        dialog = page.get_by_role("dialog")
+        go(page, "stacks")
+        page.get_by_role("button", name="New stack from Git").click()
+        dialog.get_by_label("Stack name").fill("shop")
+        dialog.get_by_label("Repository URL").fill(str(repository.path))
+        dialog.get_by_text("Variables", exact=True).click()
+        dialog.get_by_label("Content of a .env file", exact=True).fill("KEY=canary")
+        check_page(page, "follow-dialog")
+        confirm(page, "Follow")
+        page.get_by_role("link", name="shop").click()
+        page.get_by_role("link", name="Show the commits").click()
+        expect(page.locator("pre")).to_contain_text("compiled 42")
+        expect(status_of(page)).to_have_text("commit building")
+        check_page(page, "commit-building")
+        expect(status_of(page)).to_have_text("healthy")
+
+        page.get_by_role("link", name="Edit").click()
+        expect(page.get_by_text("This stack follows Git")).to_be_visible()
+        expect(page.locator(".cm-content")).to_contain_text("${KEY:?}")
+        check_page(page, "editor-git")
+        page.get_by_role("link", name="Show the generated text").click()
+        expect(page.locator(".cm-content")).to_contain_text("canary")
+
+        go(page, "stacks/shop?tab=variables")
+        page.get_by_role("button", name="Replace").click()
+        dialog.get_by_label("Value", exact=True).fill("new value")
+        dialog.get_by_label("Type the variable's name").fill("KEY")
+        check_page(page, "variable-dialog")
+        confirm(page, "Replace")
+        expect(page.get_by_role("row", name="KEY")).to_contain_text("All deployments")
+        check_page(page, "variables")
+
+        page.get_by_role("link", name="Commits", exact=True).click()
+        page.get_by_role("button", name="Rebuild").click()
+        confirm(page, "Rebuild")
+        live = page.get_by_role("listitem").filter(has=page.get_by_text("live", exact=True))
+        expect(live).to_contain_text("rebuild")
+        check_page(page, "commit-rebuilt")

@@ -4,11 +4,12 @@ import pytest
 from playwright.sync_api import expect
 
 from tests.e2e.dashboard.driver import check_page, go, open_tab, swarmpy_ui
-from tests.e2e.dashboard.test_workloads import confirm
+from tests.e2e.dashboard.test_workloads import confirm, status_of
 from tests.e2e.local_swarm import local_swarm
 
 pytestmark = [pytest.mark.engine, pytest.mark.long, pytest.mark.timeout(600)]
 
+BUSYBOX = ("task", "exec", "shop_db.1", "--", "/bin/busybox")
 SHOP = """
 x-swarmpy: {backup: {schedule: "@yearly"}}
 services: {db: {image: "swarmpy/hello:1", volumes: ["rows:/rows", "media:/media"]}}
@@ -16,7 +17,7 @@ volumes: {rows: , media: }
 """
 
 
-def test_the_button_makes_a_restore_point_and_the_list_shows_it(browser, tmp_path):
+def test_a_restore_point_is_made_listed_and_restored(browser, tmp_path):
     (tmp_path / "compose.yaml").write_text(SHOP)
     (tmp_path / "password").write_text("correct horse")
     options = ("--password-file", str(tmp_path / "password"), "--state-schedule", "off")
@@ -30,3 +31,29 @@ def test_the_button_makes_a_restore_point_and_the_list_shows_it(browser, tmp_pat
             confirm(page, "Back up now")
             expect(page.get_by_role("row").filter(has_text="Manual")).to_contain_text("media, rows")
             check_page(page, "restore-points")
+
+            swarm.must(*BUSYBOX, "touch", "/rows/later")
+            (tmp_path / "compose.yaml").write_text(SHOP.replace("hello:1", "hello:2"))
+            swarm.must(
+                "stack", "deploy", "-c", str(tmp_path / "compose.yaml"), "--no-backup", "shop"
+            )
+            page.get_by_role("link", name="Restore…").click()
+            expect(page.get_by_text("will be lost")).to_be_visible()
+            expect(page.locator(".diff")).to_contain_text("hello:1")
+            check_page(page, "restore-plan")
+            page.get_by_label("Restore only the data").check()
+            expect(page.get_by_text("Stays as it is")).to_be_visible()
+            page.get_by_label("Restore only the data").uncheck()
+            expect(page.get_by_text("Returns to 1")).to_be_visible()
+            page.get_by_role("button", name="Restore").click()
+            page.get_by_label("Type the stack's name").fill("shop")
+            check_page(page, "restore-dialog")
+            confirm(page, "Restore")
+            expect(page.get_by_text("Restoring the data from")).to_be_visible()
+            check_page(page, "restore-running")
+            expect(page.get_by_text("To undo this")).to_be_visible()
+            expect(status_of(page)).to_have_text("healthy")
+            page.get_by_role("link", name="Restore points").click()
+            expect(page.get_by_role("link", name="Restore…")).to_have_count(2)
+            check_page(page, "restore-done")
+            swarm.must(*BUSYBOX, "test", "!", "-e", "/rows/later")

@@ -1,0 +1,160 @@
+"""Following a repository, changing variables and restoring a stack, in a simulated swarm."""
+
+import base64
+import json
+
+import pytest
+
+from swarmpy.dashboard.auth import Session
+from swarmpy.dashboard.cache import WatchCache
+from swarmpy.dashboard.pages import ACTIONS, VIEWS
+from swarmpy.dashboard.permissions import Permissions
+from swarmpy.dashboard.views import Params, ViewContext
+from swarmpy.errors import AlreadyExists, InvalidInput, StateConflict, WrongState
+from swarmpy.task_group import TaskGroup
+from tests.access.test_dashboard import first_model
+from tests.dashboard.tab import labels
+from tests.gitops.team import URL, simulated
+from tests.gitops.test_variables import environment
+from tests.simulation.stack_restore.test_command import SHOP, deploy
+
+pytestmark = pytest.mark.slow
+
+WEB = "services: {web: {image: web, environment: {KEY: '${KEY:?}'}}}"
+
+
+def encoded(text):
+    return base64.b64encode(text.encode()).decode()
+
+
+async def show(team, view, **params):
+    client = team.client()
+    cache = WatchCache(client)
+    async with TaskGroup() as group:
+        watch = group.create_task(cache.run())
+        await cache.until_loaded()
+        watch.cancel()
+    values = Params({"name": "shop", "id": "shop", **params})
+    clock = team.cluster.leader().clock
+    ctx = ViewContext(Session(client, ""), cache.state, Permissions(client), clock, values)
+    return await first_model(VIEWS[view], ctx)
+
+
+async def take(team, model, label, **entered):
+    """Submit the dialog of one of a model's offers."""
+    [offer] = [one for one in model["offers"] if one["label"] == label]
+    fields = {field["name"]: field["initial"] for field in offer["fields"]}
+    assert entered.keys() <= fields.keys()
+    params = Params({**offer["params"], **fields, **entered})
+    return await ACTIONS[offer["action"]](team.client(), params)
+
+
+@simulated()
+async def test_a_new_stack_follows_git_and_a_poll_applies_a_replaced_variable(team):
+    team.push("Release", prod_yaml=WEB)
+    page = await show(team, "new_git_stack")
+    form = {"name": "shop", "url": URL, "path": "prod.yaml", "branch": "main", "token": "t0ken "}
+    with pytest.raises(InvalidInput, match="KEY"):
+        await take(team, page, "New stack from Git", **form)
+    await take(team, page, "New stack from Git", **form, variables=encoded("KEY=canary"))
+    with pytest.raises(AlreadyExists):
+        await take(team, page, "New stack from Git", **form, variables=encoded("KEY=other"))
+    await team.sleep(20)
+    assert environment(team) == {"KEY": "canary"}
+    [source] = team.view.git_sources
+    assert (source.spec.branch, source.secrets.token) == ("main", "t0ken")
+
+    [row] = (await show(team, "stack_variables"))["rows"]
+    await take(team, row, "Replace", value=encoded("new"), repeated="KEY")
+    await take(team, await show(team, "stack_commits"), "Poll now")
+    await team.sleep(30)
+    assert environment(team) == {"KEY": "new"}
+
+
+@simulated()
+async def test_an_outdated_page_does_not_change_what_a_stack_follows(team):
+    await deploy(team, "shop", "services: {web: {image: 'web:1'}}")
+    team.push("Release", "services: {web: {image: 'web:2'}}")
+    page = await show(team, "stack")
+    await take(team, page, "Follow a repository", url=URL)
+    await team.sleep(30)
+    assert team.images() == ["web:2"]
+    assert "Follow a repository" not in labels(await show(team, "stack"))
+    with pytest.raises(AlreadyExists):
+        await take(team, page, "Follow a repository", url=URL, branch="other")
+
+
+@simulated()
+async def test_a_stored_value_is_lost_only_after_a_confirmation(team):
+    await deploy(team, "shop", "services: {web: {image: web}}")
+    value = " canary $A 'ü'\nline 2"
+    page = await show(team, "stack_variables")
+    await take(team, page, "Add variable", variable="KEY", value=encoded(value))
+    [row] = (await show(team, "stack_variables"))["rows"]
+    assert "canary" not in json.dumps(row)
+    with pytest.raises(AlreadyExists):
+        await take(team, page, "Add variable", variable="KEY")
+    for label in ("Replace", "Remove"):
+        with pytest.raises(InvalidInput):
+            await take(team, row, label, repeated="key")
+    for invalid in ("not Base64", "/w==", encoded("\0")):
+        with pytest.raises(InvalidInput):
+            await take(team, row, "Replace", value=invalid, repeated="KEY")
+    assert await team.client().read_stack_variables("shop") == {"KEY": value}
+    await take(team, row, "Remove", repeated="KEY")
+    assert await team.client().read_stack_variables("shop") == {}
+
+
+async def upgrade_after_backup(team):
+    await team.client().add_repository("main", "/backups", "hush")
+    await deploy(team, "shop", SHOP % 1)
+    point = await team.client().backup_stack("shop")
+    await deploy(team, "shop", SHOP % 2)
+    return point
+
+
+@simulated()
+async def test_a_restore_shows_its_plan_and_needs_the_name_of_the_stack(team):
+    point = await upgrade_after_backup(team)
+    plan = await show(team, "restore_plan", point=point.id)
+    assert (plan["at_ms"], plan["volumes"], plan["revision"]) == (point.at_ms, ["shop_data"], 1)
+    assert [change["name"] for change in plan["changes"]] == ["shop_web"]
+    with pytest.raises(InvalidInput):
+        await take(team, plan, "Restore", repeated="yes")
+    assert (await show(team, "stack"))["restore"] is None
+
+    team.cluster.world.repositories["/backups"].transfer_s = 5
+    await take(team, plan, "Restore", repeated="shop")
+    await take(team, (await show(team, "stack"))["restore"], "Cancel the restore")
+    await team.sleep(60)
+    assert (await show(team, "stack"))["restore"]["status"].tone == "warn"
+    assert team.images() == ["web:2"]
+
+    await take(team, plan, "Restore", repeated="shop")
+    await team.sleep(60)
+    assert team.images() == ["web:1"]
+    undo = (await show(team, "restore_points"))["rows"][0]
+    assert undo["id"] in (await show(team, "stack"))["restore"]["status"].reason
+
+
+@pytest.mark.long
+@simulated()
+async def test_a_restore_accepts_only_the_obstacles_that_its_plan_has_shown(team):
+    point = await upgrade_after_backup(team)
+    text = SHOP % 2
+    plans = []
+    for volume in ("media", "uploads"):
+        text = text.replace('["', f'["{volume}:/{volume}", "')
+        text = text.replace("volumes: {", f"volumes: {{{volume}: , ")
+        await deploy(team, "shop", text)
+        plans.append(await show(team, "restore_plan", point=point.id, data_only=True))
+    outdated, current = plans
+    assert len(current["obstacles"]) == 2
+    with pytest.raises(StateConflict):
+        await take(team, outdated, "Restore", repeated="shop", allow_incomplete=True)
+    with pytest.raises(WrongState, match="uploads"):
+        await take(team, current, "Restore", repeated="shop")
+    await take(team, current, "Restore", repeated="shop", allow_incomplete=True)
+    await team.sleep(60)
+    assert (await show(team, "stack"))["restore"]["status"].tone == "ok"
+    assert team.images() == ["web:2"]
