@@ -403,16 +403,18 @@ async def test_a_failover_is_refused_without_a_usable_standby(scene):
 
 
 @simulated
-async def test_other_commands_name_the_failover_and_keep_the_last_copy(scene):
+async def test_other_commands_name_the_recovery_and_keep_the_last_copy(scene):
     standby = await protect(scene)
     await lose_source(scene)
-    for method, request in (
-        ("MoveVolume", pb.MoveVolumeRequest(volume="records", node=standby)),
-        ("ReattachVolume", api.ReattachVolumeRequest(volume="records", node=standby)),
+    move = pb.MoveVolumeRequest(volume="records", node=standby)
+    reattach = api.ReattachVolumeRequest(volume="records", node=standby)
+    for method, request, remedy in (
+        ("MoveVolume", move, "swarmpy node what-if"),
+        ("ReattachVolume", reattach, "swarmpy volume failover records"),
     ):
         with pytest.raises(WrongState) as refused:
             await scene.call(method, request)
-        assert "swarmpy volume failover records" in refused.value.remedy
+        assert remedy in refused.value.remedy
     await scene.swarm.crash(standby)
     await scene.swarm.run_for(30)
     with pytest.raises(InUse, match="has the standby copy of volume 'records'"):

@@ -29,6 +29,7 @@ from swarmpy.core.model.task import is_live, occupies_slot
 from swarmpy.core.model.volumes import (
     awaits_restore,
     follows_tasks,
+    host_path_remedy,
     is_bound,
     is_derived,
     volume_uses,
@@ -376,6 +377,8 @@ class _Recovery:
         elif self._may_start_empty(row, entry):
             self._new_nodes[row.id] = []
             self._add(entry, "volume", "rm", "--force", name)
+            if remedy := host_path_remedy(row.spec):
+                self._loss.notes.append(f"{name}: {remedy}")
         elif holders := sorted(map(self._after.name_of, self._other_holders(row))):
             reattach = _command("volume", "reattach", name, "NODE")
             self._loss.notes.append(f"if the copy on {' or '.join(holders)} is current: {reattach}")

@@ -220,9 +220,10 @@ async def test_the_remedy_for_a_persistent_volume_on_a_lost_node_keeps_its_path(
     await client.remove_node("w1", force=True)
     await kubectl.apply(k.mounting("data"))
     [remedy] = [one.remedy for one in (await client.health()).problems if one.name == "shop_data"]
-    assert "/srv/disk" in remedy
-    assert "volume restore" not in remedy
-    assert remedy.endswith("swarmpy volume rm --force shop_data")
+    assert remedy.endswith("swarmpy node what-if w1")
+    loss = await client.node_what_if("w1")
+    assert "/srv/disk" in loss.notes[0]
+    assert loss.commands == ["swarmpy volume rm --force shop_data"]
     await client.remove_volume("shop_data", force=True)
     await kubectl.settle()
     volume = kubectl.view.volumes.get(kubectl.mounts()["shop_web"][1])
