@@ -79,7 +79,7 @@ from swarmpy.interfaces.dataplane import ConnectionReader, ConnectionResetter
 from swarmpy.interfaces.fence import Fence, LeasePort
 from swarmpy.interfaces.images import ImageStore
 from swarmpy.interfaces.ingress import DashboardRelay
-from swarmpy.pb.dispatcher_pb2 import AssignmentSet, CaUpdate, GossipAccess, Hello
+from swarmpy.pb.dispatcher_pb2 import AssignmentSet, CaUpdate, GossipAccess, Hello, OfflinePolicy
 from swarmpy.pb.dispatcher_pb2_grpc import DispatcherStub
 from swarmpy.pb.gossip_pb2 import GossipEndpoint
 from swarmpy.pb.local_pb2 import LocalLogsRequest, LocalLogsResponse
@@ -146,6 +146,7 @@ class Agent:
     """Called with the gossip keys and the addresses to join."""
     on_ca: Callable[[CaUpdate], None] = lambda _update: None
     """Called for each phase of a CA rotation."""
+    on_offline_policy: Callable[[OfflinePolicy], None] = lambda _policy: None
     dns_server: NameServer | None = None
     """None if the runtime has no containers that could query it."""
     api_relay: ApiRelay | None = None
@@ -341,6 +342,7 @@ class Agent:
             on_role=self.on_role,
             on_gossip=self.on_gossip,
             on_ca=self.on_ca,
+            on_offline_policy=self.on_offline_policy,
             on_sync_leases=(lambda: None) if leases is None else leases.sync_due.set,
             path_prober=self.path_prober,
             paths=self._create_path_monitor(routes, dependencies),

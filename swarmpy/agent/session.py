@@ -56,6 +56,7 @@ from swarmpy.pb.dispatcher_pb2 import (
     ManagerMessage,
     Managers,
     NodeProbe,
+    OfflinePolicy,
     ProbeReport,
     ProbeRequest,
 )
@@ -161,6 +162,7 @@ class SessionComponents:
     on_role: Callable[[NodeRole.ValueType], Awaitable[None]]
     on_gossip: Callable[[GossipAccess], None]
     on_ca: Callable[[CaUpdate], None] = lambda _update: None
+    on_offline_policy: Callable[[OfflinePolicy], None] = lambda _policy: None
     on_sync_leases: Callable[[], None] = lambda: None
     path_prober: PathProber | None = None
     paths: PathMonitor | None = None
@@ -268,8 +270,11 @@ class Session:
         worker = self._components.worker
         if message.HasField("assignments"):
             worker.apply_set(message.assignments)
+            self._components.on_offline_policy(message.assignments.offline)
         elif message.HasField("diff"):
             worker.apply_diff(message.diff)
+            if message.diff.HasField("offline"):
+                self._components.on_offline_policy(message.diff.offline)
         else:
             worker.set_traffic(message.left.traffic)
             worker.mark_unrouted(message.left.ids)

@@ -14,6 +14,7 @@ from swarmpy.pb.local_pb2 import (
     GetLockRequest,
     GetStatusRequest,
     GetStatusResponse,
+    IgnoreRecoveryRequest,
     LockKind,
     StartHeldTasksRequest,
     StartHeldTasksResponse,
@@ -70,6 +71,11 @@ class LocalClient:
         return asyncio.run(
             self._call(lambda stub: stub.StartHeldTasks(request, timeout=OPEN_TIMEOUT_S))
         )
+
+    def ignore_recovery(self) -> None:
+        """Do what `swarmpy start --ignore-recovery` does, without waiting for the node."""
+        request = IgnoreRecoveryRequest()
+        asyncio.run(self._call(lambda stub: stub.IgnoreRecovery(request, timeout=CALL_TIMEOUT_S)))
 
     def next_lock(self, opened: LockKind.ValueType) -> LockKind.ValueType:
         """Wait until the lock `opened` is released, and return the next lock, if any.

@@ -16,7 +16,7 @@ from swarmpy.daemon.gc_tuning import tune_gc
 from swarmpy.daemon.keys.node_keys import repair_files
 from swarmpy.daemon.lifecycle.processes import stop_traffic
 from swarmpy.daemon.lifecycle.supervisor_link import SupervisorLink
-from swarmpy.daemon.node import Node
+from swarmpy.daemon.node import Node, RecoveryOverriddenError
 from swarmpy.daemon.settings import load
 from swarmpy.daemon.state_lock import lock_state_dir
 from swarmpy.daemon.supervise import RESTART_SIGNAL
@@ -38,7 +38,7 @@ EXIT_INVALID_SETTINGS = 2
 async def run(state_dir: Path) -> bool:
     """Run the node until SIGTERM or SIGINT, which also end its traffic process, or a restart.
 
-    Returns: whether it has stopped because its address has changed, and has to start again.
+    Returns: whether it has to start again, after an address change or an overridden recovery.
     """
     supervisor = SupervisorLink(os.environ)
     repair_files(state_dir)
@@ -50,10 +50,10 @@ async def run(state_dir: Path) -> bool:
         if supervisor.supports_restart:
             loop = asyncio.get_running_loop()
             loop.add_signal_handler(RESTART_SIGNAL, node.restart_requested.set)
-        has_moved = await _run(node)
-        if not (has_moved or node.restart_requested.is_set()):
+        starts_again = await _run(node)
+        if not (starts_again or node.restart_requested.is_set()):
             await asyncio.to_thread(stop_traffic, settings.state_dir)
-    return has_moved
+    return starts_again
 
 
 async def _run(node: Node) -> bool:
@@ -64,7 +64,7 @@ async def _run(node: Node) -> bool:
     try:
         await node.run(stop_requested)
     except BaseExceptionGroup as failures:
-        if failures.subgroup(AddressMovedError):
+        if failures.subgroup((AddressMovedError, RecoveryOverriddenError)):
             return not stop_requested.is_set()
         expected, others = failures.split(SwarmPyError)
         if others is not None or expected is None:
@@ -93,8 +93,8 @@ def main() -> int:
     environment = dict(os.environ)  # with the supervisor's variables
     try:
         with asyncio.Runner(loop_factory=GrpcEventLoop) as runner:
-            has_moved = runner.run(run(Path(sys.argv[1])))
-        if has_moved:
+            starts_again = runner.run(run(Path(sys.argv[1])))
+        if starts_again:
             os.execve(sys.executable, sys.orig_argv, environment)
     except SwarmPyError as error:
         sys.stderr.write(f"error: {error.message}\nhint: {error.remedy}\n")

@@ -12,6 +12,7 @@ import structlog
 
 from swarmpy.agent.agent import Agent
 from swarmpy.agent.network.listeners import NodeListeners
+from swarmpy.agent.tasks.checkpoint import TaskCheckpoints
 from swarmpy.agent.usage import host_memory
 from swarmpy.core.network.reserved_ports import GOSSIP
 from swarmpy.daemon import systemd
@@ -45,6 +46,8 @@ from swarmpy.daemon.roles.host_network import HostNetwork
 from swarmpy.daemon.roles.listeners import node_listeners
 from swarmpy.daemon.roles.runner import RoleRunner
 from swarmpy.daemon.settings import Settings
+from swarmpy.daemon.superseded.check import RecoveryCheck
+from swarmpy.daemon.superseded.record import RecoveryRecord
 from swarmpy.dataplane.connections import server_sockets
 from swarmpy.dataplane.container_prober import ContainerProber
 from swarmpy.dataplane.resets import reset_connections
@@ -68,6 +71,10 @@ ADDRESS_WAIT_S = 1.0
 ANNOUNCE_TIMEOUT_S = 5.0
 """Enough for an election. Without a quorum, no announcement succeeds."""
 LISTENING_POLL_S = 0.05
+
+
+class RecoveryOverriddenError(Exception):
+    """A superseded node may run again, for which the daemon has to start again."""
 
 
 class Node:
@@ -97,6 +104,8 @@ class Node:
         self._role, self._cluster_id = identity.role, identity.cluster_id
         self._transport = GrpcTransport(lambda: self._identity)
         self._known = KnownManagers(self._disk, settings.state_dir)
+        record = RecoveryRecord(self._disk, settings.state_dir)
+        self._recoveries = RecoveryCheck(record, lambda: self._identity, self._clock)
         self._renewal: Renewal
         """Set once the TLS key has been decrypted."""
         self._listeners: NodeListeners
@@ -144,7 +153,7 @@ class Node:
         self._traffic = TrafficLink(self._settings.state_dir, hello, self._clock)
         with self._status.including(addresses.conditions):
             async with TaskGroup() as group:
-                group.create_task(self._traffic.run(), name="traffic")
+                traffic = group.create_task(self._traffic.run(), name="traffic")
                 self._control_tasks += [
                     group.create_task(addresses.run(), name="addresses"),
                     group.create_task(addresses.keep_placeholders(), name="placeholders"),
@@ -170,7 +179,38 @@ class Node:
                 with self._status.including(self._renewal.conditions):
                     renewal = group.create_task(self._renewal.run(), name="renewal")
                     self._control_tasks.append(renewal)
-                    await self._run_components(addresses, node_key, seal)
+                    await self._run_until_superseded(addresses, node_key, seal)
+                await cancel_and_wait([traffic, renewal])
+                await self._run_stopped(seal)
+                raise RecoveryOverriddenError
+
+    async def _run_until_superseded(
+        self, addresses: AddressWatch, node_key: bytes, seal: FileCipher
+    ) -> None:
+        await self._recoveries.before_start()
+        if self._recoveries.stopped_by is not None:
+            return
+        async with TaskGroup() as group:
+            components = group.create_task(self._run_components(addresses, node_key, seal))
+            await self._recoveries.until_changed(lambda: self._status.has_leader)
+            components.cancel()
+        self._agent = None
+
+    async def _run_stopped(self, seal: FileCipher) -> None:
+        from swarmpy.daemon.superseded.stopped import StoppedNode  # noqa: PLC0415  rarely needed
+
+        settings = self._settings
+        listeners = node_listeners(settings, is_manager=False)
+        self._status.override_recovery = self._recoveries.override
+        await StoppedNode(
+            settings,
+            self._recoveries,
+            create_runtime(settings, self._identity.node_id, self._clock),
+            TaskCheckpoints(self._disk, settings.state_dir / "agent" / "tasks", seal),
+            create_transfer_port(settings, lambda: self._identity, listeners),
+            self._status,
+            self._clock,
+        ).run()
 
     async def _run_components(
         self, addresses: AddressWatch, node_key: bytes, seal: FileCipher
@@ -222,6 +262,7 @@ class Node:
             gossip_address=settings.gossip_address,
             on_gossip=gossip.configure,
             on_ca=self._renewal.on_ca_update,
+            on_offline_policy=self._recoveries.apply_policy,
             dns_server=dns_server,
             api_relay=None
             if dns_server is None
@@ -245,7 +286,7 @@ class Node:
             fence_error=partial(fence_error, settings),
             listeners=listeners,
         )
-        agent.fault_sources += [host.faults, runtime.faults]
+        agent.fault_sources += [host.faults, runtime.faults, self._recoveries.faults]
         agent.transfers.serve("image.build", build_handler(settings, self._clock, host_memory))
         if settings.address_change_pending:
             agent.apply_address_change()
@@ -278,6 +319,7 @@ class Node:
                 if dns_server is not None:
                     group.create_task(dns_server.run(), name="names")
                 group.create_task(agent.run(), name="agent")
+                group.create_task(self._recoveries.serve(transfer_port), name="recoveries")
                 group.create_task(self._run_gossip(gossip, agent, addresses), name="gossip")
                 self._control_tasks += [
                     group.create_task(host.run(), name="host network"),
@@ -398,7 +440,8 @@ class Node:
 
     def _manager_addresses(self) -> list[str]:
         own = [self._settings.api_address] if self._is_manager() else []
-        return list(dict.fromkeys([*self._known.api_addresses(), *own]))
+        recovered = self._recoveries.new_managers()
+        return list(dict.fromkeys([*recovered, *self._known.api_addresses(), *own]))
 
     def _manager_status(self) -> ManagerStatus | None:
         if not self._is_manager():

@@ -10,6 +10,7 @@ from google.protobuf.internal import containers as _containers
 from swarmpy.pb import http_pb2 as _http_pb2
 from swarmpy.pb import metric_history_pb2 as _metric_history_pb2
 from swarmpy.pb import objects_pb2 as _objects_pb2
+from swarmpy.pb import recovery_pb2 as _recovery_pb2
 from swarmpy.pb import storage_pb2 as _storage_pb2
 from swarmpy.pb import transfer_pb2 as _transfer_pb2
 from swarmpy.pb import types_pb2 as _types_pb2
@@ -1532,22 +1533,26 @@ class OfflinePolicy(_message.Message):
     STORES_SECRETS_FIELD_NUMBER: _builtins.int
     ABSENT_NODES_FIELD_NUMBER: _builtins.int
     IS_NEEDED_FOR_QUORUM_FIELD_NUMBER: _builtins.int
+    HISTORY_FIELD_NUMBER: _builtins.int
     stores_secrets: _builtins.bool
     """also TLS keys, registry logins and project files"""
     is_needed_for_quorum: _builtins.bool
     """nothing is decided while this node is off"""
     @_builtins.property
     def absent_nodes(self) -> _containers.RepeatedCompositeFieldContainer[Global___AbsentNode]: ...
+    @_builtins.property
+    def history(self) -> _recovery_pb2.SwarmHistory: ...
     def __init__(
         self,
         *,
         stores_secrets: _builtins.bool = ...,
         absent_nodes: _abc.Iterable[Global___AbsentNode] | None = ...,
         is_needed_for_quorum: _builtins.bool = ...,
+        history: _recovery_pb2.SwarmHistory | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["history", b"history"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["absent_nodes", b"absent_nodes", "is_needed_for_quorum", b"is_needed_for_quorum", "stores_secrets", b"stores_secrets"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["absent_nodes", b"absent_nodes", "history", b"history", "is_needed_for_quorum", b"is_needed_for_quorum", "stores_secrets", b"stores_secrets"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -46,6 +46,36 @@ LOCK_KIND_NODE_KEY: LockKind.ValueType  # 3
 Global___LockKind: _TypeAlias = LockKind  # noqa: Y015
 
 @_typing.final
+class IgnoreRecoveryRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    def __init__(
+        self,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___IgnoreRecoveryRequest: _TypeAlias = IgnoreRecoveryRequest  # noqa: Y015
+
+@_typing.final
+class IgnoreRecoveryResponse(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    def __init__(
+        self,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___IgnoreRecoveryResponse: _TypeAlias = IgnoreRecoveryResponse  # noqa: Y015
+
+@_typing.final
 class StartHeldTasksRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 

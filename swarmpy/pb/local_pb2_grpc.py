@@ -59,6 +59,11 @@ class LocalStub:
                 request_serializer=swarmpy_dot_pb_dot_local__pb2.StartHeldTasksRequest.SerializeToString,
                 response_deserializer=swarmpy_dot_pb_dot_local__pb2.StartHeldTasksResponse.FromString,
                 _registered_method=True)
+        self.IgnoreRecovery = channel.unary_unary(
+                '/swarmpy.v1.Local/IgnoreRecovery',
+                request_serializer=swarmpy_dot_pb_dot_local__pb2.IgnoreRecoveryRequest.SerializeToString,
+                response_deserializer=swarmpy_dot_pb_dot_local__pb2.IgnoreRecoveryResponse.FromString,
+                _registered_method=True)
 
 
 class LocalServicer:
@@ -96,6 +101,13 @@ class LocalServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def IgnoreRecovery(self, request, context):
+        """Lets a node run again that has stopped because a recovery superseded its swarm.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_LocalServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -123,6 +135,11 @@ def add_LocalServicer_to_server(servicer, server):
                     servicer.StartHeldTasks,
                     request_deserializer=swarmpy_dot_pb_dot_local__pb2.StartHeldTasksRequest.FromString,
                     response_serializer=swarmpy_dot_pb_dot_local__pb2.StartHeldTasksResponse.SerializeToString,
+            ),
+            'IgnoreRecovery': grpc.unary_unary_rpc_method_handler(
+                    servicer.IgnoreRecovery,
+                    request_deserializer=swarmpy_dot_pb_dot_local__pb2.IgnoreRecoveryRequest.FromString,
+                    response_serializer=swarmpy_dot_pb_dot_local__pb2.IgnoreRecoveryResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -260,6 +277,33 @@ class Local:
             '/swarmpy.v1.Local/StartHeldTasks',
             swarmpy_dot_pb_dot_local__pb2.StartHeldTasksRequest.SerializeToString,
             swarmpy_dot_pb_dot_local__pb2.StartHeldTasksResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def IgnoreRecovery(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarmpy.v1.Local/IgnoreRecovery',
+            swarmpy_dot_pb_dot_local__pb2.IgnoreRecoveryRequest.SerializeToString,
+            swarmpy_dot_pb_dot_local__pb2.IgnoreRecoveryResponse.FromString,
             options,
             channel_credentials,
             insecure,

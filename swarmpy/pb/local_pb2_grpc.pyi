@@ -38,6 +38,8 @@ class LocalStub:
     """Streams the logs of this node's tasks. Refused while the node has a session with a leader."""
     StartHeldTasks: _grpc.UnaryUnaryMultiCallable[_local_pb2.StartHeldTasksRequest, _local_pb2.StartHeldTasksResponse]
     """Starts the tasks that this node holds back only because it has no leader to confirm them."""
+    IgnoreRecovery: _grpc.UnaryUnaryMultiCallable[_local_pb2.IgnoreRecoveryRequest, _local_pb2.IgnoreRecoveryResponse]
+    """Lets a node run again that has stopped because a recovery superseded its swarm."""
 
 @_typing.type_check_only
 class LocalAsyncStub(LocalStub):
@@ -49,6 +51,8 @@ class LocalAsyncStub(LocalStub):
     """Streams the logs of this node's tasks. Refused while the node has a session with a leader."""
     StartHeldTasks: _aio.UnaryUnaryMultiCallable[_local_pb2.StartHeldTasksRequest, _local_pb2.StartHeldTasksResponse]  # type: ignore[assignment]
     """Starts the tasks that this node holds back only because it has no leader to confirm them."""
+    IgnoreRecovery: _aio.UnaryUnaryMultiCallable[_local_pb2.IgnoreRecoveryRequest, _local_pb2.IgnoreRecoveryResponse]  # type: ignore[assignment]
+    """Lets a node run again that has stopped because a recovery superseded its swarm."""
 
 class LocalServicer(metaclass=_abc_1.ABCMeta):
     @_abc_1.abstractmethod
@@ -87,5 +91,13 @@ class LocalServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_local_pb2.StartHeldTasksResponse, _abc.Awaitable[_local_pb2.StartHeldTasksResponse]]:
         """Starts the tasks that this node holds back only because it has no leader to confirm them."""
+
+    @_abc_1.abstractmethod
+    def IgnoreRecovery(
+        self,
+        request: _local_pb2.IgnoreRecoveryRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_local_pb2.IgnoreRecoveryResponse, _abc.Awaitable[_local_pb2.IgnoreRecoveryResponse]]:
+        """Lets a node run again that has stopped because a recovery superseded its swarm."""
 
 def add_LocalServicer_to_server(servicer: LocalServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

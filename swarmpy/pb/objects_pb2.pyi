@@ -19,6 +19,7 @@ from swarmpy.pb import health_pb2 as _health_pb2
 from swarmpy.pb import http_pb2 as _http_pb2
 from swarmpy.pb import images_pb2 as _images_pb2
 from swarmpy.pb import reboot_pb2 as _reboot_pb2
+from swarmpy.pb import recovery_pb2 as _recovery_pb2
 from swarmpy.pb import restore_points_pb2 as _restore_points_pb2
 from swarmpy.pb import specs_pb2 as _specs_pb2
 from swarmpy.pb import sso_pb2 as _sso_pb2
@@ -322,6 +323,7 @@ class Cluster(_message.Message):
     SSO_FIELD_NUMBER: _builtins.int
     FAULTS_FIELD_NUMBER: _builtins.int
     CLOCK_STEPPED_AT_MS_FIELD_NUMBER: _builtins.int
+    RECOVERIES_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     version: _builtins.int
     created_at_ms: _builtins.int
@@ -375,6 +377,10 @@ class Cluster(_message.Message):
     def faults(self) -> _containers.RepeatedCompositeFieldContainer[Global___NodeFault]:
         """of the servers that the leader calls"""
 
+    @_builtins.property
+    def recoveries(self) -> _containers.RepeatedCompositeFieldContainer[_recovery_pb2.RecoveryProof]:
+        """oldest first; never returned by the control API"""
+
     def __init__(
         self,
         *,
@@ -399,10 +405,11 @@ class Cluster(_message.Message):
         sso: _sso_pb2.SsoSettings | None = ...,
         faults: _abc.Iterable[Global___NodeFault] | None = ...,
         clock_stepped_at_ms: _builtins.int = ...,
+        recoveries: _abc.Iterable[_recovery_pb2.RecoveryProof] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["acme_dns", b"acme_dns", "acme_external_account", b"acme_external_account", "ca_rotation", b"ca_rotation", "dashboard_tickets", b"dashboard_tickets", "gossip_keys", b"gossip_keys", "spec", b"spec", "sso", b"sso"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["acme_dns", b"acme_dns", "acme_external_account", b"acme_external_account", "acme_key_pem", b"acme_key_pem", "ca_certificate_pem", b"ca_certificate_pem", "ca_key_pem", b"ca_key_pem", "ca_rotation", b"ca_rotation", "clock_stepped_at_ms", b"clock_stepped_at_ms", "created_at_ms", b"created_at_ms", "dashboard_tickets", b"dashboard_tickets", "faults", b"faults", "gossip_keys", b"gossip_keys", "id", b"id", "kubernetes_format", b"kubernetes_format", "pushed_images_format", b"pushed_images_format", "removed_node_ids", b"removed_node_ids", "required_capabilities", b"required_capabilities", "spec", b"spec", "sso", b"sso", "unlock_key", b"unlock_key", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["acme_dns", b"acme_dns", "acme_external_account", b"acme_external_account", "acme_key_pem", b"acme_key_pem", "ca_certificate_pem", b"ca_certificate_pem", "ca_key_pem", b"ca_key_pem", "ca_rotation", b"ca_rotation", "clock_stepped_at_ms", b"clock_stepped_at_ms", "created_at_ms", b"created_at_ms", "dashboard_tickets", b"dashboard_tickets", "faults", b"faults", "gossip_keys", b"gossip_keys", "id", b"id", "kubernetes_format", b"kubernetes_format", "pushed_images_format", b"pushed_images_format", "recoveries", b"recoveries", "removed_node_ids", b"removed_node_ids", "required_capabilities", b"required_capabilities", "spec", b"spec", "sso", b"sso", "unlock_key", b"unlock_key", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -1,7 +1,7 @@
 """The transfer port: direct mutual TLS connections between nodes for transfer streams.
 
-It listens only while this node serves a stream that the leader has authorized, or renews the lease
-of a volume as its standby.
+It listens only while this node serves a stream that the leader has authorized, renews the lease
+of a volume as its standby, or knows of a recovery of the swarm.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from swarmpy.interfaces.fence import RenewalHandler
 from swarmpy.interfaces.transfer import MAX_FRAME_BYTES
 from swarmpy.pb.leases_pb2 import LeaseRenewal
 from swarmpy.pb.transfer_pb2 import TransferFrame, TransferOffer, TransferRequest
-from swarmpy.rpc.cluster_port import HANDSHAKE_TIMEOUT_S, ClusterPort
+from swarmpy.rpc.cluster_port import HANDSHAKE_TIMEOUT_S, ClusterPort, Handler
 from swarmpy.rpc.dial import close_connection
 from swarmpy.rpc.frames import put_frame, read_frame, write_frame
 from swarmpy.rpc.peer import Peer
@@ -112,13 +112,27 @@ class TransferPort:
 
     @contextmanager
     def renewing(self, handler: RenewalHandler) -> Iterator[None]:
-        self._bind()
         self._renew = handler
+        try:
+            with self._listening():
+                yield
+        finally:
+            self._renew = None
+
+    @contextmanager
+    def serving(self, protocol: str, handler: Handler) -> Iterator[None]:
+        """Add a protocol whose handler authenticates the caller, and listen during the block."""
+        self._port.register(protocol, handler, needs_certificate=False)
+        with self._listening():
+            yield
+
+    @contextmanager
+    def _listening(self) -> Iterator[None]:
+        self._bind()
         self._users += 1
         try:
             yield
         finally:
-            self._renew = None
             self._users -= 1
             self._changed.set()
 

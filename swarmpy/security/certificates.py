@@ -82,7 +82,7 @@ def read_certificate(pem: bytes) -> x509.Certificate:
     """Parse one PEM certificate. Raises InvalidInput."""
     try:
         return x509.load_pem_x509_certificate(pem)
-    except ValueError as error:
+    except (ValueError, x509.InvalidVersion) as error:
         raise InvalidInput("cannot parse the certificate") from error
 
 

@@ -49,10 +49,17 @@ def client_context(identity: TlsCredentials, protocol: str) -> ssl.SSLContext:
     return context
 
 
+def anonymous_context(roots_pem: bytes, protocol: str) -> ssl.SSLContext:
+    """Return a client context that verifies the server, and presents no certificate."""
+    context = _context(ssl.PROTOCOL_TLS_CLIENT, [protocol])
+    context.load_verify_locations(cadata=roots_pem.decode())
+    return context
+
+
 def join_context(protocol: str) -> ssl.SSLContext:
     """Return a context without verification, for a joining node that has no CA certificate yet.
 
-    Nothing may be sent before `verify_manager` has accepted the server.
+    No secret may be sent before `verify_manager` has accepted the server.
     """
     context = _context(ssl.PROTOCOL_TLS_CLIENT, [protocol])
     context.check_hostname = False

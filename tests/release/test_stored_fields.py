@@ -31,6 +31,7 @@ RELEASED = {
 }
 SAFE_TO_IGNORE: dict[str, str] = {
     "BackupStatus.paused_s": "it does not report long pauses",
+    "Cluster.recoveries": "nodes keep the proofs that they have, which hold no secret",
     "ClosedPort.conflict": "it chooses the remedy from the text, as in that release",
     "DeployStackRequest.knows_stack_variables": "only a followed stack has variables there",
     "DeployStackRequest.keepable_images": "the registry's image runs, as in that release",

@@ -111,6 +111,14 @@ class StartFlags:
             "the swarm cannot have started them on another node.",
         ),
     ] = False
+    ignore_recovery: Annotated[
+        bool,
+        typer.Option(
+            "--ignore-recovery",
+            help="Run this node and its swarm again although a recovery has superseded them. Stop "
+            "the recovered swarm's tasks first, or both write to their own copies of the data.",
+        ),
+    ] = False
 
 
 @app.command()
@@ -134,13 +142,33 @@ def start(flags: StartFlags) -> None:
         raise typer.BadParameter(
             "--without-leader cannot be combined with --foreground or --timeout"
         )
+    if flags.ignore_recovery and (flags.foreground or flags.without_leader):
+        raise typer.BadParameter(
+            "--ignore-recovery cannot be combined with --foreground or --without-leader"
+        )
     settings = _reconfigure(bootstrap.stored_settings(settings_of(flags.state_dir)), flags)
     if flags.foreground and not bootstrap.running_pid(settings.state_dir):
         bootstrap.run_foreground(settings)
     if flags.without_leader:
         _start_held_tasks(settings)
+    elif flags.ignore_recovery:
+        _ignore_recovery(settings, flags.timeout)
     else:
         start_and_wait(settings, flags.timeout)
+
+
+def _ignore_recovery(settings: Settings, timeout_s: float | None) -> None:
+    from swarmpy.cli.local.readiness import wait_and_report  # noqa: PLC0415  # keeps --help fast
+    from swarmpy.daemon.restore import recovery  # noqa: PLC0415
+
+    if not recovery.is_running(settings):
+        bootstrap.start(settings)
+    LocalClient(settings.socket_path).ignore_recovery()
+    render.warn(
+        "this node starts its tasks again on its own data, which lacks what the recovered swarm "
+        "has written; if that swarm still runs, run swarmpy leave --force on its hosts"
+    )
+    wait_and_report(settings, timeout_s)
 
 
 def _start_held_tasks(settings: Settings) -> None:

@@ -247,7 +247,8 @@ def _reported_health(node: LocalNode | None) -> Health | None:
 def _serves_control_api(node: LocalNode) -> bool:
     if node.role == "worker" or node.state in {"stopped", "unresponsive", "locked"}:
         return False
-    return all(item["reason"] != Reason.MANAGER_STATE_DAMAGED for item in node.conditions)
+    refusals = {Reason.MANAGER_STATE_DAMAGED, Reason.MANAGER_SUPERSEDED}
+    return all(item["reason"] not in refusals for item in node.conditions)
 
 
 def _recovery_lines(client: SyncClient, health: Health) -> list[str]:

@@ -46,6 +46,7 @@ def _reported_problems(node: Node) -> Iterator[Problem]:
         is_critical = fault.blocks_tasks or fault.reason in {
             VIRTUAL_IP_UNREACHABLE,
             DNS_UNREACHABLE,
+            "CompetingRecoveries",
         }
         severity = SEVERITY_CRITICAL if is_critical else SEVERITY_WARNING
         yield Problem(severity, fault.reason, fault.cause, fault.remedy)

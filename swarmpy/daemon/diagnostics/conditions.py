@@ -22,6 +22,7 @@ class Reason(StrEnum):
     SESSION_REFUSED = "SessionRefused"
     TASKS_HELD_BACK = "TasksHeldBack"
     MANAGER_STATE_DAMAGED = "ManagerStateDamaged"
+    MANAGER_SUPERSEDED = "ManagerSuperseded"
     INVALID_CONFIGURATION = "InvalidConfiguration"
     DAMAGED_FILE = "DamagedFile"
     DISK_FULL = "DiskFull"

@@ -43,6 +43,8 @@ class NodeStatus:
         self._runtime: Runtime | None = None
         self.agent: Agent | None = None
         """Set while the agent runs."""
+        self.override_recovery: Callable[[], None] | None = None
+        """Set once a recovery has stopped the node."""
         self._dashboard: Callable[[], DashboardSettings] | None = None
         self._warn_at_s: dict[str, float] = {}
         """By reason, for the conditions that were present at the last check."""

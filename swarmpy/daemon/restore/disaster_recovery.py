@@ -29,6 +29,7 @@ from swarmpy.daemon.keys.data_key_file import KeyFiles
 from swarmpy.daemon.keys.key_choice import DEFAULT_KEY_OPTIONS, KeyOptions, select_key_source
 from swarmpy.daemon.keys.offline import OfflineManager, new_store
 from swarmpy.daemon.new_node import check_preconditions, create_state_dir, first_identity, new_keys
+from swarmpy.daemon.restore.proof import forget_recoveries, record_recovery
 from swarmpy.daemon.restore.recovery import forget_assignments
 from swarmpy.daemon.settings import Settings, save
 from swarmpy.daemon.state_lock import lock_state_dir
@@ -82,9 +83,12 @@ def _force_new_cluster(manager: OfflineManager) -> list[str]:
     _remove_nodes(tx, lost)
     _forget_stack_restores(tx, store.view)
     _keep_volume_copies(tx, store.view)
+    record_recovery(tx, store.view, manager.settings, node_id)
     entry = _entry(tx)
     forget_assignments(manager.settings)
     manager.offline.force_new_cluster(node_id, address, entry)
+    if lost:
+        forget_recoveries(manager.settings)
     return lost
 
 
@@ -193,6 +197,7 @@ def initial_snapshot(
                 kept.status.message = "no heartbeat since the swarm was restored"
     if not is_in_place:
         tx.nodes.create(_this_node(settings, node_id))
+    record_recovery(tx, store.view, settings, node_id)
     index = content.index + 1
     store.apply(index, _entry(tx))
     members = {node_id: Voter(settings.raft_address)}

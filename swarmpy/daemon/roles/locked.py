@@ -26,6 +26,8 @@ from swarmpy.pb.local_pb2 import (
     GetLockResponse,
     GetStatusRequest,
     GetStatusResponse,
+    IgnoreRecoveryRequest,
+    IgnoreRecoveryResponse,
     LocalLogsRequest,
     LocalLogsResponse,
     LockKind,
@@ -118,6 +120,18 @@ class _Service(LocalServicer):
         await agent.runtime.check()
         names = sorted(await agent.start_held_tasks())
         return StartHeldTasksResponse(service_names=names, held=self._status.held_tasks())
+
+    async def IgnoreRecovery(  # noqa: N802  gRPC names it
+        self, request: IgnoreRecoveryRequest, context: grpc.aio.ServicerContext[Any, Any]
+    ) -> IgnoreRecoveryResponse:
+        del request
+        _require_administrator(context, "override a recovery")
+        if self._status.override_recovery is None:
+            if self._lock.kind:
+                raise Locked.node("node")
+            raise WrongState("no recovery has stopped this node", remedy="see swarmpy status")
+        self._status.override_recovery()
+        return IgnoreRecoveryResponse()
 
     async def Unlock(  # noqa: N802  gRPC names it
         self, request: UnlockRequest, context: grpc.aio.ServicerContext[Any, Any]

@@ -160,6 +160,7 @@ def _redacted(cluster: Cluster) -> Cluster:
         copy.ca_rotation.ClearField("new_key_pem")
     copy.ClearField("unlock_key")
     copy.ClearField("gossip_keys")
+    copy.ClearField("recoveries")
     copy.ClearField("dashboard_tickets")
     copy.ClearField("sso")
     copy.ClearField("acme_key_pem")

@@ -42,6 +42,7 @@ from swarmpy.pb.dispatcher_pb2 import (
 )
 from swarmpy.pb.http_pb2 import TaskTraffic
 from swarmpy.pb.objects_pb2 import Node
+from swarmpy.pb.recovery_pb2 import SwarmHistory
 from swarmpy.pb.types_pb2 import (
     NODE_ROLE_MANAGER,
     NODE_ROLE_UNSPECIFIED,
@@ -75,6 +76,7 @@ class Session:
         self._sent_ca = CaUpdate()
         self._sent_offline = OfflinePolicy()
         self._absent: Sequence[AbsentNode] = ()
+        self._history = SwarmHistory()
         self._offline_due = True
         self._sent: Assignments | None = None
         self._version = 0
@@ -113,8 +115,10 @@ class Session:
         self._awaited |= awaited
         self._wake.set()
 
-    def set_absent_nodes(self, absent: Sequence[AbsentNode]) -> None:
-        self._absent, self._offline_due = absent, True
+    def set_peers(self, absent: Sequence[AbsentNode], history: SwarmHistory) -> None:
+        self._absent = absent
+        self._history = history
+        self._offline_due = True
         self._wake.set()
 
     def holds(self, keys: Collection[tuple[str, str]]) -> bool:
@@ -211,7 +215,7 @@ class Session:
         self._version += 1
         if diff is None or len(diff.changed) + len(diff.removed) > max(len(current), DIFF_ENTRIES):
             full_set(current, self._version, message).routes_index = index
-            self._sent_offline = offline_policy(view, self.node_id, self._absent)
+            self._sent_offline = offline_policy(view, self.node_id, self._absent, self._history)
             message.assignments.offline.CopyFrom(self._sent_offline)
         else:
             diff.routes_index = index
@@ -238,7 +242,8 @@ class Session:
             yield message
 
     def _offline(self, view: View) -> Iterator[ManagerMessage]:
-        if (policy := offline_policy(view, self.node_id, self._absent)) != self._sent_offline:
+        policy = offline_policy(view, self.node_id, self._absent, self._history)
+        if policy != self._sent_offline:
             self._sent_offline, self._version = policy, self._version + 1
             diff = AssignmentDiff(
                 applies_to=self._version - 1, results_in=self._version, offline=policy

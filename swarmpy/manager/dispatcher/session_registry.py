@@ -13,7 +13,7 @@ from swarmpy.manager.dispatcher.assignments import config_assignment_keys
 from swarmpy.manager.dispatcher.balancers import Balancers
 from swarmpy.manager.dispatcher.duplicates import Duplicates
 from swarmpy.manager.dispatcher.endpoint_drain import EndpointDrainTracker, newly_stopping
-from swarmpy.manager.dispatcher.offline import absent_nodes
+from swarmpy.manager.dispatcher.offline import absent_nodes, swarm_history
 from swarmpy.manager.dispatcher.session import Session
 from swarmpy.manager.dispatcher.task_tokens import TaskTokens
 from swarmpy.manager.queries.deleted_files import deletes_or_restores_file
@@ -56,6 +56,7 @@ class SessionRegistry:
         self._tokens = TaskTokens(ctx.clock, ctx.rng)
         self._drains = EndpointDrainTracker()
         self._absent = absent_nodes(ctx.store.view, ctx.store.view.nodes.by_id())
+        self._history = swarm_history(ctx.store.view)
         # The first assignment set must include the routes. Without them, a node would close every
         # published port until the next diff.
         self.balancers.update(ctx.store.view, [Commit(ctx.store.index, resync=True)])
@@ -67,7 +68,7 @@ class SessionRegistry:
     def opened(self, peer: Peer) -> Iterator[Session]:
         """Register a session for the duration of the block, aborting the node's previous one."""
         session = Session(peer.node_id, peer.role, self._tokens)
-        session.set_absent_nodes(self._absent)
+        session.set_peers(self._absent, self._history)
         older = self._sessions.get(peer.node_id)
         if older is not None:
             older.scope.cancel(WrongState(f"node {peer.node_id} opened another session"))
@@ -182,7 +183,7 @@ class SessionRegistry:
         return len(woken | routers)
 
     def _update_nodes(self, commits: Sequence[Commit]) -> None:
-        """Close the sessions of removed nodes, and tell the others about those that are down."""
+        """Close the sessions of removed nodes, and tell the others about changed peers."""
         view = self._ctx.store.view
         changed = {change.id for change in changes_of(commits, "nodes")}
         if any(commit.resync for commit in commits):
@@ -190,10 +191,12 @@ class SessionRegistry:
         if changed:
             self._close_removed()
         absent = absent_nodes(view, changed.union(node.id for node in self._absent))
-        if absent != self._absent:
+        history = swarm_history(view) if changed else self._history
+        if absent != self._absent or history != self._history:
+            self._history = history
             self._absent = absent
             for session in self._sessions.values():
-                session.set_absent_nodes(absent)
+                session.set_peers(absent, history)
 
     def acknowledge_routes(self, node_id: str, index: int, traffic: Sequence[TaskTraffic]) -> None:
         """Record the store index of a node's routes, and its traffic to tasks that left them."""

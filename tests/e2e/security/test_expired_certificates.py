@@ -114,6 +114,7 @@ def test_a_forced_new_cluster_renews_and_refuses_the_removed_manager(swarm: Loop
 
     on(swarm, 1, "init", "--force-new-cluster")
     on(swarm, 1, "start", *WAIT)
+    (swarm.dir(2) / "recoveries.pb").unlink(missing_ok=True)  # or it stops before it is refused
     removed = on(swarm, 2, "start", *WAIT, code=1)
     assert "is no longer a member of this swarm" in removed.stderr
     assert is_valid(swarm, 2), "it has signed its own certificate, to no effect"

@@ -273,8 +273,9 @@ def test_force_new_cluster_recovers_from_losing_two_of_three_managers(
         swarm.swarmpy(1, "config", "create", "later", "-", stdin="x")
         until(lambda: count_ready_nodes(swarm) == 2, 40, "the worker is back")
         assert swarm.task_pids(4) & pids, "its tasks kept running"
-        swarm.start(2)
-        swarm.start(3)
+        for number in (2, 3):
+            (swarm.dir(number) / "recoveries.pb").unlink()  # or it stops before it is refused
+            swarm.start(number)
         assert_old_managers_excluded(swarm)
     finally:
         swarm.stop_supervised(1)

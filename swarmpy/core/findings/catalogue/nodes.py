@@ -29,8 +29,9 @@ OLD_HOSTS_MUST_STAY_OFF = risk(
 )
 OLD_MANAGERS_MUST_STAY_OFF = risk(
     "OldManagersMustStayOff",
-    "the former managers must stay off: one that returns can lead a second swarm, which writes to "
-    "its own copy of the data",
+    "the former managers must stay off: one that returns stops its tasks only if it reaches a "
+    "node that it knew and that is now in this swarm; otherwise both swarms write to their own "
+    "copies of the data",
 )
 REMOVED_NODE_NEEDS_FAILOVER = risk(
     "RemovedNodeNeedsFailover",

@@ -197,6 +197,10 @@ REASONS: Final = {one.code: one for one in (
         "[condition](../operations/recovery.md#check-readiness)."),
     Reason("ManagerStateDamaged", "warning", "A node reports this "
         "[condition](../operations/recovery.md#check-readiness)."),
+    Reason("SupersededManagerReturned", "warning", "A node from before a recovery has returned, "
+        "and [stops its tasks](../operations/outages.md#when-an-old-manager-returns)."),
+    Reason("CompetingRecoveries", "critical", "Another recovery of this swarm, or a manager from "
+        "before a recovery, [runs too](../operations/outages.md#when-an-old-manager-returns)."),
     Reason("DamagedFile", "warning", "A node reports this "
         "[condition](../operations/recovery.md#check-readiness)."),
     Reason("CertificateExpiring", "warning; critical in the last 3 days", "The CA or a route's "

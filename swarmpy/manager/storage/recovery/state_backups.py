@@ -162,6 +162,7 @@ def state_digest(view: View, repository: Repository) -> bytes:
         *((row.id, row.version) for row in view.registry_credentials),
         *((row.id, row.generation) for row in view.kubernetes_objects),
         *((row.id, int(bool(row.node_ids))) for row in view.volumes),
+        *((row.id, int(bool(row.description.hostname))) for row in view.nodes),
         *((row.id, 0) for row in (*view.stacks, *view.pushed_images)),
         *((pin.revision_id, 0) for row in view.stacks for pin in row.revision_pins),
     ]
