@@ -24,10 +24,9 @@ CONCURRENCY_MAX: Final = 64
 class HealthChecker:
     """Tracks which upstreams of a routing table fail their health check."""
 
-    def __init__(
-        self, clock: Clock, on_change: Callable[[frozenset[str]], Awaitable[None]]
-    ) -> None:
-        """`on_change` is called with the ids of the unhealthy upstreams whenever they change."""
+    def __init__(self, clock: Clock, on_change: Callable[[], Awaitable[None]]) -> None:
+        """`on_change` is called whenever `unhealthy_ids` has changed."""
+        self.unhealthy_ids: frozenset[str] = frozenset()
         self._clock = clock
         self._on_change = on_change
         self._targets: dict[str, tuple[Upstream, HttpAction]] = {}
@@ -45,7 +44,7 @@ class HealthChecker:
 
     async def run(self) -> None:
         """Check every upstream every 5 seconds until cancelled."""
-        reported: frozenset[str] = frozenset()
+        self.unhealthy_ids = frozenset()  # as new workers assume
         while True:
             targets = self._targets
             async with TaskGroup() as tasks:
@@ -56,9 +55,9 @@ class HealthChecker:
             failing = frozenset(
                 upstream_id for upstream_id, n in self._failures.items() if n >= FAILURES_MAX
             )
-            if failing != reported:
-                await self._on_change(failing)
-                reported = failing
+            if failing != self.unhealthy_ids:
+                self.unhealthy_ids = failing
+                await self._on_change()
             await self._clock.sleep(INTERVAL_S)
 
     async def _check(self, upstream: Upstream, action: HttpAction) -> None:

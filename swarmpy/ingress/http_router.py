@@ -14,11 +14,13 @@ import structlog
 from swarmpy.core.routes.reports.stats import merge_reports
 from swarmpy.core.routes.table import IngressTable
 from swarmpy.ingress.health import HealthChecker
+from swarmpy.ingress.isolation import IsolationChecker
 from swarmpy.ingress.ports import Port, describe_bind_error, open_listeners
 from swarmpy.ingress.supervisor import WorkerSupervisor
 from swarmpy.interfaces import Clock
 from swarmpy.listening_sockets import ListeningSockets
 from swarmpy.pb.http_pb2 import IngressReport, TaskTraffic
+from swarmpy.pb.ingress_local_pb2 import IngressHealth
 from swarmpy.task_group import TaskGroup
 
 log = structlog.get_logger()
@@ -59,7 +61,9 @@ class HttpRouter:
         self._sockets: dict[Port, list[socket.socket]] = {}
         self._closed: dict[str, str] = {}
         self._table = IngressTable()
-        self._health_checker = HealthChecker(clock, self._set_unhealthy)
+        self._health_checker = HealthChecker(clock, self._send_health)
+        self._isolation_checker = IsolationChecker(self._send_health)
+        self._sending_health = asyncio.Lock()
         self._running = AsyncExitStack()
 
     @property
@@ -79,6 +83,7 @@ class HttpRouter:
             for supervisor in self._supervisors
         ]
         parts.append(tasks.create_task(self._health_checker.run(), name="health checks"))
+        parts.append(tasks.create_task(self._isolation_checker.run(), name="isolation checks"))
         for part in parts:
             self._running.callback(part.cancel)
 
@@ -88,6 +93,7 @@ class HttpRouter:
             for supervisor in self._supervisors:
                 tasks.create_task(self._update(supervisor, table))
         self._health_checker.update(table)
+        self._isolation_checker.update(table)
         await self._open_ports()
         return self._closed
 
@@ -121,10 +127,14 @@ class HttpRouter:
             for supervisor, sock in zip(itertools.cycle(self._supervisors), sockets):
                 await supervisor.listen(port, sock)
 
-    async def _set_unhealthy(self, ids: frozenset[str]) -> None:
-        log.info("ingress_health", unhealthy=sorted(ids))
-        for supervisor in self._supervisors:
-            await supervisor.set_unhealthy(ids)
+    async def _send_health(self) -> None:
+        async with self._sending_health:
+            unhealthy = sorted(self._health_checker.unhealthy_ids)
+            is_isolated = self._isolation_checker.is_isolated
+            log.info("ingress_health", unhealthy=unhealthy, is_isolated=is_isolated)
+            health = IngressHealth(unhealthy=unhealthy, is_isolated=is_isolated)
+            for supervisor in self._supervisors:
+                await supervisor.set_health(health)
 
     async def report(self) -> IngressReport:
         total = merge_reports([await supervisor.report() for supervisor in self._supervisors])

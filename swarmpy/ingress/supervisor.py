@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import socket
-from collections.abc import Collection, Sequence
+from collections.abc import Sequence
 from typing import Final
 
 import structlog
@@ -47,7 +47,7 @@ class WorkerSupervisor:
         self._tls_port = tls_port
         self._ports: list[tuple[Port, socket.socket]] = []
         self._table = IngressTable()
-        self._unhealthy: Collection[str] = ()
+        self._health = IngressHealth()
         self._worker: WorkerProcess | None = None
         self._changed = asyncio.Condition()
         self._handoff_lock = asyncio.Lock()
@@ -86,10 +86,10 @@ class WorkerSupervisor:
         async with self._changed:
             await self._changed.wait_for(lambda: self._version is not None)
 
-    async def set_unhealthy(self, ids: Collection[str]) -> None:
-        """Mark upstreams as unhealthy. They are used only if no other is available."""
-        self._unhealthy = ids
-        await self._send(IngressOrder(health=IngressHealth(unhealthy=ids)))
+    async def set_health(self, health: IngressHealth) -> None:
+        """Send the results of the node's active checks."""
+        self._health = health
+        await self._send(IngressOrder(health=health))
 
     async def report(self) -> IngressReport:
         """Return the sum of the counters reported by the current and all earlier workers."""
@@ -147,8 +147,7 @@ class WorkerSupervisor:
                 await worker.send(
                     IngressOrder(change=diff_tables(IngressTable(), self._table, self._tls_port))
                 )
-                health = IngressHealth(unhealthy=self._unhealthy)
-                await worker.send(IngressOrder(health=health))
+                await worker.send(IngressOrder(health=self._health))
                 await worker.listen(self._ports, self._log_every)
             while True:
                 await self._handle_message(await worker.read())

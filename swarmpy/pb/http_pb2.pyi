@@ -942,9 +942,12 @@ class IngressSettings(_message.Message):
     ID_FIELD_NUMBER: _builtins.int
     TRUSTED_PROXIES_FIELD_NUMBER: _builtins.int
     IS_DRAINED_FIELD_NUMBER: _builtins.int
+    HAS_NO_LEADER_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     is_drained: _builtins.bool
     """the health path then responds with 503"""
+    has_no_leader: _builtins.bool
+    """set by the agent while it has no session"""
     @_builtins.property
     def trusted_proxies(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """see ClusterSpec"""
@@ -955,10 +958,11 @@ class IngressSettings(_message.Message):
         id: _builtins.str = ...,
         trusted_proxies: _abc.Iterable[_builtins.str] | None = ...,
         is_drained: _builtins.bool = ...,
+        has_no_leader: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["id", b"id", "is_drained", b"is_drained", "trusted_proxies", b"trusted_proxies"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["has_no_leader", b"has_no_leader", "id", b"id", "is_drained", b"is_drained", "trusted_proxies", b"trusted_proxies"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

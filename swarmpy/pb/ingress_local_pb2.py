@@ -25,7 +25,7 @@ _sym_db = _symbol_database.Default()
 from swarmpy.pb import http_pb2 as swarmpy_dot_pb_dot_http__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1eswarmpy/pb/ingress_local.proto\x12\nswarmpy.v1\x1a\x15swarmpy/pb/http.proto\"\xf8\x01\n\x0cIngressOrder\x12\x31\n\tlisteners\x18\x01 \x01(\x0b\x32\x1c.swarmpy.v1.IngressListenersH\x00\x12+\n\x06\x63hange\x18\x02 \x01(\x0b\x32\x19.swarmpy.v1.IngressChangeH\x00\x12+\n\x06health\x18\x03 \x01(\x0b\x32\x19.swarmpy.v1.IngressHealthH\x00\x12\'\n\x04tell\x18\x04 \x01(\x0b\x32\x17.swarmpy.v1.IngressTellH\x00\x12)\n\x05\x64rain\x18\x05 \x01(\x0b\x32\x18.swarmpy.v1.IngressDrainH\x00\x42\x07\n\x05order\"U\n\x10IngressListeners\x12.\n\tlisteners\x18\x01 \x03(\x0b\x32\x1b.swarmpy.v1.IngressListener\x12\x11\n\tlog_every\x18\x02 \x01(\r\"=\n\x0fIngressListener\x12\x0c\n\x04port\x18\x01 \x01(\r\x12\x0b\n\x03tls\x18\x02 \x01(\x08\x12\x0f\n\x07proxies\x18\x03 \x03(\t\"\x89\x02\n\rIngressChange\x12\x0f\n\x07version\x18\x01 \x01(\x04\x12\x13\n\x0broutes_gone\x18\x02 \x03(\r\x12\x0e\n\x06places\x18\x03 \x03(\r\x12\x0e\n\x06routes\x18\x04 \x03(\x0c\x12\r\n\x05pools\x18\x05 \x03(\x0c\x12\x12\n\npools_gone\x18\x06 \x03(\t\x12\x18\n\x10has_certificates\x18\x07 \x01(\x08\x12\x33\n\x0c\x63\x65rtificates\x18\x08 \x03(\x0b\x32\x1d.swarmpy.v1.ServerCertificate\x12\x10\n\x08tls_port\x18\t \x01(\r\x12.\n\x08settings\x18\xa6\x04 \x01(\x0b\x32\x1b.swarmpy.v1.IngressSettings\"\"\n\rIngressHealth\x12\x11\n\tunhealthy\x18\x01 \x03(\t\"\r\n\x0bIngressTell\"$\n\x0cIngressDrain\x12\x14\n\x0cidle_grace_s\x18? \x01(\x01\"\xd5\x01\n\x0bIngressNews\x12/\n\x08\x66ollowed\x18\x01 \x01(\x0b\x32\x1b.swarmpy.v1.IngressFollowedH\x00\x12+\n\x06report\x18\x02 \x01(\x0b\x32\x19.swarmpy.v1.IngressReportH\x00\x12/\n\x08requests\x18\x03 \x01(\x0b\x32\x1b.swarmpy.v1.IngressRequestsH\x00\x12/\n\x08\x61nswered\x18\x04 \x01(\x0b\x32\x1b.swarmpy.v1.IngressAnsweredH\x00\x42\x06\n\x04news\"3\n\x0fIngressFollowed\x12\x0f\n\x07version\x18\x01 \x01(\x04\x12\x0f\n\x07refusal\x18\x02 \x01(\t\"M\n\x0fIngressAnswered\x12\x0f\n\x07version\x18\x01 \x01(\x04\x12)\n\x07traffic\x18\xd2\x01 \x03(\x0b\x32\x17.swarmpy.v1.TaskTraffic\"O\n\x0fIngressRequests\x12,\n\x08requests\x18\x01 \x03(\x0b\x32\x1a.swarmpy.v1.IngressRequest\x12\x0e\n\x06untold\x18\x02 \x01(\r\"\xce\x01\n\x0eIngressRequest\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0e\n\x06\x63lient\x18\x02 \x01(\t\x12\x0e\n\x06method\x18\x03 \x01(\t\x12\x0b\n\x03url\x18\x04 \x01(\t\x12\x0e\n\x06status\x18\x05 \x01(\r\x12\x0e\n\x06took_s\x18\x06 \x01(\x01\x12\x10\n\x08\x62ytes_in\x18\x07 \x01(\x04\x12\x11\n\tbytes_out\x18\x08 \x01(\x04\x12\r\n\x05route\x18\t \x01(\t\x12\x10\n\x08upstream\x18\n \x01(\t\x12\r\n\x05tries\x18\x0b \x01(\r\x12\x0e\n\x05\x63\x61use\x18\xca\x07 \x01(\tb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1eswarmpy/pb/ingress_local.proto\x12\nswarmpy.v1\x1a\x15swarmpy/pb/http.proto\"\xf8\x01\n\x0cIngressOrder\x12\x31\n\tlisteners\x18\x01 \x01(\x0b\x32\x1c.swarmpy.v1.IngressListenersH\x00\x12+\n\x06\x63hange\x18\x02 \x01(\x0b\x32\x19.swarmpy.v1.IngressChangeH\x00\x12+\n\x06health\x18\x03 \x01(\x0b\x32\x19.swarmpy.v1.IngressHealthH\x00\x12\'\n\x04tell\x18\x04 \x01(\x0b\x32\x17.swarmpy.v1.IngressTellH\x00\x12)\n\x05\x64rain\x18\x05 \x01(\x0b\x32\x18.swarmpy.v1.IngressDrainH\x00\x42\x07\n\x05order\"U\n\x10IngressListeners\x12.\n\tlisteners\x18\x01 \x03(\x0b\x32\x1b.swarmpy.v1.IngressListener\x12\x11\n\tlog_every\x18\x02 \x01(\r\"=\n\x0fIngressListener\x12\x0c\n\x04port\x18\x01 \x01(\r\x12\x0b\n\x03tls\x18\x02 \x01(\x08\x12\x0f\n\x07proxies\x18\x03 \x03(\t\"\x89\x02\n\rIngressChange\x12\x0f\n\x07version\x18\x01 \x01(\x04\x12\x13\n\x0broutes_gone\x18\x02 \x03(\r\x12\x0e\n\x06places\x18\x03 \x03(\r\x12\x0e\n\x06routes\x18\x04 \x03(\x0c\x12\r\n\x05pools\x18\x05 \x03(\x0c\x12\x12\n\npools_gone\x18\x06 \x03(\t\x12\x18\n\x10has_certificates\x18\x07 \x01(\x08\x12\x33\n\x0c\x63\x65rtificates\x18\x08 \x03(\x0b\x32\x1d.swarmpy.v1.ServerCertificate\x12\x10\n\x08tls_port\x18\t \x01(\r\x12.\n\x08settings\x18\xa6\x04 \x01(\x0b\x32\x1b.swarmpy.v1.IngressSettings\"8\n\rIngressHealth\x12\x11\n\tunhealthy\x18\x01 \x03(\t\x12\x14\n\x0bis_isolated\x18\xf4\r \x01(\x08\"\r\n\x0bIngressTell\"$\n\x0cIngressDrain\x12\x14\n\x0cidle_grace_s\x18? \x01(\x01\"\xd5\x01\n\x0bIngressNews\x12/\n\x08\x66ollowed\x18\x01 \x01(\x0b\x32\x1b.swarmpy.v1.IngressFollowedH\x00\x12+\n\x06report\x18\x02 \x01(\x0b\x32\x19.swarmpy.v1.IngressReportH\x00\x12/\n\x08requests\x18\x03 \x01(\x0b\x32\x1b.swarmpy.v1.IngressRequestsH\x00\x12/\n\x08\x61nswered\x18\x04 \x01(\x0b\x32\x1b.swarmpy.v1.IngressAnsweredH\x00\x42\x06\n\x04news\"3\n\x0fIngressFollowed\x12\x0f\n\x07version\x18\x01 \x01(\x04\x12\x0f\n\x07refusal\x18\x02 \x01(\t\"M\n\x0fIngressAnswered\x12\x0f\n\x07version\x18\x01 \x01(\x04\x12)\n\x07traffic\x18\xd2\x01 \x03(\x0b\x32\x17.swarmpy.v1.TaskTraffic\"O\n\x0fIngressRequests\x12,\n\x08requests\x18\x01 \x03(\x0b\x32\x1a.swarmpy.v1.IngressRequest\x12\x0e\n\x06untold\x18\x02 \x01(\r\"\xce\x01\n\x0eIngressRequest\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0e\n\x06\x63lient\x18\x02 \x01(\t\x12\x0e\n\x06method\x18\x03 \x01(\t\x12\x0b\n\x03url\x18\x04 \x01(\t\x12\x0e\n\x06status\x18\x05 \x01(\r\x12\x0e\n\x06took_s\x18\x06 \x01(\x01\x12\x10\n\x08\x62ytes_in\x18\x07 \x01(\x04\x12\x11\n\tbytes_out\x18\x08 \x01(\x04\x12\r\n\x05route\x18\t \x01(\t\x12\x10\n\x08upstream\x18\n \x01(\t\x12\r\n\x05tries\x18\x0b \x01(\r\x12\x0e\n\x05\x63\x61use\x18\xca\x07 \x01(\tb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -41,19 +41,19 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_INGRESSCHANGE']._serialized_start=471
   _globals['_INGRESSCHANGE']._serialized_end=736
   _globals['_INGRESSHEALTH']._serialized_start=738
-  _globals['_INGRESSHEALTH']._serialized_end=772
-  _globals['_INGRESSTELL']._serialized_start=774
-  _globals['_INGRESSTELL']._serialized_end=787
-  _globals['_INGRESSDRAIN']._serialized_start=789
-  _globals['_INGRESSDRAIN']._serialized_end=825
-  _globals['_INGRESSNEWS']._serialized_start=828
-  _globals['_INGRESSNEWS']._serialized_end=1041
-  _globals['_INGRESSFOLLOWED']._serialized_start=1043
-  _globals['_INGRESSFOLLOWED']._serialized_end=1094
-  _globals['_INGRESSANSWERED']._serialized_start=1096
-  _globals['_INGRESSANSWERED']._serialized_end=1173
-  _globals['_INGRESSREQUESTS']._serialized_start=1175
-  _globals['_INGRESSREQUESTS']._serialized_end=1254
-  _globals['_INGRESSREQUEST']._serialized_start=1257
-  _globals['_INGRESSREQUEST']._serialized_end=1463
+  _globals['_INGRESSHEALTH']._serialized_end=794
+  _globals['_INGRESSTELL']._serialized_start=796
+  _globals['_INGRESSTELL']._serialized_end=809
+  _globals['_INGRESSDRAIN']._serialized_start=811
+  _globals['_INGRESSDRAIN']._serialized_end=847
+  _globals['_INGRESSNEWS']._serialized_start=850
+  _globals['_INGRESSNEWS']._serialized_end=1063
+  _globals['_INGRESSFOLLOWED']._serialized_start=1065
+  _globals['_INGRESSFOLLOWED']._serialized_end=1116
+  _globals['_INGRESSANSWERED']._serialized_start=1118
+  _globals['_INGRESSANSWERED']._serialized_end=1195
+  _globals['_INGRESSREQUESTS']._serialized_start=1197
+  _globals['_INGRESSREQUESTS']._serialized_end=1276
+  _globals['_INGRESSREQUEST']._serialized_start=1279
+  _globals['_INGRESSREQUEST']._serialized_end=1485
 # @@protoc_insertion_point(module_scope)

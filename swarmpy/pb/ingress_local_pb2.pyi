@@ -189,21 +189,27 @@ Global___IngressChange: _TypeAlias = IngressChange  # noqa: Y015
 
 @_typing.final
 class IngressHealth(_message.Message):
-    """The ids of the upstreams that fail their health check."""
+    """The results of the node's active checks."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
     UNHEALTHY_FIELD_NUMBER: _builtins.int
+    IS_ISOLATED_FIELD_NUMBER: _builtins.int
+    is_isolated: _builtins.bool
+    """the node has no leader, and reaches no upstream"""
     @_builtins.property
-    def unhealthy(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    def unhealthy(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """the ids of the upstreams that fail their health check"""
+
     def __init__(
         self,
         *,
         unhealthy: _abc.Iterable[_builtins.str] | None = ...,
+        is_isolated: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["unhealthy", b"unhealthy"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["is_isolated", b"is_isolated", "unhealthy", b"unhealthy"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -8,16 +8,17 @@ import os
 import socket
 import subprocess
 import time
+from dataclasses import replace
 
 import psutil
 import pytest
 
-from swarmpy.core.routes.url import HEALTH_PATH
+from swarmpy.core.routes.url import DASHBOARD_ROUTE_ID, HEALTH_PATH
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.ingress.http_router import HttpRouter
 from swarmpy.ingress.ports import Port
 from swarmpy.listening_sockets import ListeningSockets
-from swarmpy.pb.http_pb2 import TaskTraffic, Upstream
+from swarmpy.pb.http_pb2 import IngressSettings, TaskTraffic, Upstream
 from swarmpy.testing.conformance.ingress import SHOP, TASKS, table
 from tests.ingress.support import harness
 from tests.ingress.support.backend import backend
@@ -143,3 +144,41 @@ async def test_a_successor_takes_over_the_port_without_closing_a_busy_connection
             assert not await asyncio.to_thread(get, busy)
             busy.close()
         await new.close()
+
+
+async def test_the_health_path_fails_without_a_leader_and_a_reachable_task(monkeypatch) -> None:
+    monkeypatch.setattr("swarmpy.ingress.isolation.INTERVAL_S", 0.02)
+    port, dead_port = free_port(), free_port()
+    router = HttpRouter([Port(port)], SystemClock())
+    versions = iter(range(1, 100))
+
+    async def install(routes, *, has_no_leader: bool = True) -> None:
+        settings = IngressSettings(has_no_leader=has_no_leader)
+        await router.install(replace(routes, version=next(versions), settings=settings))
+
+    def health() -> int:
+        with socket.create_connection(("127.0.0.1", port), harness.TIMEOUT_S) as sock:
+            sock.sendall(harness.get(HEALTH_PATH.decode()))
+            return harness.status_of(harness.read_all(sock))
+
+    async def until_health(status: int) -> None:
+        async with asyncio.timeout(20):
+            while await asyncio.to_thread(health) != status:
+                pass
+
+    task = await asyncio.start_server(lambda _, writer: writer.close(), "127.0.0.1", 0)
+    site = harness.table(dead_port, task.sockets[0].getsockname()[1])
+    dashboard = harness.table(task.sockets[0].getsockname()[1])
+    dashboard.routes[0].id = DASHBOARD_ROUTE_ID
+    await router.start()
+    try:
+        await install(dashboard)
+        await until_health(503)
+        await install(site)
+        await until_health(200)
+        task.close()
+        await until_health(503)
+        await install(site, has_no_leader=False)
+        await until_health(200)
+    finally:
+        await router.close()

@@ -51,6 +51,7 @@ class HttpRoutes:
         self._host_ports: set[int] = set()
         self._taken: set[int] = set()
         """The ports that the router leaves to services."""
+        self._has_leader = False
         self._assigned_index = 0
         self._index = 0
         """The store index of the installed table."""
@@ -75,6 +76,13 @@ class HttpRoutes:
         if ports != self._host_ports:
             self._host_ports = ports
             if self.routes:
+                self._changed.set()
+
+    def set_connected(self, *, has_leader: bool) -> None:
+        """Without a leader, the router checks whether it still reaches any task."""
+        if has_leader != self._has_leader:
+            self._has_leader = has_leader
+            if self._installed is not None:
                 self._changed.set()
 
     async def wait_for_index(self, index: int) -> None:
@@ -129,12 +137,14 @@ class HttpRoutes:
         self._taken = taken
         if taken == ports:
             return {}
-        services = [*self._services, *dashboard] if dashboard else self._services
-        settings = next(iter(self.settings.values()), None)
-        table = self._tables.build(self.routes, services, self.certificates.values(), settings)
         if self._installed is None:
             await ingress.start(taken)
             self._installed = IngressTable()
+        services = [*self._services, *dashboard] if dashboard else self._services
+        settings = IngressSettings(has_no_leader=not self._has_leader)
+        for assigned in self.settings.values():
+            settings.MergeFrom(assigned)
+        table = self._tables.build(self.routes, services, self.certificates.values(), settings)
         if table is self._installed and not self.closed:
             return {}
         closed = await ingress.install(table)

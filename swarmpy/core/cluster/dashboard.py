@@ -6,6 +6,7 @@ from collections.abc import Iterable
 from typing import Final
 
 from swarmpy.core.cluster.client_endpoints import client_endpoints
+from swarmpy.core.routes.url import DASHBOARD_ROUTE_ID
 from swarmpy.core.validation.errors import ErrorList
 from swarmpy.core.validation.route import PRIORITY_MAX, check_host
 from swarmpy.pb.dashboard_pb2 import DashboardSettings
@@ -14,7 +15,7 @@ from swarmpy.pb.objects_pb2 import Node, Route
 DEFAULT_PORT: Final = 9443
 HTTPS_PORT: Final = 443
 ALLOWED_HOSTS_MAX: Final = 64
-ROUTE_ID: Final = "swarmpy:dashboard"
+ROUTE_ID: Final = DASHBOARD_ROUTE_ID
 """Also the name of the route and of its backend. No stored object can have this name."""
 
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 import re
 from typing import Final
 
+DASHBOARD_ROUTE_ID: Final = "swarmpy:dashboard"
 HEALTH_PATH: Final = b"/.well-known/swarmpy/health"
 """The router answers this path itself, for any host."""
 UNRESERVED: Final = re.compile(rb"%([46][1-9A-Fa-f]|[57][0-9Aa]|3[0-9]|2[DdEe]|5[Ff]|7[Ee])")

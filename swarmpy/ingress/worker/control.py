@@ -84,6 +84,7 @@ class ControlConnection(Connection):
                 self._update(order.change)
             case "health":
                 self._router.config.set_unhealthy(order.health.unhealthy)
+                self._router.is_isolated = order.health.is_isolated
             case "tell":
                 self._send_message(IngressNews(report=build_report(self._router)))
             case "drain":

@@ -173,6 +173,7 @@ class WorkerState:
         "config",
         "has_successor",
         "is_draining",
+        "is_isolated",
         "log",
         "loop",
         "malformed",
@@ -194,6 +195,7 @@ class WorkerState:
         self.has_successor: bool = False
         self.is_draining: bool = False
         """While draining, connections are closed after their current request."""
+        self.is_isolated: bool = False
 
     def health(self) -> LocalReply:
         """Return the response for the health path, which external load balancers poll."""
@@ -201,6 +203,8 @@ class WorkerState:
             return LocalReply(503, text=b"draining\n")
         if not self.config.version:
             return LocalReply(503, text=b"no routing table\n")
+        if self.is_isolated:
+            return LocalReply(503, text=b"no leader and no reachable task\n")
         return LocalReply(200, text=b"ok\n")
 
     def next_id(self) -> bytes:

@@ -125,3 +125,13 @@ async def test_the_router_leaves_its_ports_to_services_that_publish_them(
     harness.manager.unassign("service_endpoints", "proxy")
     await harness.until(lambda: harness.ingress.running and not harness.ingress.excluded)
     await harness.until(lambda: harness.ingress.answer("shop.example")[0] == 200)
+
+
+@agent_test
+async def test_the_router_knows_whether_the_node_has_a_leader(harness: AgentHarness) -> None:
+    await with_a_route(harness)
+    assert not harness.ingress.tables[-1].settings.has_no_leader
+    await harness.stop_manager()
+    await harness.until(lambda: harness.ingress.tables[-1].settings.has_no_leader)
+    await harness.start_manager()
+    await harness.until(lambda: not harness.ingress.tables[-1].settings.has_no_leader)
