@@ -33,6 +33,9 @@ services open{} - The stack's services: &service
       header: pairs - Matches only requests with these headers.
       client: text|text[] - Matches only clients in these address ranges.
       priority: integer - Among matching routes, the highest priority wins. Ties go to the most specific host, then an exact path, the longest path, and the route that has had the host and path longest.
+      redirect_from: text|text[] - Other host names, whose requests are redirected permanently to the route's first host, with their path and query. The route's tls applies to them too.
+      maintenance_page text|closed - An HTML file of at most 64 KiB, which is sent with status 503 while the service is stopped or has no ready task:
+        content: text - The HTML itself, instead of a file.
       port: integer - The container port. The default is the only TCP port under ports, or else 80.
       weight: integer - Splits requests between services with the same conditions.
       mirror: integer - Copies this percentage of another service's requests to this one. That service must be in this file and have the same conditions. The responses are discarded.

@@ -764,11 +764,14 @@ class RouteSpec(_message.Message):
     PRESERVE_PATH_FIELD_NUMBER: _builtins.int
     COMPRESS_FIELD_NUMBER: _builtins.int
     CORS_FIELD_NUMBER: _builtins.int
+    MAINTENANCE_PAGE_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """unique; in a stack "stack_name" """
     priority: _builtins.int
     preserve_path: _builtins.bool
     """forward the path as received; matching uses the normalized path"""
+    maintenance_page: _builtins.bytes
+    """HTML in UTF-8, sent with status 503 while no task is ready"""
     @_builtins.property
     def labels(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
     @_builtins.property
@@ -801,10 +804,11 @@ class RouteSpec(_message.Message):
         preserve_path: _builtins.bool = ...,
         compress: Global___Compression | None = ...,
         cors: Global___Cors | None = ...,
+        maintenance_page: _builtins.bytes = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["compress", b"compress", "cors", b"cors", "policy", b"policy", "tls", b"tls"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["backends", b"backends", "compress", b"compress", "cors", b"cors", "filters", b"filters", "labels", b"labels", "matches", b"matches", "name", b"name", "policy", b"policy", "preserve_path", b"preserve_path", "priority", b"priority", "tls", b"tls"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["backends", b"backends", "compress", b"compress", "cors", b"cors", "filters", b"filters", "labels", b"labels", "maintenance_page", b"maintenance_page", "matches", b"matches", "name", b"name", "policy", b"policy", "preserve_path", b"preserve_path", "priority", b"priority", "tls", b"tls"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -850,6 +854,7 @@ class HttpRoute(_message.Message):
     AUTH_POOLS_FIELD_NUMBER: _builtins.int
     CORS_FIELD_NUMBER: _builtins.int
     TASK_PREFIXES_FIELD_NUMBER: _builtins.int
+    MAINTENANCE_PAGE_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     name: _builtins.str
     redirect_to_tls: _builtins.bool
@@ -857,6 +862,7 @@ class HttpRoute(_message.Message):
     text: _builtins.str
     """a static response, served by the router itself"""
     preserve_path: _builtins.bool
+    maintenance_page: _builtins.bytes
     @_builtins.property
     def matches(self) -> _containers.RepeatedCompositeFieldContainer[Global___HttpMatch]: ...
     @_builtins.property
@@ -896,10 +902,11 @@ class HttpRoute(_message.Message):
         auth_pools: _abc.Mapping[_builtins.int, _builtins.str] | None = ...,
         cors: Global___Cors | None = ...,
         task_prefixes: _abc.Iterable[Global___TaskPrefixes] | None = ...,
+        maintenance_page: _builtins.bytes = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["compress", b"compress", "cors", b"cors"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["auth_pools", b"auth_pools", "compress", b"compress", "cors", b"cors", "filters", b"filters", "hsts_s", b"hsts_s", "id", b"id", "matches", b"matches", "mirrors", b"mirrors", "name", b"name", "preserve_path", b"preserve_path", "redirect_to_tls", b"redirect_to_tls", "shares", b"shares", "task_prefixes", b"task_prefixes", "text", b"text"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["auth_pools", b"auth_pools", "compress", b"compress", "cors", b"cors", "filters", b"filters", "hsts_s", b"hsts_s", "id", b"id", "maintenance_page", b"maintenance_page", "matches", b"matches", "mirrors", b"mirrors", "name", b"name", "preserve_path", b"preserve_path", "redirect_to_tls", b"redirect_to_tls", "shares", b"shares", "task_prefixes", b"task_prefixes", "text", b"text"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

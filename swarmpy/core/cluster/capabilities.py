@@ -251,6 +251,9 @@ INERT_OBJECTS: Final = _register(
     "store an APIService, CSIDriver or RuntimeClass",  # An older leader would delete it.
     values={"kubernetes_objects": lambda row: (row.group, row.kind) in INERT_KINDS},
 )
+MAINTENANCE_PAGES: Final = _register(
+    "maintenance-pages", "set a maintenance page", fields=("RouteSpec.maintenance_page",)
+)
 MANUAL_ENDPOINTS: Final = _register(
     "manual-endpoints",
     "write Endpoints or an EndpointSlice",

@@ -101,6 +101,7 @@ def _entries(
             preserve_path=stored.spec.preserve_path,
             compress=stored.spec.compress if stored.spec.HasField("compress") else None,
             cors=stored.spec.cors if stored.spec.HasField("cors") else None,
+            maintenance_page=stored.spec.maintenance_page,
             auth_pools={index: pool.id for index, pool in auth_pools.items()},
         )
         yield TableEntry(rank, route, _to_tls(route), pools)

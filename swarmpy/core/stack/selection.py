@@ -8,6 +8,7 @@ from copy import deepcopy
 from swarmpy.core.model.file_versions import config_references, secret_references
 from swarmpy.core.model.references import networks_of
 from swarmpy.core.model.volumes import mounted_volumes
+from swarmpy.core.routes.host_redirect import services_of
 from swarmpy.core.storage.binds.sources import workloads_of
 from swarmpy.errors import NotFound
 from swarmpy.pb.specs_pb2 import StackSpec
@@ -33,7 +34,9 @@ def selected(spec: StackSpec, names: Iterable[str]) -> StackSpec:
     workloads = workloads_of(spec)
     chosen = full_names(spec.name, names, workloads)
     specs = [workloads[name] for name in chosen]
-    routes = [x for x in spec.routes if x.backends and all(y.service in chosen for y in x.backends)]
+    routes = [
+        route for route in spec.routes if services_of(route) and services_of(route).issubset(chosen)
+    ]
     wanted: dict[str, Collection[str]] = {
         "networks": networks_of(specs),
         "volumes": {name for one in specs for name in mounted_volumes(one.task)},

@@ -170,6 +170,7 @@ MATCHES_MAX = 256
 """Limit for the matches, filters and backends of a route, and for the hosts of a match."""
 WEIGHT_MAX = 1_000_000
 PRIORITY_MAX = 1_000_000
+MAINTENANCE_PAGE_MAX_BYTES = 64 << 10
 _LABEL = r"[a-z0-9_]([a-z0-9_-]{0,61}[a-z0-9_])?"
 HOST = re.compile(rf"(\*\.)?{_LABEL}(\.{_LABEL})*", re.IGNORECASE)
 
@@ -194,6 +195,9 @@ def check_route(spec: RouteSpec, errors: ErrorList) -> None:
     if not all(map(str.isprintable, spec.cors.headers.values())):
         errors.reject("cors.headers", "has an unprintable character", "remove it")
     _check_policy(spec.policy, errors.under("policy"))
+    if (size := len(spec.maintenance_page)) > MAINTENANCE_PAGE_MAX_BYTES:
+        expected = f"at most {MAINTENANCE_PAGE_MAX_BYTES >> 10} KiB"
+        errors.add("maintenance_page", f"has {size} bytes", expected, "shorten it")
 
 
 def check_host(path: str, host: str, errors: ErrorList) -> None:

@@ -97,8 +97,9 @@ class Http2Downstream(Http2Connection):
         fields = [
             (b":status", b"%d" % reply.status),
             *lines_to_fields(reply.lines),
-            (b"content-type", b"text/plain; charset=utf-8"),
+            (b"content-type", reply.content_type),
             (b"content-length", b"%d" % len(text)),
+            (b"cache-control", b"no-store"),
             (b"x-request-id", request_id),
         ]
         with contextlib.suppress(NGH2Error):  # the client has closed the stream

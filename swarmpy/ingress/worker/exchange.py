@@ -18,7 +18,7 @@ from swarmpy.ingress.http2.upstream import UpstreamStream
 from swarmpy.ingress.worker.auth_request import AuthRequest
 from swarmpy.ingress.worker.compression import CompressingDownstream
 from swarmpy.ingress.worker.connection import Connection
-from swarmpy.ingress.worker.local_reply import explained_reply
+from swarmpy.ingress.worker.local_reply import explained_reply, maintenance_reply
 from swarmpy.ingress.worker.mirror import mirror
 from swarmpy.ingress.worker.outside import OutsidePool
 from swarmpy.ingress.worker.pool import TRIES_MAX, Pool
@@ -201,7 +201,7 @@ class Exchange(ResponseHandler):
         """Choose a pool and build the upstream request."""
         self._pool = pool = route.pool(self.request)
         if pool is None:
-            return self._reply(LocalReply(503, RETRY_AFTER))
+            return self._reply_unavailable()
         if 0 < pool.max_body_bytes < max(self.request.headers.hop.length, self.bytes_in):
             return self._reply(LocalReply(413))
         assert self._retry_buffer is not None
@@ -213,7 +213,7 @@ class Exchange(ResponseHandler):
         upstream = pool.pick(self.request, loop.now, self._avoid)
         if upstream is None:
             self._was_held = pool.is_holding
-            return False if pool.enqueue(self) else self._reply(LocalReply(503, RETRY_AFTER))
+            return False if pool.enqueue(self) else self._reply_unavailable()
         if self.route is not None and self.route.task_prefixes:
             self.route.rewrite_for(upstream.task_id, self.request, self._unfiltered_path)
             sent = self.request.head(self.id) + sent.partition(b"\r\n\r\n")[2]
@@ -410,6 +410,14 @@ class Exchange(ResponseHandler):
         assert self._pool is not None
         self._backend = None
         self._pool.release(self._upstream)
+
+    def _reply_unavailable(self) -> bool:
+        """Respond with 503 to a request that has passed the filters, and that no task can take."""
+        route, pool = self.route, self._pool
+        is_overloaded = pool is not None and bool(pool.upstreams)
+        if route is None or not route.maintenance_page or is_overloaded:
+            return self._reply(LocalReply(503, RETRY_AFTER))
+        return self._reply(maintenance_reply(route.maintenance_page))
 
     def _reply(self, reply: LocalReply, cause: str = "", gateway_error: int = 0) -> bool:
         if self._pool is not None:

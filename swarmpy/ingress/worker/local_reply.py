@@ -1,4 +1,4 @@
-"""Renders local replies: the plain-text responses that the router generates itself."""
+"""Renders local replies: the responses that the router generates itself."""
 
 from __future__ import annotations
 
@@ -17,18 +17,23 @@ def explained_reply(status: int, reason: bytes, request_id: bytes) -> LocalReply
     return LocalReply(status, text=reply_body(LocalReply(status), request_id) + reason + b"\n")
 
 
+def maintenance_reply(page: bytes) -> LocalReply:
+    return LocalReply(503, b"Retry-After: 30\r\n", page, b"text/html; charset=utf-8")
+
+
 def render_reply(
     reply: LocalReply, request_id: bytes, *, has_body: bool, keep_alive: bool
 ) -> bytes:
     """Return the complete HTTP/1.1 response."""
     text = reply_body(reply, request_id)
     head = (
-        b"HTTP/1.1 %d %b\r\n%bContent-Type: text/plain; charset=utf-8\r\nContent-Length: %d\r\n"
+        b"HTTP/1.1 %d %b\r\n%bContent-Type: %b\r\nContent-Length: %d\r\n"
         b"Cache-Control: no-store\r\nX-Request-Id: %b\r\n%b\r\n"
     ) % (
         reply.status,
         _phrase(reply.status),
         reply.lines,
+        reply.content_type,
         len(text),
         request_id,
         b"" if keep_alive else b"Connection: close\r\n",

@@ -60,8 +60,9 @@ class Route:
     """A route's match rules, filters, pools and mirrors."""
 
     __slots__ = (
-        "_shares", "auth_pools", "compression", "filters", "id", "is_restricted", "mirrors", "name",
-        "preserves_path", "restrictions", "rules", "task_prefixes",
+        "_shares", "auth_pools", "compression", "filters", "id", "is_restricted",
+        "maintenance_page", "mirrors", "name", "preserves_path", "restrictions", "rules",
+        "task_prefixes",
     )  # fmt: skip
 
     def __init__(self, spec: HttpRoute, pools: Mapping[str, Pool], tls_port: int) -> None:
@@ -76,6 +77,7 @@ class Route:
         """Whether it keeps some requests from its services. A route without any blocks them all."""
         self.preserves_path: bool = spec.preserve_path
         self.compression = CompressionRule(spec.compress) if spec.HasField("compress") else None
+        self.maintenance_page: bytes = spec.maintenance_page
         if spec.text:
             filters.append(DirectResponseFilter(spec.text))
         if spec.cors.origins:  # before authentication: a preflight request has no credentials

@@ -27,6 +27,7 @@ def route_for_node(view: View, route: Route, node: Node) -> Route:
     if any(one.covers_routes for one in _denying(view, route, node.status.address)):
         route = deepcopy(route)
         route.spec.ClearField("backends")
+        route.spec.ClearField("maintenance_page")
         route.ClearField("previous_backends")
     return route
 

@@ -10,9 +10,15 @@ x-swarmpy:
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
+from typing import NamedTuple
 
+from swarmpy.core.routes.host_redirect import target_host
+from swarmpy.core.validation.route import HOST, MAINTENANCE_PAGE_MAX_BYTES
+from swarmpy.errors import InvalidManifest
+from swarmpy.manifest.compose.context import Context
 from swarmpy.manifest.reader import Reader
+from swarmpy.manifest.text_file import read_text
 from swarmpy.manifest.tree import MappingNode, Scalar, SequenceNode
 from swarmpy.pb.http_pb2 import (
     BALANCING_CLIENT_HASH,
@@ -49,17 +55,25 @@ BALANCING = {
 PROTOCOLS = {"http": HTTP_VERSION_1, "h2c": HTTP_VERSION_2, "grpc": HTTP_VERSION_2}
 
 
-def read_ingress(extension: Reader, service: str, port: int) -> Iterator[RouteSpec]:
+class DeclaredRoute(NamedTuple):
+    spec: RouteSpec
+    redirect_from: Sequence[str] = ()
+
+
+def read_ingress(
+    extension: Reader, service: str, port: int, context: Context
+) -> Iterator[DeclaredRoute]:
     """Yield the unnamed routes to `service`. `port` is the default target port."""
     value = extension.value("ingress")
     if isinstance(value, Scalar):
         backend = RouteBackend(service=service, port=port)
-        yield RouteSpec(matches=[_short_match(value.text)], backends=[backend])
+        yield DeclaredRoute(RouteSpec(matches=[_short_match(value.text)], backends=[backend]))
     elif isinstance(value, SequenceNode):
         for path, item in extension.items("ingress"):
-            yield _route(Reader(item, path, extension.problems), service, port)
+            yield _route(Reader(item, path, extension.problems), service, port, context)
     elif isinstance(value, MappingNode):
-        yield _route(Reader(value, extension.path_of("ingress"), extension.problems), service, port)
+        section = Reader(value, extension.path_of("ingress"), extension.problems)
+        yield _route(section, service, port, context)
 
 
 def _short_match(text: str) -> HttpMatch:
@@ -77,7 +91,7 @@ def _backend(item: Reader, service: str, port: int) -> RouteBackend:
     )
 
 
-def _route(item: Reader, service: str, port: int) -> RouteSpec:
+def _route(item: Reader, service: str, port: int, context: Context) -> DeclaredRoute:
     route = RouteSpec(
         matches=[_match(item)],
         filters=_filters(item),
@@ -85,13 +99,74 @@ def _route(item: Reader, service: str, port: int) -> RouteSpec:
         priority=item.integer("priority"),
         preserve_path=item.boolean("preserve_path"),
         compress=Compression() if item.boolean("compress") else None,
+        maintenance_page=_maintenance_page(item, context),
     )
     _read_tls(item, route)
     policy = _policy(item)
     if policy != BackendPolicy():
         route.policy.CopyFrom(policy)
+    redirect_from = _redirected_hosts(item, route)
     item.done()
-    return route
+    return DeclaredRoute(route, redirect_from)
+
+
+def _redirected_hosts(item: Reader, route: RouteSpec) -> list[str]:
+    key = "redirect_from"
+    hosts = [host.lower() for host in _texts(item, key)]
+    if hosts and not target_host(route):
+        item.error(key, "has no host to redirect to", remedy="add a host that is not a wildcard")
+        return []
+    own = {host.lower() for host in route.matches[0].hosts}
+    for host in hosts:
+        if not HOST.fullmatch(host):
+            expected = "a name like www.shop.example"
+            item.error(key, f"found {host!r}", expected, "omit the scheme, port and path")
+            return []
+        if host in own:
+            item.error(key, f"{host} is also under host", remedy="remove it from one of them")
+            return []
+    return hosts
+
+
+def _maintenance_page(item: Reader, context: Context) -> bytes:
+    """Return the page in UTF-8, or nothing if there is none or after recording an error."""
+    key = "maintenance_page"
+    if not item.has(key):
+        return b""
+    try:
+        page = _page_text(item, key, context).removeprefix("\ufeff").encode(errors="replace")
+    except InvalidManifest as error:
+        item.error(key, error.message, remedy=error.remedy)
+        return b""
+    if not page.strip():
+        item.error(key, "is empty", "an HTML page")
+    elif b"\0" in page:
+        item.error(key, "is not text", "an HTML page", "save the file as UTF-8")
+    elif len(page) > MAINTENANCE_PAGE_MAX_BYTES:
+        expected = f"at most {MAINTENANCE_PAGE_MAX_BYTES >> 10} KiB"
+        item.error(key, f"has {len(page)} bytes", expected, "load large images from another site")
+    else:
+        context.budget.charge(item.position_of(key), characters=len(page))
+        return page
+    return b""
+
+
+def _page_text(item: Reader, key: str, context: Context) -> str:
+    """Read a file name, or a mapping with `content`. Raises InvalidManifest."""
+    value = item.value(key)
+    if isinstance(value, MappingNode):
+        section = Reader(value, item.path_of(key), item.problems)
+        content = section.text("content")
+        section.done()
+        return content
+    if not isinstance(value, Scalar) or not value.text:
+        raise InvalidManifest("names no file", remedy="write a path such as ./maintenance.html")
+    if context.is_text_only:
+        raise InvalidManifest(
+            "files cannot be used here",
+            remedy="write the page as {content: HTML}, or use swarmpy stack deploy",
+        )
+    return read_text(context.path(value.text, item.position_of(key)), value.text)
 
 
 def _match(item: Reader) -> HttpMatch:

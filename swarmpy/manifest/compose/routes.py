@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections import defaultdict
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import product
 
 from swarmpy.core.findings.catalogue.manifest import OPEN_IDENTITY_HEADER
@@ -12,16 +12,18 @@ from swarmpy.core.routes.auth_address import auth_port
 from swarmpy.core.routes.fallback_port import DEFAULT_PORT
 from swarmpy.core.routes.filter import restrictions
 from swarmpy.core.routes.forward_auth import fold
+from swarmpy.core.routes.host_redirect import redirect_route, target_host
+from swarmpy.core.routes.match_sets import covers
 from swarmpy.errors import InvalidInput
 from swarmpy.manifest.auth_service import auth_service
 from swarmpy.manifest.compose.context import Context
 from swarmpy.manifest.compose.files import DeclaredFile
-from swarmpy.manifest.compose.ingress import read_ingress
+from swarmpy.manifest.compose.ingress import DeclaredRoute, read_ingress
 from swarmpy.manifest.reader import EXTENSION, Reader
 from swarmpy.manifest.traefik.labels import read_labels
 from swarmpy.manifest.traefik.routers import LabelledService, TraefikTranslator
 from swarmpy.manifest.tree import Scalar, SequenceNode
-from swarmpy.pb.http_pb2 import RouteSpec
+from swarmpy.pb.http_pb2 import HttpMatch, RouteSpec
 from swarmpy.pb.specs_pb2 import ServiceSpec
 from swarmpy.pb.types_pb2 import PROTOCOL_TCP, PUBLISH_MODE_HOST, PUBLISH_MODE_ROUTED, PortConfig
 
@@ -53,14 +55,14 @@ def read_routes(
     routes: dict[bytes, RouteSpec] = {}
     taken: set[str] = set()
     requested = [
-        (service, route.name or spec.name, route)
+        (service, route.name or spec.name, route, redirect_from)
         for number, (service, spec) in enumerate(pairs)
-        for route in (
-            *_extension_routes(service, spec, context.stack, names),
-            *traefik.routes(number),
+        for route, redirect_from in (
+            *_extension_routes(service, spec, context, names),
+            *map(DeclaredRoute, traefik.routes(number)),
         )
     ]
-    for service, name, route in sorted(requested, key=lambda item: _is_mirror(item[2])):
+    for service, name, route, _ in sorted(requested, key=lambda item: _is_mirror(item[2])):
         route.name = _unique_name(name, taken)
         for backend in route.backends:
             _open_port(*by_name[backend.service], backend.port)
@@ -72,13 +74,55 @@ def read_routes(
             service.error(EXTENSION, what, "the host and path of another service's route")
         routes[_match_key(route)] = route
     traefik.done()
+    sites = [
+        (service, routes[_match_key(route)], redirect_from)
+        for service, _, route, redirect_from in requested
+        if redirect_from
+    ]
+    redirects = list(_redirect_routes(sites, routes.values(), taken))
     # Other stacks can use a Traefik middleware that no route of this file does.
     used = [one.forward_auth for route in routes.values() for one in route.filters]
     for auth in (*used, *traefik.shared_authentications()):
         if auth.service in by_name:
             _add_routed_port(by_name[auth.service][1], auth_port(auth))
     _warn_of_open_identity(list(routes.values()), by_name)
-    return list(routes.values())
+    return [*routes.values(), *redirects]
+
+
+def _redirect_routes(
+    sites: Sequence[tuple[Reader, RouteSpec, Sequence[str]]],
+    routes: Iterable[RouteSpec],
+    taken_names: set[str],
+) -> Iterator[RouteSpec]:
+    """Yield a route for the `redirect_from` of each site. Sites with one host may repeat it."""
+    fully_served = {
+        host.lower(): route.name
+        for route in routes
+        for match in route.matches
+        if covers(match, HttpMatch())
+        for host in match.hosts
+    }
+    destinations = {target_host(site) for _, site, _ in sites}
+    redirected: dict[str, str] = {}
+    for service, site, hosts in sites:
+        target = target_host(site)
+        new_hosts = [host for host in dict.fromkeys(hosts) if redirected.get(host) != target]
+        for host in new_hosts:
+            if host in fully_served:
+                conflict = f"is served by route {fully_served[host]}"
+            elif host in redirected:
+                conflict = f"already redirects to {redirected[host]}"
+            elif host in destinations:
+                conflict = "is the target of another redirect"
+            else:
+                redirected[host] = target
+                continue
+            what = f"ingress.redirect_from: {host} {conflict}"
+            service.error(EXTENSION, what, remedy="remove it from one of the routes")
+        if new_hosts:
+            route = redirect_route(site, new_hosts)
+            route.name = _unique_name(route.name, taken_names)
+            yield route
 
 
 def port_of(spec: ServiceSpec) -> int:
@@ -120,16 +164,17 @@ def _dns_names(specs: Mapping[str, ServiceSpec]) -> dict[str, str]:
 
 
 def _extension_routes(
-    service: Reader, spec: ServiceSpec, stack: str, names: Mapping[str, str]
-) -> Iterator[RouteSpec]:
+    service: Reader, spec: ServiceSpec, context: Context, names: Mapping[str, str]
+) -> Iterator[DeclaredRoute]:
     extension = service.section(EXTENSION)
     if extension is not None and extension.has("ingress"):
         if extension.has("cron"):
             extension.error("ingress", "cannot be set on a cron job", remedy="remove it")
-        for route in read_ingress(extension, spec.name, port_of(spec)):
-            for auth in (one.forward_auth for one in route.filters if one.HasField("forward_auth")):
+        for route in read_ingress(extension, spec.name, port_of(spec), context):
+            filters = route.spec.filters
+            for auth in (one.forward_auth for one in filters if one.HasField("forward_auth")):
                 try:
-                    auth.service = auth_service(auth.address, stack, names)
+                    auth.service = auth_service(auth.address, context.stack, names)
                 except InvalidInput as error:
                     extension.error(
                         "ingress", f"forward_auth: {error.message}", remedy=error.remedy
@@ -193,6 +238,10 @@ def _merge_route(service: Reader, route: RouteSpec, routes: Mapping[bytes, Route
     first = routes.get(_match_key(route))
     if first is None:
         return False
+    first.maintenance_page = first.maintenance_page or route.maintenance_page
+    if route.maintenance_page and route.maintenance_page != first.maintenance_page:
+        what = f"has another maintenance_page than route {first.name}, for the same requests"
+        service.error(EXTENSION, what, remedy="keep one of them")
     first.preserve_path |= route.preserve_path
     if route.HasField("compress") and not first.HasField("compress"):
         first.compress.CopyFrom(route.compress)

@@ -6,6 +6,7 @@ from collections.abc import Mapping, Sequence
 from copy import deepcopy
 from typing import Any
 
+from swarmpy.core.routes.host_redirect import redirects_to
 from swarmpy.manifest.compose.ingress import BALANCING, PATHS, PROTOCOLS
 from swarmpy.manifest.export.container import ShortName
 from swarmpy.manifest.export.formatting import (
@@ -35,7 +36,10 @@ def export_routes(stack: StackSpec, services: dict[str, Any], short: ShortName) 
     labelled = {short(entry.name): dict(entry.labels) for entry in stack.services}
     for entry in stack.services:
         labelled[short(entry.name)].update(entry.task.containers[0].labels)
+    without_backends = [route for route in stack.routes if not route.backends]
     for route in stack.routes:
+        if not route.backends:
+            continue
         names = [short(backend.service) for backend in route.backends]
         if any(_is_defined_by_labels(labelled.get(name, {}), short(route.name)) for name in names):
             continue
@@ -43,11 +47,17 @@ def export_routes(stack: StackSpec, services: dict[str, Any], short: ShortName) 
             missing.append(f"routes[{route.name}]")
             continue
         item, unsupported = _item(route, short)
+        for redirect in [one for one in without_backends if redirects_to(one, route)]:
+            item.setdefault("redirect_from", []).extend(redirect.matches[0].hosts)
+            without_backends.remove(redirect)
         missing += [f"routes[{route.name}].{field}" for field in unsupported]
         for name, backend in zip(names, route.backends, strict=True):
             share = {"weight": backend.weight, "mirror": backend.mirror_percent}
             own = {**item, **non_empty({"port": backend.port, **share})}
             services[name].setdefault("x-swarmpy", {}).setdefault("ingress", []).append(own)
+    for route in without_backends:
+        if not any(_is_defined_by_labels(one, short(route.name)) for one in labelled.values()):
+            missing.append(f"routes[{route.name}]")
     return missing
 
 
@@ -64,12 +74,14 @@ def _item(route: RouteSpec, short: ShortName) -> tuple[dict[str, Any], list[str]
     filters, unsupported = _filters(take(rest, "filters"))
     if rest.compress == Compression():
         rest.ClearField("compress")
+    page = take(rest, "maintenance_page")
     found = {
         **_match(match),
         "priority": take(rest, "priority"),
         **filters,
         "preserve_path": take(rest, "preserve_path"),
         "compress": route.HasField("compress"),
+        "maintenance_page": {"content": page.decode(errors="replace")} if page else {},
         "tls": _tls(take(rest, "tls"), short),
         **_policy(take(rest, "policy") or BackendPolicy()),
     }

@@ -209,7 +209,7 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
     },
     "Applies only to requests for the route's hosts, which have a rule.": {
         "HttpMatch": "path path_match",
-        "RouteSpec": "preserve_path",
+        "RouteSpec": "preserve_path maintenance_page",
         "Redirect": "port",
         "ForwardAuth": "sign_in_url",
     },

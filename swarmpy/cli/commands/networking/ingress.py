@@ -18,6 +18,7 @@ from swarmpy.cli.output.serialize import plain
 from swarmpy.cli.output.table import Columns
 from swarmpy.core.model.events import task_name
 from swarmpy.core.routes.entry import weighted_backends
+from swarmpy.core.routes.host_redirect import services_of
 from swarmpy.core.routes.reports.explain import describe_match
 from swarmpy.core.routes.reports.stats import merge_reports
 from swarmpy.errors import InvalidInput
@@ -89,6 +90,8 @@ def _format_matches(route: RouteSpec) -> str:
 
 def _format_backends(route: RouteSpec) -> str:
     """Format a route's backends: `shop_web:80`, or `shop_web:80 90%, shop_next:80 10%`."""
+    if not route.backends and (services := services_of(route)):
+        return f"redirect to {', '.join(sorted(services))}"
     shares = weighted_backends(route.backends)
     total = sum(weight for _, weight in shares)
     labelled = [

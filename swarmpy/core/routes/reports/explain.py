@@ -68,7 +68,8 @@ def _describe_outcome(route: HttpRoute, explanation: UrlExplanation, scheme: str
     if any(one.HasField("redirect") for one in route.filters) and not count:
         return f"{matched} and redirects the client"
     if not count:
-        return f"{matched} but returns 503: no task is ready"
+        page = " with its maintenance page" if route.maintenance_page else ""
+        return f"{matched} but returns 503{page}: no task is ready"
     return f"{matched}; {count} task{'s' * (count != 1)} available"
 
 

@@ -12,6 +12,7 @@ from swarmpy.core.model.service import (
     runs_to_completion,
 )
 from swarmpy.core.model.task import is_serving, may_become_healthy
+from swarmpy.core.routes.host_redirect import services_of
 from swarmpy.core.stack.outcome import StackState
 from swarmpy.core.stack.rollback.services import active_services
 from swarmpy.core.stack.rollback.target import RollbackTarget, rollback_spec
@@ -82,7 +83,7 @@ def _unrestored_settings(target: RollbackTarget) -> Iterator[str]:
             yield f"the settings of {new.name}"
     running = rollback_spec(newest, target.revisions)
     for route in running.routes:
-        if route not in previous.routes and changed.isdisjoint(x.service for x in route.backends):
+        if route not in previous.routes and changed.isdisjoint(services_of(route)):
             yield f"route {route.name}"
     known = {one.name for one in previous.cron_jobs}
     yield from (f"cron job {one.name}" for one in running.cron_jobs if one.name not in known)

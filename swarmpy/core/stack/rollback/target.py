@@ -17,6 +17,7 @@ from itertools import pairwise
 from typing import Final
 
 from swarmpy.core.orchestrator.task_factory import changes_tasks
+from swarmpy.core.routes.host_redirect import services_of
 from swarmpy.core.stack.history import has_changed, is_good
 from swarmpy.core.stack.outcome import Verdicts
 from swarmpy.core.stack.route_succession import match_set, remainder
@@ -33,7 +34,7 @@ from swarmpy.pb.objects_pb2 import (
 from swarmpy.pb.specs_pb2 import StackSpec
 
 NO_SERVICE: Final = ""
-"""The owner of the routes that lead to no service of their stack, such as redirects."""
+"""The owner of the routes that lead to no service of their stack, such as Traefik's redirects."""
 
 
 def has_rolled_back(revision: StackRevision) -> bool:
@@ -103,7 +104,7 @@ def _distinct(sources: Mapping[str, StackRevision]) -> list[StackRevision]:
 def _with_owners(revision: StackRevision) -> Iterator[tuple[RouteSpec, set[str]]]:
     services = {one.name for one in revision.spec.services}
     for route in revision.spec.routes:
-        yield route, {one.service for one in route.backends} & services or {NO_SERVICE}
+        yield route, services_of(route) & services or {NO_SERVICE}
 
 
 def _routes(revision: StackRevision, sources: Mapping[str, StackRevision]) -> list[RouteSpec]:
