@@ -1,11 +1,15 @@
 """`redirect_from` and `maintenance_page` in a Compose file, and in what is derived from it."""
 
+from contextvars import copy_context
+from pathlib import Path
+
 import pytest
 
 from swarmpy.core.routes.hosts.host_certificates import hosts_to_certify
 from swarmpy.core.stack.rollback.target import rollback_spec
 from swarmpy.core.stack.selection import selected
 from swarmpy.errors import InvalidManifest
+from swarmpy.manifest.checkout import CHECKOUT, Checkout
 from swarmpy.manifest.export.stack import export_stack_file
 from swarmpy.manifest.load import load_stack, load_stack_text
 from swarmpy.pb.objects_pb2 import Route, StackRevision
@@ -95,3 +99,16 @@ def test_the_page_is_stored_as_utf_8_and_both_options_survive_an_export(tmp_path
 def test_an_unusable_page_is_refused(tmp_path, data, message):
     with pytest.raises(InvalidManifest, match=f"maintenance_page.*{message}"):
         load_with_page(tmp_path, data)
+
+
+def test_the_page_of_a_git_commit_must_be_in_its_repository(tmp_path):
+    root = tmp_path / "repository"
+    root.mkdir()
+    context = copy_context()
+    context.run(CHECKOUT.set, Checkout(root, Path("/none")))
+    spec = context.run(load_with_page, root, b"page")
+    assert b"page" in [route.maintenance_page for route in spec.routes]
+    (root / "down.html").unlink()
+    (root / "down.html").symlink_to(tmp_path / "outside.html")
+    with pytest.raises(InvalidManifest, match=r"maintenance_page.*repository"):
+        context.run(load_with_page, root, b"page")
