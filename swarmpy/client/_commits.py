@@ -1,12 +1,13 @@
-"""Waits for the newest commit of a stack that follows a Git repository."""
+"""Waits for the newest commit or the rebuild of a stack that follows a Git repository."""
 
 import asyncio
+import math
 from collections.abc import Callable
 
 from swarmpy.client.git_sources import GitSourceCalls
 from swarmpy.client.wait import Outcome
 from swarmpy.core.model.service import phase
-from swarmpy.core.stack.git_source import state_name, title
+from swarmpy.core.stack.git_source import all_commits, state_name, title
 from swarmpy.errors import NotFound, StateConflict, TimedOut
 from swarmpy.pb.control_pb2 import FollowStackResponse
 from swarmpy.pb.git_pb2 import (
@@ -27,49 +28,73 @@ async def commit_outcome(
 ) -> Outcome:
     if not response.source.commits:
         raise NotFound("there is no commit to wait for", remedy="poll with follow_stack first")
-    source = (await until_ready(client, response, timeout_s, lambda _commit: None)).source
-    rows = (await client.services(stack=source.name)).services
+    response = await until_ready(client, response, timeout_s, lambda _commit: None)
+    rows = (await client.services(stack=response.source.name)).services
     timeout_s += sum(row.spec.update.canary.duration_s for row in rows)
-    _, commit = await until_decided(client, source, timeout_s)
+    _, commit = await until_decided(client, response, timeout_s)
     message = "; ".join(commit.risks) if commit.state == COMMIT_STATE_HELD else commit.message
     return Outcome(state_name(commit), list(commit.findings), message, commit.remedy, commit)
+
+
+def awaited_commit(response: FollowStackResponse) -> GitCommit:
+    """Return the rebuild that was requested, or else the newest commit. Raises StateConflict."""
+    source = response.source
+    if not response.rebuilt_at_ms:
+        return source.commits[-1]
+    for commit in all_commits(source):
+        if commit.is_rebuild and commit.rebuilt_at_ms == response.rebuilt_at_ms:
+            return commit
+    remedy = f"swarmpy stack follow {source.name} --rebuild"
+    raise StateConflict(f"the rebuild of {source.name} was cancelled", remedy=remedy)
 
 
 async def until_ready(
     client: GitSourceCalls,
     response: FollowStackResponse,
-    timeout_s: float | None,
+    timeout_s: float,
     on_wait: Callable[[GitCommit], None],
+    build_timeout_s: float = math.inf,
 ) -> FollowStackResponse:
-    """Try a waiting commit again until it no longer waits, unless `timeout_s` is None."""
-    name, waited_s, awaited = response.source.name, 0.0, ""
-    while (commit := response.source.commits[-1]).state == COMMIT_STATE_WAITING:
-        if awaited != commit.message:
-            on_wait(commit)
-        if timeout_s is None:
-            break
-        awaited = commit.message
-        if commit.pending_build and not (response.source.paused or response.source.error):
-            await asyncio.sleep(OUTCOME_POLL_S)  # a build has its own time limit
-            response = FollowStackResponse(source=await client._source(name))
-            if response.source.paused:
+    """Wait until the commit no longer waits, and pass each state of it to `on_wait`.
+
+    A build has its own time limit, so it counts only toward `build_timeout_s`. Raises TimedOut.
+    """
+    name = response.source.name
+    now_s = asyncio.get_running_loop().time
+    build_deadline_s = now_s() + build_timeout_s
+    waited_s = 0.0
+    while (commit := awaited_commit(response)).state == COMMIT_STATE_WAITING:
+        on_wait(commit)
+        if now_s() >= build_deadline_s or (waited_s >= timeout_s and not commit.pending_build):
+            raise TimedOut(
+                f"{title(commit)} is still waiting: {commit.message}",
+                remedy=f"the swarm continues with it; see swarmpy stack follow {name}",
+            )
+        is_polled = not (response.source.paused or response.source.error)
+        if commit.is_rebuild or (commit.pending_build and is_polled):  # the leader continues it
+            delay_s = OUTCOME_POLL_S
+            await asyncio.sleep(delay_s)
+            source = await client._source(name)
+            response = FollowStackResponse(source=source, rebuilt_at_ms=response.rebuilt_at_ms)
+            if source.paused and not commit.is_rebuild:
                 remedy = f"swarmpy stack follow {name} --resume"
                 raise StateConflict(f"{name} was paused during the build", remedy=remedy)
-            continue
-        if waited_s >= timeout_s:
-            remedy = "each poll tries it again"
-            raise TimedOut(f"{title(commit)} is still waiting", remedy=remedy)
-        await asyncio.sleep(delay_s := min(WAITING_POLL_S, timeout_s - waited_s))
-        waited_s, response = waited_s + delay_s, await client.follow_stack(name)
+        else:
+            delay_s = min(WAITING_POLL_S, max(OUTCOME_POLL_S, timeout_s - waited_s))
+            await asyncio.sleep(delay_s)
+            response = await client.follow_stack(name)
+        if not commit.pending_build:
+            waited_s += delay_s
     return response
 
 
 async def until_decided(
-    client: GitSourceCalls, source: GitSource, timeout_s: float
+    client: GitSourceCalls, response: FollowStackResponse, timeout_s: float
 ) -> tuple[GitSource, GitCommit]:
-    """Wait for the newest commit's outcome. It stays in progress only if a service is stopped."""
-    commit = source.commits[-1]
-    key = commit.id, commit.deployed_at_ms
+    """Wait for the commit's outcome. It stays in progress only if a service is stopped."""
+    source = response.source
+    commit = awaited_commit(response)
+    key = commit.id, commit.deployed_at_ms, commit.is_rebuild
     for _ in range(int(timeout_s / OUTCOME_POLL_S) + 1):
         # Read first, so that the commit has the summary of a rollback that has ended.
         revisions = await client.stack_revisions(source.name) if commit.revision else ()
@@ -80,7 +105,8 @@ async def until_decided(
         )
         source = await client._source(source.name)
         commit = next(
-            (x for x in reversed(source.commits) if (x.id, x.deployed_at_ms) == key), commit
+            (x for x in reversed(source.commits) if (x.id, x.deployed_at_ms, x.is_rebuild) == key),
+            commit,
         )
         if commit.state != COMMIT_STATE_IN_PROGRESS and not is_open:
             break

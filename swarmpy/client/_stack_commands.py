@@ -137,7 +137,8 @@ class StackCommandCalls(DependencyCalls, WaitCalls, LoadedStackCalls, CronJobCal
     ) -> Outcome:
         """Wait like `wait_done`, but return a failure instead of raising it. Raises TimedOut.
 
-        After `follow_stack`, it waits for the newest commit, including its build.
+        After `follow_stack`, it waits for the newest commit or the rebuild. The time of a build
+        does not count toward `timeout_s`.
         """
         from swarmpy.client._commits import commit_outcome
 

@@ -25,7 +25,7 @@ from swarmpy.core.stack.git_source import content_hash, short_id, title
 from swarmpy.core.stack.image_choice import keepable_images, with_digests
 from swarmpy.core.stack.origin import describe_files, describe_project, repository_name
 from swarmpy.core.stack.selection import selected
-from swarmpy.errors import InvalidInput, InvalidManifest, NotFound
+from swarmpy.errors import InvalidInput, InvalidManifest, NotFound, SwarmPyError
 from swarmpy.gitops.builds.inputs import resolve_builds, without_documents
 from swarmpy.gitops.manifests import LeaderObjects, load_manifests, reject_kustomization
 from swarmpy.kubernetes.update.resource import fetch_kinds
@@ -72,8 +72,8 @@ class Repositories(Protocol):
 
     def checkout(
         self, source: GitSource, commit: GitCommit, managers: Collection[str] | None, /
-    ) -> AbstractAsyncContextManager[tuple[Path, list[str]]]:
-        """Yield a temporary directory with a commit's files, and the paths of its submodules."""
+    ) -> AbstractAsyncContextManager[tuple[Path, Mapping[Path, SwarmPyError]]]:
+        """Yield a temporary directory with a commit's files, and `missing_submodules`."""
 
 
 class GitDeployer:
@@ -100,13 +100,9 @@ class GitDeployer:
         calls: ControlCalls,
         built: Mapping[str, str] | None = None,
     ) -> LoadedCommit:
-        async with self._repositories.checkout(source, commit, managers) as (root, submodules):
-            checkout = Checkout(
-                root,
-                NOMINAL_DIRECTORY / source.name,
-                frozenset(root / path for path in submodules),
-                source.secrets.sops_key,
-            )
+        async with self._repositories.checkout(source, commit, managers) as (root, missing):
+            nominal_root = NOMINAL_DIRECTORY / source.name
+            checkout = Checkout(root, nominal_root, missing, source.secrets.sops_key)
             confined = partial(self._confined, checkout)
             paths = await confined(partial(_prepare, source, checkout))
             readable = await _readable_values(calls, source.name)
@@ -131,7 +127,9 @@ class GitDeployer:
             )  # fmt: skip
             ignored = await confined(lambda: list(_ignored_overrides(paths)))
             unbuilt = await confined(
-                partial(resolve_builds, source, checkout, loaded, stored.values(), built or {})
+                partial(
+                    resolve_builds, source, commit, checkout, loaded, stored.values(), built or {}
+                )
             )
         if loaded.spec.resolve_image == "never":
             disable_pinning(loaded.spec)

@@ -16,12 +16,13 @@ import shutil
 import signal
 import socket
 import tempfile
+from collections import deque
 from collections.abc import AsyncIterator, Collection
 from contextlib import asynccontextmanager, suppress
 from fnmatch import fnmatchcase
 from pathlib import Path
 from subprocess import DEVNULL, PIPE
-from typing import Final
+from typing import Final, NamedTuple
 from urllib.parse import urljoin
 
 from swarmpy.core.auth.audit import printable
@@ -35,7 +36,8 @@ from swarmpy.core.stack.git_source import (
     last_deployed,
     parse_url,
 )
-from swarmpy.errors import InvalidInput, PermissionDenied, WrongState
+from swarmpy.errors import InvalidInput, PermissionDenied, SwarmPyError, WrongState
+from swarmpy.gitops.submodules import settings_by_path, submodule_url
 from swarmpy.gitops.versions import highest_first
 from swarmpy.pb.findings_pb2 import Finding
 from swarmpy.pb.git_pb2 import GitCommit, GitSource
@@ -45,7 +47,8 @@ from swarmpy.task_group import TaskGroup
 POLL_TIMEOUT_S: Final = 30.0
 FETCH_TIMEOUT_S: Final = 180.0
 COMMIT_MAX_BYTES: Final = 500 << 20
-"""For the download, and for the files of a commit together."""
+"""For the downloads of a commit and its submodules together, and for their files."""
+SUBMODULES_MAX: Final = 100
 FILES_MAX: Final = 100_000
 OUTPUT_MAX_BYTES: Final = 32 << 20
 MEMORY_MAX_BYTES: Final = 2 << 30
@@ -97,7 +100,8 @@ class GitProgram:
                 ranks.get(head.ref, len(tags)) + 1 : ranks.get(last.ref, 0) if last else None
             ]
         async with self._fetches, self._session(source, managers, FETCH_TIMEOUT_S) as git:
-            await _download(git, head, head.ref, HISTORY_DEPTH)
+            await git.init(head.id)
+            await git.fetch(head.ref, depth=HISTORY_DEPTH)
             output = await git.run("rev-list", "--topo-order", "--reverse", "--parents", head.id)
         first_parents: dict[str, str] = {}  # of the deployed commit's descendants
         for child, *parents in map(str.split, output.decode().splitlines()):
@@ -135,11 +139,11 @@ class GitProgram:
     @asynccontextmanager
     async def checkout(
         self, source: GitSource, commit: GitCommit, managers: Collection[str] | None
-    ) -> AsyncIterator[tuple[Path, list[str]]]:
+    ) -> AsyncIterator[tuple[Path, dict[Path, SwarmPyError]]]:
         async with self._fetches, self._session(source, managers, None) as git:
-            async with git.time_limit(FETCH_TIMEOUT_S):
-                submodules = await _fetch(git, commit)
-            yield git.directory / "tree", submodules
+            tree = _Tree(git)
+            await tree.fetch(commit)
+            yield tree.root, tree.missing_submodules
 
     @asynccontextmanager
     async def _session(
@@ -168,51 +172,151 @@ def _deleted_tag(source: GitSource, pattern: str, refs: Collection[str]) -> list
     return [DELETED_TAG(ref.removeprefix("refs/tags/"))] if is_deleted else []
 
 
-async def _download(git: _Session, commit: GitCommit, wanted: str, depth: int) -> None:
-    kind = "sha256" if len(commit.id) == 64 else "sha1"
-    await git.run("init", "--quiet", "--bare", "--template=", f"--object-format={kind}")
-    await git.run("fetch", "--quiet", f"--depth={depth}", "--no-tags", "--", git.url, wanted)
+class _Submodule(NamedTuple):
+    directory: Path
+    commit_id: str
+    parent_url: str
+    settings: dict[str, str]
 
 
-async def _fetch(git: _Session, commit: GitCommit) -> list[str]:
-    """Write a commit's files to "tree", set its subject and author, and return its submodules."""
-    await _download(git, commit, commit.id if commit.is_earlier else commit.ref, 1)
-    found = await git.run("log", "-1", "--format=%H%n%an%n%s", "FETCH_HEAD^{commit}")
-    commit.id, *texts = found.decode(errors="replace").split("\n")[:3]  # the ref may have moved
-    commit.author, commit.subject = (printable(text[:SUBJECT_MAX_CHARS]) for text in texts)
-    listing = await git.run("ls-tree", "-r", "-t", "-l", "-z", commit.id)
-    entries = [entry.split(None, 4) for entry in listing.split(b"\0")[:-1]]
-    size_bytes = sum(int(size) for _, _, _, size, _ in entries if size.isdigit())
-    if len(entries) > FILES_MAX or size_bytes > COMMIT_MAX_BYTES:
-        raise _too_large()
-    if any(len(entry[-1]) > PATH_MAX_BYTES for entry in entries):
-        raise InvalidInput(f"it has a path of more than {PATH_MAX_BYTES} bytes", remedy="rename it")
-    (git.directory / "tree").mkdir()
+class _Tree:
+    """Writes the files of a commit and of its submodules, which share all limits."""
+
+    def __init__(self, git: _Session) -> None:
+        self._git = git
+        self._pending: deque[_Submodule] = deque()
+        self._submodules = 0
+        self._files = 0
+        self._size_bytes = 0
+        self.root = git.directory / "tree"
+        self.missing_submodules: dict[Path, SwarmPyError] = {}
+
+    async def fetch(self, commit: GitCommit) -> None:
+        """Also sets the commit's subject and author, and its id if its ref has moved."""
+        now_s = asyncio.get_running_loop().time
+        start_s = now_s()
+        async with self._git.time_limit(FETCH_TIMEOUT_S):
+            await self._fetch_root(commit)
+        while self._pending:
+            submodule = self._pending.popleft()
+            try:
+                async with self._git.time_limit(FETCH_TIMEOUT_S, spent_s=now_s() - start_s):
+                    await self._fetch_submodule(submodule)
+            except (InvalidInput, WrongState) as error:
+                name = printable(str(submodule.directory.relative_to(self.root)))
+                named = type(error)(f"submodule {name}: {error.message}", remedy=error.remedy)
+                self.missing_submodules[submodule.directory] = named
+
+    async def _fetch_root(self, commit: GitCommit) -> None:
+        git = self._git
+        await git.init(commit.id)
+        if commit.is_earlier or commit.is_rebuild:
+            await _fetch_by_id(git, commit.id)
+            revision = commit.id
+        else:
+            await git.fetch(commit.ref, depth=1)
+            revision = "FETCH_HEAD^{commit}"
+        found = await git.run("log", "-1", "--format=%H%n%an%n%s", revision)
+        commit.id, *texts = found.decode(errors="replace").split("\n")[:3]
+        commit.author, commit.subject = (printable(text[:SUBJECT_MAX_CHARS]) for text in texts)
+        self.root.mkdir()
+        await self._write(commit.id, self.root)
+
+    async def _fetch_submodule(self, submodule: _Submodule) -> None:
+        url = submodule_url(submodule.parent_url, submodule.settings)
+        self._submodules += 1
+        if self._submodules > SUBMODULES_MAX:
+            raise InvalidInput(
+                f"the commit has more than {SUBMODULES_MAX} submodules",
+                remedy="set `update = none` in .gitmodules for those that the stack does not read",
+            )
+        if not _is_real_directory(submodule.directory):  # a malformed tree can have a name twice
+            raise InvalidInput("its path is also a file or a link", remedy="remove one of them")
+        await self._git.switch_to(url)
+        await self._git.init(submodule.commit_id)
+        await _fetch_by_id(self._git, submodule.commit_id)
+        await self._write(submodule.commit_id, submodule.directory)
+
+    async def _write(self, commit_id: str, directory: Path) -> None:
+        """Write the files of a fetched commit, and add its submodules to the pending ones."""
+        git = self._git
+        listing = await git.run("ls-tree", "-r", "-t", "-l", "-z", commit_id)
+        entries = listing.split(b"\0")[:-1]
+        prefix_bytes = len(bytes(directory)) - len(bytes(self.root))
+        size_bytes = self._size_bytes
+        submodules = {}
+        for entry in entries:
+            details, _, path = entry.partition(b"\t")
+            _, kind, object_id, size = details.split()
+            if prefix_bytes + len(path) > PATH_MAX_BYTES:
+                message = f"it has a path of more than {PATH_MAX_BYTES} bytes"
+                raise InvalidInput(message, remedy="rename it")
+            if kind == b"commit":
+                submodules[os.fsdecode(path)] = object_id.decode()
+            elif size.isdigit():
+                size_bytes += int(size)
+        if self._files + len(entries) > FILES_MAX or size_bytes > COMMIT_MAX_BYTES:
+            raise _too_large()
+        self._files += len(entries)
+        self._size_bytes = size_bytes
+        try:
+            await git.run(f"--work-tree={directory}", "read-tree", "-u", "--reset", commit_id)
+        except WrongState as error:
+            if "invalid path" not in error.message:
+                raise
+            raise InvalidInput(error.message, remedy="remove that file") from None
+        settings = await _gitmodules(git, commit_id) if submodules else {}
+        self._pending += (
+            _Submodule(directory / name, pinned, git.configured_url, settings.get(name, {}))
+            for name, pinned in submodules.items()
+        )
+
+
+def _is_real_directory(path: Path) -> bool:
+    return path.is_dir() and path.resolve() == path
+
+
+async def _gitmodules(git: _Session, commit_id: str) -> dict[str, dict[str, str]]:
+    """Return the settings of each submodule; none if the file is missing or invalid."""
+    blob = f"--blob={commit_id}:.gitmodules"
     try:
-        await git.run(f"--work-tree={git.directory}/tree", "read-tree", "-u", "--reset", commit.id)
+        return settings_by_path(await git.run("config", blob, "--no-includes", "--list", "--null"))
+    except WrongState:
+        return {}
+
+
+async def _fetch_by_id(git: _Session, commit_id: str) -> None:
+    try:
+        await git.fetch(commit_id, depth=1)
     except WrongState as error:
-        if "invalid path" not in error.message:
+        if not re.search("unadvertised object|not our ref", error.message):
             raise
-        raise InvalidInput(error.message, remedy="remove that file") from None
-    return [os.fsdecode(entry[4]) for entry in entries if entry[1] == b"commit"]
+        # Without protocol version 2, as with a default sshd, a server sends only what a ref names.
+        await git.fetch("refs/heads/*:refs/heads/*", "refs/tags/*:refs/tags/*", depth=None)
+        if not await git.run("rev-list", "--ignore-missing", "-1", commit_id):
+            message = f"{git.configured_url} has no commit {commit_id[:7]}"
+            raise WrongState(message, remedy="push that commit") from None
 
 
 def _too_large() -> InvalidInput:
     return InvalidInput(
-        f"it has more than {COMMIT_MAX_BYTES >> 20} MiB or {FILES_MAX} files",
+        f"the commit has more than {COMMIT_MAX_BYTES >> 20} MiB or {FILES_MAX} files in total",
         remedy="keep the stack's files in a repository of their own",
     )
 
 
 class _Session:
-    """The environment for one repository. Secrets are in it and in files, never in arguments."""
+    """The environment for one origin. Secrets are in it and in files, never in arguments."""
 
     def __init__(self, source: GitSource, directory: Path) -> None:
         self._source = source
         self._environment: dict[str, str] = {}
         self._redirects = 0
+        self._downloaded_bytes = 0
         self.directory = directory
+        self.configured_url = source.spec.url
         self.url = source.spec.url
+        """The same with the checked address, and after redirects."""
 
     async def prepare(self, managers: Collection[str] | None) -> None:
         remote, secrets = parse_url(self.url), self._source.secrets
@@ -274,18 +378,52 @@ class _Session:
                     remedy="upgrade git on every manager, or use an SSH URL",
                 )
 
-    @asynccontextmanager
-    async def time_limit(self, timeout_s: float | None) -> AsyncIterator[None]:
+    async def switch_to(self, url: str) -> None:
+        """Discard what was downloaded, and continue with another repository of the same origin."""
+        await asyncio.to_thread(shutil.rmtree, self.directory / "git", ignore_errors=True)
+        remote = parse_url(url)
+        if remote.scheme == "ssh":  # an option has the checked address
+            self.url = url
+        else:
+            self._set_path(remote.path)
+        self.configured_url = url
+        self._redirects = 0
+
+    def _set_path(self, path: str) -> None:
+        self.url = self.url.removesuffix(parse_url(self.url).path) + path
+
+    async def init(self, commit_id: str) -> None:
+        kind = "sha256" if len(commit_id) == 64 else "sha1"
+        await self.run("init", "--quiet", "--bare", "--template=", f"--object-format={kind}")
+
+    async def fetch(self, *wanted: str, depth: int | None) -> None:
+        """All downloads of a session share the size limit, including those that fail."""
+        options = ["--quiet", "--no-tags", "--no-recurse-submodules"]
+        if depth is not None:
+            options.append(f"--depth={depth}")
+        remaining_bytes = COMMIT_MAX_BYTES - self._downloaded_bytes
+        if remaining_bytes <= 0:
+            raise _too_large()
         try:
-            async with asyncio.timeout(timeout_s):
+            await self.run(
+                "fetch", *options, "--", self.url, *wanted, file_max_bytes=remaining_bytes
+            )
+        finally:
+            packs = (self.directory / "git/objects/pack").glob("*pack*")
+            self._downloaded_bytes += sum(pack.stat().st_size for pack in packs)
+
+    @asynccontextmanager
+    async def time_limit(self, timeout_s: float | None, spent_s: float = 0) -> AsyncIterator[None]:
+        try:
+            async with asyncio.timeout(None if timeout_s is None else timeout_s - spent_s):
                 yield
         except TimeoutError:
             raise self._failure(f"no result within {timeout_s:g} s") from None
 
-    async def run(self, *arguments: str) -> bytes:
+    async def run(self, *arguments: str, file_max_bytes: int = COMMIT_MAX_BYTES) -> bytes:
         """Return the output of a git command. Raises WrongState, or InvalidInput past a limit."""
         (self.directory / "headers").write_bytes(b"")
-        limits = f"--fsize={COMMIT_MAX_BYTES}", f"--data={MEMORY_MAX_BYTES}", "--core=0"
+        limits = f"--fsize={file_max_bytes}", f"--data={MEMORY_MAX_BYTES}", "--core=0"
         process = await asyncio.create_subprocess_exec(
             *("prlimit", *limits, "git", *arguments),
             stdin=DEVNULL, stdout=PIPE, stderr=PIPE, cwd=self.directory, env=self._environment,
@@ -319,10 +457,11 @@ class _Session:
             return output.result()
         packs = (self.directory / "git/objects/pack").glob("tmp_pack*")
         is_cut = arguments[0] == "ls-tree" and len(output.result()) > OUTPUT_MAX_BYTES
-        if is_cut or any(pack.stat().st_size >= COMMIT_MAX_BYTES for pack in packs):
+        if is_cut or any(pack.stat().st_size >= file_max_bytes for pack in packs):
             raise _too_large()
         if (url := self.url) in arguments and self._follow_redirect():
-            return await self.run(*(self.url if one == url else one for one in arguments))
+            redirected = (self.url if one == url else one for one in arguments)
+            return await self.run(*redirected, file_max_bytes=file_max_bytes)
         raise self._failure(errors.result()[:4096].decode(errors="replace"))
 
     def _follow_redirect(self) -> bool:
@@ -331,18 +470,21 @@ class _Session:
             match = re.search(r"(?i)<= Recv header: location: *(\S+)/info/refs", file.read(1 << 20))
         if match is None or self._redirects == REDIRECTS_MAX:
             return False
-        own = self._source.spec.url
+        own = self.configured_url
         try:
             target = parse_url(url := urljoin(f"{own}/info/refs", match[1]))
         except (InvalidInput, ValueError):
             return False
         if target[:3] != parse_url(own)[:3]:
             token = " --token-file FILE" if self._source.secrets.token else ""
+            remedy = f"if you trust it: {how_to_set(self._source)} {url}{token}"
+            if own != self._source.spec.url:
+                remedy = "keep the submodule on the same server as the repository"
             raise WrongState(
                 f"{own} redirects to another origin, which must not get its credentials",
-                remedy=f"if you trust it: {how_to_set(self._source)} {url}{token}",
+                remedy=remedy,
             )
-        self.url = self.url.removesuffix(parse_url(self.url).path) + target.path
+        self._set_path(target.path)
         self._redirects += 1
         return True
 
@@ -351,7 +493,7 @@ class _Session:
         text = output.replace(token, "(token)") if token else output
         text = " ".join(text.replace("@", "").split()).partition(" Please make sure")[0]
         command = how_to_set(source)
-        remedy = "check the URL, and that every manager can reach it"
+        remedy = "check the URL, that every manager can reach it, and that the login may read it"
         if "could not read Username" in text or "Authentication failed" in text:
             text = "the server refuses the token" if token else "the server requires a token"
             remedy = f"pass one that may read the repository: {command} --token-file FILE"
@@ -364,7 +506,7 @@ class _Session:
                 f"register it there, or pass another without a passphrase: {command} --ssh-key FILE"
             )
         cause = printable(text.replace("fatal: ", "")) or "git failed"
-        return WrongState(f"cannot read {source.spec.url}: {cause}", remedy=remedy)
+        return WrongState(f"cannot read {self.configured_url}: {cause}", remedy=remedy)
 
 
 async def _allowed_address(remote: Remote, managers: Collection[str]) -> str:

@@ -7,10 +7,13 @@ path. A context variable is used so that no reader can forget to pass it on.
 from __future__ import annotations
 
 import os
+from collections.abc import Mapping
 from contextlib import suppress
 from contextvars import ContextVar
 from dataclasses import dataclass, field
 from pathlib import Path
+
+from swarmpy.errors import InvalidInput, SwarmPyError
 
 _LFS_POINTER = b"version https://git-lfs."
 
@@ -21,12 +24,17 @@ class Checkout:
     """Absolute, and without links."""
     nominal_root: Path
     """Stands for `root` in bind sources. It is the same for every commit, and no node has it."""
-    submodules: frozenset[Path] = frozenset()
+    missing_submodules: Mapping[Path, SwarmPyError] = field(default_factory=dict)
+    """Why each was not fetched. That matters only to a stack that reads it."""
     sops_key: str = field(default="", repr=False)
     remedy = "commit it, or store it with the stack: add --file PATH=FILE to stack follow"
 
     def refusal(self, path: Path) -> str:
-        """Return why a path may not be read, as the end of the sentence "it ...", or ""."""
+        """Return why a path may not be read, as the end of the sentence "it ...", or "".
+
+        Raises:
+            WrongState: it is in a submodule that a later attempt may be able to fetch.
+        """
         try:
             real = _resolved(path)
         except ValueError:
@@ -35,8 +43,11 @@ class Checkout:
             return "is too long, or has too many links"
         if not real.is_relative_to(self.root):
             return "is outside the repository"
-        if not self.submodules.isdisjoint((real, *real.parents)):
-            return "is in a submodule, and those are not fetched"
+        for directory in self.missing_submodules.keys() & {real, *real.parents}:
+            error = self.missing_submodules[directory]
+            if not isinstance(error, InvalidInput):
+                raise error
+            return f"is in {error.message} ({error.remedy})"
         with suppress(OSError), real.open("rb") as file:
             if file.read(len(_LFS_POINTER)) == _LFS_POINTER:
                 return "is stored with Git LFS, which is not supported"

@@ -306,7 +306,7 @@ class GitCommit(_message.Message):
     waits_for_image: _builtins.bool
     build_log: _builtins.str
     """The end of a failed or running build's output, without stored values. That of a running build
-    is not stored, and only a response about one stack has it.
+    is not stored, and only a listing of one stack has it.
     """
     build_log_offset: _builtins.int
     """the number of characters that precede build_log"""

@@ -9,7 +9,7 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 
 from swarmpy.core.stack.git_source import last_deployed
-from swarmpy.errors import WrongState
+from swarmpy.errors import SwarmPyError, WrongState
 from swarmpy.pb.git_pb2 import GitCommit, GitSource
 
 
@@ -41,7 +41,7 @@ class FakeGit:
     @asynccontextmanager
     async def checkout(
         self, _source: GitSource, commit: GitCommit, _managers: Collection[str] | None, /
-    ) -> AsyncIterator[tuple[Path, list[str]]]:
+    ) -> AsyncIterator[tuple[Path, dict[Path, SwarmPyError]]]:
         self.fetches += 1
         commit.subject, files = self._commits[commit.id]
         with tempfile.TemporaryDirectory() as directory:
@@ -49,4 +49,4 @@ class FakeGit:
             for name, text in files.items():
                 (root / name).parent.mkdir(parents=True, exist_ok=True)
                 (root / name).write_text(text, encoding="utf-8")
-            yield root, []
+            yield root, {}

@@ -25,8 +25,8 @@ IDENTITY = {
 
 
 class Repository:
-    def __init__(self, parent: Path) -> None:
-        self.path = parent / "shop"
+    def __init__(self, parent: Path, name: str = "shop") -> None:
+        self.path = parent / name
         self.path.mkdir()
         self.git("init", "-q", "-b", "main")
 

@@ -14,8 +14,10 @@ from swarmpy.core.stack.git_builds import build_request
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.gitops.builds.node import NodeBuilder
 from swarmpy.pb.builds_pb2 import BuildResult
+from swarmpy.pb.git_pb2 import GitCommit
 from swarmpy.rpc.transfer_stream import FramedStream, in_background, receive_file, send_file
 from tests.buildx import buildx_config
+from tests.docker_registry import docker_registry
 from tests.e2e.kubernetes.real_clients import tool
 from tests.gitops.builds.project import WEB, inputs_of
 from tests.runtime.docker import test_build
@@ -41,6 +43,7 @@ def is_sleeping():
 class Node:
     def __init__(self, directory):
         self.directory, self.is_low_on_memory = directory, lambda: False
+        self.log = ""
         self.builder = NodeBuilder(
             directory / "builds",
             os.environ["DOCKER_HOST"],
@@ -49,8 +52,8 @@ class Node:
         )
 
     @asynccontextmanager
-    async def build(self, files, **limits):
-        inputs = inputs_of(self.directory, files, TOKEN="s3cret")
+    async def build(self, files, commit=None, **limits):
+        inputs = inputs_of(self.directory, files, commit=commit, TOKEN="s3cret")
         jobs = plan_builds(inputs.builds, inputs.spec, [], Builder(), inputs.dockerfiles)
         request = build_request("shop", jobs, [], [])
         for name, value in limits.items():
@@ -64,8 +67,15 @@ class Node:
         ):
             for file in (io.BytesIO(request.SerializeToString()), inputs.archive):
                 await send_file(leader, file, asyncio.to_thread)
-            await receive_file(leader, answer := io.BytesIO(), asyncio.to_thread)
-            yield BuildResult.FromString(answer.getvalue())
+            self.log = ""
+            result = BuildResult(is_partial=True)
+            while result.is_partial:
+                await receive_file(leader, answer := io.BytesIO(), asyncio.to_thread)
+                result = BuildResult.FromString(answer.getvalue())
+                assert request.wants_progress or not result.is_partial
+                self.log += result.log
+            result.log = self.log
+            yield result
         await self.builder.wait_for_cleanup()
 
 
@@ -102,10 +112,12 @@ async def test_a_build_inherits_nothing_uses_its_cache_and_leaves_nothing(node, 
 async def test_a_build_fails_with_its_log_or_is_stopped_at_a_limit(node):
     async with node.build({"Dockerfile": BASE + "RUN echo $((6 * 7))nd && false"}) as result:
         assert ("exit code" in result.error, "42nd" in result.log) == (True, True), result
-    async with node.build({"Dockerfile": BASE + "RUN --network=host true"}) as result:
+    async with node.build(
+        {"Dockerfile": BASE + "RUN --network=host true"}, wants_progress=False
+    ) as result:
         assert ("exit code" in result.error, "network" in result.log) == (True, True), result
-    files = {"Dockerfile": BASE + "RUN sleep 987"}
-    node.is_low_on_memory = is_sleeping
+    files = {"Dockerfile": BASE + "RUN echo $((6 * 7))nd; sleep 987"}
+    node.is_low_on_memory = lambda: is_sleeping() and "42nd" in node.log
     async with node.build(files) as result:
         assert "memory" in result.error
     async with asyncio.timeout(60):
@@ -130,3 +142,29 @@ async def test_a_build_uses_a_secret_a_context_and_another_image(node, engine):
         assert not result.error, result.log
         lines = output_of(engine, result.offers[1].engine_tag, "cat", "/a")
     assert lines == [b"base", b"more", b"s3cret"]
+
+
+async def test_a_rebuild_and_later_builds_use_the_newest_base_image(node, engine, tmp_path):
+    async def build(page, commit):
+        step = "RUN cat /proc/sys/kernel/random/uuid > /id"
+        files = {"Dockerfile": f"FROM {base}\n{step}\nCOPY page /", "page": page}
+        async with node.build(files, commit) as result:
+            assert not result.error, result.log
+            return output_of(engine, result.offers[0].engine_tag, "cat", "/version", "/id")
+
+    with docker_registry(tmp_path) as (address, _):
+        base = f"{address}/base"
+        for version in ("new", "old"):  # the registry has the new one, and the engine the old one
+            async with node.build({"Dockerfile": f"{BASE}RUN echo {version} > /version"}) as result:
+                engine.tag(result.offers[0].engine_tag, base)
+            if version == "new":
+                assert "error" not in engine.push(base, "latest")
+        try:
+            first = await build("one", GitCommit())
+            rebuilt = await build("one", GitCommit(is_rebuild=True, rebuilt_at_ms=1))
+            again = await build("one", GitCommit(is_rebuild=True, rebuilt_at_ms=2))
+            later = await build("two", GitCommit(rebuilt_at_ms=2))
+        finally:
+            engine.remove_image(base, force=True)
+    assert (first[0], rebuilt[0]) == (b"old", b"new")
+    assert rebuilt != again == later

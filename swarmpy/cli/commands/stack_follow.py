@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import posixpath
 from dataclasses import dataclass
 from itertools import groupby
@@ -11,7 +12,7 @@ from typing import Annotated, Any, Literal
 import typer
 
 from swarmpy import SyncClient
-from swarmpy.cli.flags.base import Format, FormatOption, WaitFlags, with_flags
+from swarmpy.cli.flags.base import DEFAULT_TIMEOUT, Format, FormatOption, WaitFlags, with_flags
 from swarmpy.cli.flags.parse import duration_s, read_input_file
 from swarmpy.cli.flags.stack import ProfilesOption
 from swarmpy.cli.lazy import group_app
@@ -22,13 +23,15 @@ from swarmpy.cli.output.progress import explain_interrupt, wait
 from swarmpy.cli.output.serialize import plain
 from swarmpy.cli.output.table import Columns
 from swarmpy.cli.stack_context import check_context
-from swarmpy.client._commits import until_decided, until_ready
+from swarmpy.client._commits import awaited_commit, until_decided, until_ready
 from swarmpy.core.findings.finding import uncoded
 from swarmpy.core.stack.git_source import (
     INTERVAL_MAX_S,
     INTERVAL_S,
+    all_commits,
     approval,
     followed_ref,
+    how_to_deploy,
     short_id,
     state_name,
     title,
@@ -44,6 +47,7 @@ from swarmpy.pb.git_pb2 import (
     COMMIT_STATE_REJECTED,
     COMMIT_STATE_SUCCEEDED,
     COMMIT_STATE_SUPERSEDED,
+    COMMIT_STATE_WAITING,
     GitCommit,
     GitSecrets,
     GitSource,
@@ -51,6 +55,7 @@ from swarmpy.pb.git_pb2 import (
 
 app = group_app("")
 
+ACTION_FLAGS = ("now", "pause", "resume", "stop", "approve", "rebuild")
 SPEC_FIELDS = {"branch": "branch", "tag": "tag", "path": "paths", "profile": "profiles"}
 SECRET_NAMES = ("token", "username", "ssh-key", "sops-key")
 UNSETTABLE = (*SPEC_FIELDS, *SECRET_NAMES)
@@ -66,6 +71,15 @@ def _switch(name: str, help_text: str) -> Any:
 
 @dataclass(frozen=True, slots=True)
 class FollowFlags(WaitFlags):
+    timeout: Annotated[
+        float | None,
+        typer.Option(
+            parser=duration_s,
+            metavar="DURATION",
+            help="Maximum time to wait for the build, and then for the deployment. Both continue "
+            f"after a timeout. Default: the whole build, and then {DEFAULT_TIMEOUT}.",
+        ),
+    ] = None  # type: ignore[assignment]  # `waiting` has the default
     branch: Annotated[
         str | None, _option("Branch to follow. Default: the repository's.", metavar="NAME")
     ] = None
@@ -152,6 +166,12 @@ class FollowFlags(WaitFlags):
             metavar="COMMIT",
         ),
     ] = ""
+    rebuild: Annotated[
+        bool,
+        typer.Option(
+            "--rebuild", help="Build the live commit on fresh base images, and deploy it."
+        ),
+    ] = False
     pause: Annotated[bool, typer.Option("--pause", help="Stop polling until --resume.")] = False
     resume: Annotated[bool, typer.Option("--resume", help="Continue polling.")] = False
     stop: Annotated[
@@ -161,6 +181,11 @@ class FollowFlags(WaitFlags):
         ),
     ] = False
     output: FormatOption = Format.TABLE
+
+    @property
+    def waiting(self) -> WaitFlags:
+        timeout_s = duration_s(DEFAULT_TIMEOUT) if self.timeout is None else self.timeout
+        return WaitFlags(self.detach, self.quiet, timeout_s)
 
 
 @app.command("follow")
@@ -176,10 +201,8 @@ def follow(
     With URL, it deploys the current commit and waits for the services to converge. Each
     flag changes only its own setting. Without either, it shows the latest commits.
     """
-    chosen = [
-        name for name in ("now", "approve", "pause", "resume", "stop") if getattr(flags, name)
-    ]
-    if len(chosen) > 1:
+    chosen = [name for name in ACTION_FLAGS if getattr(flags, name)]
+    if len(chosen) > 1 and chosen != ["approve", "rebuild"]:
         raise InvalidInput(f"--{chosen[0]} and --{chosen[1]} conflict", remedy="give only one")
     for name in (name for name in flags.unset or () if name not in UNSETTABLE):
         remedy = f"name one of {', '.join(UNSETTABLE)}, or use --env-rm KEY or --file PATH="
@@ -214,12 +237,14 @@ def follow(
         if not (flags.pause or flags.stop) and (
             chosen or not response.source.paused or response.HasField("deployment")
         ):
-            _report(client, _until_ready(client, response, flags), flags)
+            _report(client, _until_ready(client, response, flags), flags.waiting)
 
 
 def _action(
     flags: FollowFlags, *, has_url: bool
-) -> Literal["check", "deploy", "pause", "resume", "stop"]:
+) -> Literal["check", "deploy", "pause", "resume", "stop", "rebuild"]:
+    if flags.rebuild:
+        return "rebuild"
     if flags.pause:
         return "pause"
     if flags.stop:
@@ -273,32 +298,75 @@ def _secrets(flags: FollowFlags) -> GitSecrets | None:
     return secrets if secrets.ListFields() else None
 
 
+class _WaitPrinter:
+    """Prints why a commit waits, and each line of its build's log once."""
+
+    def __init__(self, *, quiet: bool) -> None:
+        self._quiet = quiet
+        self._status = ""
+        self.printed_chars = 0
+
+    def show(self, commit: GitCommit) -> None:
+        status = f"{title(commit)} is waiting: {commit.message}; {commit.remedy}"
+        if status != self._status:
+            render.note(status)
+            self._status = status
+            self.printed_chars = 0
+        if not self._quiet:
+            self.show_log(commit)
+
+    def show_log(self, commit: GitCommit) -> None:
+        if not commit.build_log:
+            return
+        start = commit.build_log_offset
+        end = start + len(commit.build_log)
+        if end < self.printed_chars:  # the build has started again
+            self.printed_chars = 0
+        if start > self.printed_chars:
+            render.note("  ...")
+        for line in commit.build_log[max(0, self.printed_chars - start) :].splitlines():
+            render.note(f"  {line.expandtabs()}")
+        self.printed_chars = end
+
+
 def _until_ready(
     client: SyncClient, response: FollowStackResponse, flags: FollowFlags
 ) -> FollowStackResponse:
-    def show(commit: GitCommit) -> None:
-        render.note(f"{title(commit)} is waiting: {commit.message}; {commit.remedy}")
-
-    timeout_s = None if flags.detach else flags.timeout
-    with explain_interrupt("deployment", f"swarmpy stack follow {response.source.name} --pause"):
-        return client.run(until_ready(client.client, response, timeout_s, show))
-
-
-def _report(client: SyncClient, response: FollowStackResponse, flags: FollowFlags) -> None:
-    """Print what became of the newest commit, wait for its outcome, and raise if that is bad."""
-    commit = response.source.commits[-1]
-    if commit.state == COMMIT_STATE_REJECTED:
-        _show_build_log(commit)
+    """Wait while the commit does, unless --detach is set. Raises if it is rejected."""
+    printer = _WaitPrinter(quiet=flags.quiet)
+    if not flags.detach:
+        timeout_s = flags.waiting.timeout
+        build_timeout_s = math.inf if flags.timeout is None else flags.timeout
+        undo = f"swarmpy stack follow {response.source.name} --pause"
+        with explain_interrupt("deployment", undo):
+            response = client.run(
+                until_ready(client.client, response, timeout_s, printer.show, build_timeout_s)
+            )
+    commit = awaited_commit(response)
+    if commit.state == COMMIT_STATE_WAITING:
+        printer.show(commit)
+    elif commit.state == COMMIT_STATE_REJECTED:
+        if printer.printed_chars:
+            printer.show_log(commit)
+        else:
+            _show_build_log(commit)
         raise InvalidInput(
             f"{title(commit)} was not deployed: {commit.message}", remedy=commit.remedy
         )
+    return response
+
+
+def _report(client: SyncClient, response: FollowStackResponse, flags: WaitFlags) -> None:
+    """Print what became of the commit, wait for its outcome, and raise if that is bad."""
+    commit = awaited_commit(response)
     FindingPrinter().show(response.findings or commit.findings or map(uncoded, response.warnings))
     if commit.state == COMMIT_STATE_HELD:
         for line in commit.plan:
             render.echo(line)
+        command = how_to_deploy(response.source.name, commit)
         raise StateConflict(
             f"{title(commit)} needs an approval: {'; '.join(commit.risks)}",
-            remedy=f"correct it, or deploy it as it is: {approval(response.source)}",
+            remedy=f"correct it, or deploy it as it is: {command}",
         )
     deployment = response.deployment
     if response.HasField("deployment"):
@@ -321,11 +389,11 @@ def _report(client: SyncClient, response: FollowStackResponse, flags: FollowFlag
         if deployment.services:
             wait(client, deployment, flags, "deployment", undo)
         with explain_interrupt("deployment", undo):
-            _await_outcome(client, response.source, flags.timeout)
+            _await_outcome(client, response, flags.timeout)
 
 
-def _await_outcome(client: SyncClient, source: GitSource, timeout_s: float) -> None:
-    source, commit = client.run(until_decided(client.client, source, timeout_s))
+def _await_outcome(client: SyncClient, response: FollowStackResponse, timeout_s: float) -> None:
+    source, commit = client.run(until_decided(client.client, response, timeout_s))
     if commit.state == COMMIT_STATE_IN_PROGRESS:
         command = f"swarmpy stack start {source.name}"
         render.echo(
@@ -335,7 +403,8 @@ def _await_outcome(client: SyncClient, source: GitSource, timeout_s: float) -> N
     outcome = ": ".join(filter(None, (title(commit), state_name(commit), commit.message)))
     if commit.state != COMMIT_STATE_SUCCEEDED:
         error = Unhealthy if commit.state == COMMIT_STATE_FAILED else StateConflict
-        remedy = f"see swarmpy stack ps {source.name}; to deploy it again: {approval(source)}"
+        command = how_to_deploy(source.name, commit) if commit.is_rebuild else approval(source)
+        remedy = f"see swarmpy stack ps {source.name}; to deploy it again: {command}"
         raise error(outcome, remedy=remedy)
     render.echo(outcome)
     if source.drift:
@@ -354,9 +423,15 @@ def _drift(source: GitSource) -> str:
     return f"{source.name} differs from Git: {source.drift}; to return to Git: {approval(source)}"
 
 
+def _subject(commit: GitCommit) -> str:
+    if commit.is_rebuild:
+        return f"{commit.subject}; rebuild"
+    return "; new image ".join([commit.subject, *commit.moved_images])
+
+
 _COLUMNS: Columns[GitCommit] = {
     "COMMIT": short_id,
-    "SUBJECT": lambda row: "; new image ".join([row.subject, *row.moved_images]),
+    "SUBJECT": _subject,
     "AGE": lambda row: time.age(row.seen_at_ms),
     "REVISION": lambda row: str(row.revision or ""),
     "OUTCOME": lambda row: state_name(row) + " (no change)" * row.unchanged,
@@ -375,15 +450,16 @@ def show_source(source: GitSource, *, truncate: bool) -> None:
     render.echo(_heading(source))
     if names := [*source.stored_variables, *source.stored_files]:
         render.echo(f"stored variables and files: {', '.join(names)}")
-    render.show(source.commits, _COLUMNS, Format.TABLE, plain, truncate=truncate)
-    for findings, group in groupby(source.commits, lambda commit: list(commit.findings)):
+    commits = all_commits(source)
+    render.show(commits, _COLUMNS, Format.TABLE, plain, truncate=truncate)
+    for findings, group in groupby(commits, lambda commit: list(commit.findings)):
         if findings:
             render.note(f"findings of commit {', '.join(map(short_id, group))}:")
             FindingPrinter().show(findings)
-    for commit in source.commits[-1:]:
+    for commit in (*source.commits[-1:], source.rebuild):
         _show_build_log(commit)
-    for commit in (one for one in source.commits if one.state == COMMIT_STATE_HELD):
-        for line in (*commit.plan, f"to deploy this plan: {approval(source)}"):
+    for commit in (one for one in commits if one.state == COMMIT_STATE_HELD):
+        for line in (*commit.plan, f"to deploy this plan: {how_to_deploy(source.name, commit)}"):
             render.echo(line)
     if source.drift:
         render.echo(_drift(source))

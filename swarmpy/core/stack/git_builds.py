@@ -14,12 +14,15 @@ from swarmpy.core.model.node import is_active, is_ready, task_obstacle
 from swarmpy.core.stack.builds import BuildJob
 from swarmpy.errors import Unavailable
 from swarmpy.pb.builds_pb2 import BuildOption, BuildRequest
+from swarmpy.pb.git_pb2 import GitCommit
 from swarmpy.pb.objects_pb2 import Node, RegistryCredential
 
 LABEL: Final = "swarmpy.build"
 TIMEOUT_S: Final = 30 * 60
 CACHE_MAX_BYTES: Final = 5 << 30
 LOG_MAX_CHARS: Final = 8000
+"""What is stored of a failed build's log."""
+RUNNING_LOG_MAX_CHARS: Final = 64_000
 SHORT_VALUE_CHARS: Final = 3
 
 
@@ -77,7 +80,10 @@ def build_request(
         return len(prefix) * (1 if any(f"{prefix}/" in text for text in dockerfiles) else -1)
 
     request = BuildRequest(
-        namespace=namespace, timeout_s=TIMEOUT_S, cache_max_bytes=CACHE_MAX_BYTES
+        namespace=namespace,
+        timeout_s=TIMEOUT_S,
+        cache_max_bytes=CACHE_MAX_BYTES,
+        wants_progress=True,
     )
     request.logins.extend(sorted((x for x in logins if x.namespace == namespace), key=rank))
     indexes = {one.image: index for index, job in enumerate(jobs) for one in job.builds}
@@ -94,8 +100,8 @@ def build_request(
     return request
 
 
-def redacted_tail(log: str, private_values: Iterable[str]) -> str:
-    """Return the end of a log without control characters, and without any line of these values."""
+def redacted(log: str, private_values: Iterable[str]) -> str:
+    """Return lines of a log without control characters, and without any line of these values."""
     lines = {line.strip() for value in private_values for line in value.splitlines()} - {""}
     lines |= {" ".join(line.split()) for line in lines}  # as a shell prints it without quotes
     lines |= {json.dumps(line, ensure_ascii=False)[1:-1] for line in lines}  # as errors quote it
@@ -105,4 +111,20 @@ def redacted_tail(log: str, private_values: Iterable[str]) -> str:
             log = log.replace(line, "***")
         else:
             log = re.sub(rf"(?<![\w*]){re.escape(line)}(?![\w*])", "***", log)
-    return log[-LOG_MAX_CHARS:]
+    return log
+
+
+class BuildLog:
+    """The end of a build's output, and its position in the whole."""
+
+    def __init__(self) -> None:
+        self._tail = ""
+        self._total_chars = 0
+
+    def append(self, lines: str) -> None:
+        self._tail = (self._tail + lines)[-RUNNING_LOG_MAX_CHARS:]
+        self._total_chars += len(lines)
+
+    def copy_to(self, commit: GitCommit, max_chars: int = RUNNING_LOG_MAX_CHARS) -> None:
+        commit.build_log = self._tail[-max_chars:]
+        commit.build_log_offset = self._total_chars - len(commit.build_log)

@@ -218,11 +218,11 @@ def is_newest(source: GitSource, head: GitCommit) -> bool:
 
 def approval(source: GitSource) -> str:
     """Return the command that deploys the newest commit as it is."""
-    return f"swarmpy stack follow {source.name} --approve {short_id(source.commits[-1])}"
+    return how_to_deploy(source.name, GitCommit(id=source.commits[-1].id))
 
 
 def how_to_deploy(stack: str, commit: GitCommit) -> str:
-    """Like `approval`, for the newest commit or a rebuild."""
+    """Return the command that deploys the newest commit or a rebuild as it is, or again."""
     command = f"swarmpy stack follow {stack}"
     if not commit.is_rebuild:
         return f"{command} --approve {short_id(commit)}"

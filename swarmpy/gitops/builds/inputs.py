@@ -26,7 +26,7 @@ from swarmpy.manager.git.interface import BuildInputs
 from swarmpy.manifest.checkout import Checkout
 from swarmpy.manifest.load import LoadedStack
 from swarmpy.manifest.text_file import name_of, read_bytes, system_path
-from swarmpy.pb.git_pb2 import GitSource
+from swarmpy.pb.git_pb2 import GitCommit, GitSource
 
 ALLOWED_KEYS: Final = frozenset(
     {
@@ -46,12 +46,13 @@ _DOCUMENT: Final = re.compile(
 
 
 def without_documents(image: str) -> str:
-    """Return the part of an unbuilt image's name that files such as README.md do not affect."""
+    """Return the part of an unbuilt image's name that neither a README nor a rebuild affects."""
     return re.sub(rf"(:[0-9a-f]{{{HASH_LENGTH}}})-[0-9a-f]{{{HASH_LENGTH}}}$", r"\1", image)
 
 
 def resolve_builds(
     source: GitSource,
+    commit: GitCommit,
     checkout: Checkout,
     loaded: LoadedStack,
     stored_values: Iterable[str],
@@ -62,6 +63,11 @@ def resolve_builds(
     Raises:
         InvalidManifest: a build has a key that is not allowed, or reads outside the checkout.
     """
+    if commit.is_rebuild and not (source.spec.build and loaded.builds):
+        raise InvalidManifest(
+            f"{source.name} builds no image, so there is nothing to rebuild",
+            remedy="to update an image that is pulled, commit a new tag or pull_policy: always",
+        )
     if not source.spec.build:
         for build in (one for one in loaded.builds if not one.is_named):
             raise InvalidManifest(
@@ -69,7 +75,7 @@ def resolve_builds(
                 remedy=f"add `image`, or build it: {how_to_set(source)} --build",
             )
         return None
-    reader, missing = _Reader(source, checkout, loaded.builds), []
+    reader, missing = _Reader(source, commit, checkout, loaded.builds), []
     for build in loaded.builds:
         hashed = reader.read(build, ())
         replace_image(loaded.spec, build.image, hashed.image)
@@ -88,8 +94,11 @@ def resolve_builds(
 
 
 class _Reader:
-    def __init__(self, source: GitSource, checkout: Checkout, builds: list[ImageBuild]) -> None:
+    def __init__(
+        self, source: GitSource, commit: GitCommit, checkout: Checkout, builds: list[ImageBuild]
+    ) -> None:
         self._source = source
+        self._commit = commit
         self._checkout = checkout
         self._builds = builds
         self._stored = {(checkout.root / system_path(x)).resolve() for x in source.secrets.files}
@@ -104,7 +113,7 @@ class _Reader:
         self.secrets: set[str] = set()
 
     def read(self, build: ImageBuild, dependents: tuple[str, ...]) -> ImageBuild:
-        """Return the build with relative paths, named STACK-SERVICE:HASH-DOCUMENTS_HASH."""
+        """Return the build with relative paths, named STACK-SERVICE:IDENTITY-VERSION."""
         if build.image not in self._results:
             self._check_keys(build)
             self._results[build.image] = self._read(build, (*dependents, build.image))
@@ -154,7 +163,17 @@ class _Reader:
             repository, text, [code for code, _ in hashes], sorted(options.items()), build.platform,
             build.platforms, sorted(build.secrets), [(x, without_documents(y)) for x, y in named],
         )  # fmt: skip
-        image = f"{repository}:{identity}-{_hash(hashes, named)}"
+        version = _hash(hashes, named)
+        if self._commit.rebuilt_at_ms:
+            version = _hash(version, self._commit.rebuilt_at_ms)
+            # Later builds pull too: BuildKit does not update the engine's tag of a base image,
+            # and they may run on another node.
+            if not bases:
+                options["pull"] = ()
+        if self._commit.is_rebuild:
+            options["no-cache"] = ()
+            options.pop("no-cache-filter", None)  # buildx refuses both together
+        image = f"{repository}:{identity}-{version}"
         self._files[image] = files.union(*(self._files[one.image] for one in bases.values()))
         self.dockerfiles[image] = text
         return replace(

@@ -22,7 +22,7 @@ from swarmpy.interfaces import Clock
 from swarmpy.interfaces.transfer import TransferStream
 from swarmpy.manager.cancel_scope import run_until_first_done
 from swarmpy.pb.builds_pb2 import BuildRequest, BuildResult
-from swarmpy.rpc.transfer_stream import receive_file, send_file
+from swarmpy.rpc.transfer_stream import in_background, receive_file, send_file
 
 CHECK_INTERVAL_S: Final = 0.2
 CLEANUP_TIMEOUT_S: Final = 60.0
@@ -64,8 +64,8 @@ class NodeBuilder:
                 process = self._process = await self._start(work)
             assert process.stdin is not None, "it is a pipe"
             try:
-                timeout_s = BuildRequest.FromString(data.getvalue()).timeout_s
-                await self._respond(stream, process, work / "log", timeout_s)
+                request = BuildRequest.FromString(data.getvalue())
+                await self._respond(stream, process, work / "log", request)
             finally:
                 process.stdin.close()
 
@@ -92,39 +92,76 @@ class NodeBuilder:
             )  # fmt: skip
 
     async def _respond(
-        self, stream: TransferStream, process: asyncio.subprocess.Process, log: Path, timeout_s: int
+        self,
+        stream: TransferStream,
+        process: asyncio.subprocess.Process,
+        log: Path,
+        request: BuildRequest,
     ) -> None:
-        result, deadline_s = BuildResult(), self._clock.monotonic() + timeout_s
+        result = BuildResult()
+        has_ended = asyncio.Event()
 
         async def read_result() -> None:
             assert process.stdout is not None, "it is a pipe"
             if not result.MergeFromString(await process.stdout.read()):
                 result.error, result.aborted = "the build process ended without a result", True
 
-        async def enforce_limits() -> None:
-            while not result.error:
-                await self._clock.sleep(CHECK_INTERVAL_S)
-                if pressure := memory_pressure(*self._read_memory(), ""):
-                    result.error, result.remedy = f"it was aborted because {pressure}", OTHER_NODE
-                elif self._clock.monotonic() > deadline_s:
-                    result.error, result.remedy = f"it took more than {timeout_s} s", OTHER_NODE
-                elif output.seek(0, os.SEEK_END) > LOG_MAX_BYTES:
-                    result.error = f"it printed more than {LOG_MAX_BYTES >> 20} MiB"
-            result.aborted = True
-
         async def until_closed() -> None:
             await stream.receive()
 
+        async def supervise() -> None:
+            """The limits also apply while a slow leader blocks the sending of the log."""
+            limits = self._enforce_limits(result, output, request.timeout_s)
+            try:
+                await run_until_first_done(read_result(), limits, until_closed())
+            finally:
+                has_ended.set()
+            if result.aborted:
+                assert process.stdin is not None, "it is a pipe"
+                process.stdin.close()
+
         with log.open("rb") as output:
-            await run_until_first_done(read_result(), enforce_limits(), until_closed())
-            result.log = _tail(output)
-        await send_file(stream, io.BytesIO(result.SerializeToString()), asyncio.to_thread)
+            async with in_background(supervise()):
+                while not has_ended.is_set():
+                    if request.wants_progress and (lines := new_lines(output)):
+                        await _send(stream, BuildResult(log=lines, is_partial=True))
+                    await self._clock.sleep(CHECK_INTERVAL_S)
+            result.log = new_lines(output)
+        await _send(stream, result)
         if not result.error:
             await until_closed()
 
+    async def _enforce_limits(self, result: BuildResult, log: IO[bytes], timeout_s: int) -> None:
+        """Return when the build has passed a limit, and name that in `result`."""
+        deadline_s = self._clock.monotonic() + timeout_s
+        while not result.error:
+            await self._clock.sleep(CHECK_INTERVAL_S)
+            if pressure := memory_pressure(*self._read_memory(), ""):
+                result.error, result.remedy = f"it was aborted because {pressure}", OTHER_NODE
+            elif self._clock.monotonic() > deadline_s:
+                result.error, result.remedy = f"it took more than {timeout_s} s", OTHER_NODE
+            elif os.fstat(log.fileno()).st_size > LOG_MAX_BYTES:
+                result.error = f"it printed more than {LOG_MAX_BYTES >> 20} MiB"
+        result.aborted = True
 
-def _tail(log: IO[bytes]) -> str:
-    """Return only complete lines, because the leader could not recognize a part of a secret."""
-    if log.seek(max(0, log.seek(0, os.SEEK_END) - LOG_TAIL_BYTES)):
-        log.readline()
-    return log.read(LOG_TAIL_BYTES).rpartition(b"\n")[0].decode(errors="replace")
+
+async def _send(stream: TransferStream, result: BuildResult) -> None:
+    await send_file(stream, io.BytesIO(result.SerializeToString()), asyncio.to_thread)
+
+
+def new_lines(log: IO[bytes]) -> str:
+    """Read the last lines after the current position of a growing file.
+
+    Only complete lines are read, because the leader could not recognize a part of a secret.
+    """
+    position = log.tell()
+    start = log.seek(max(position, log.seek(0, os.SEEK_END) - LOG_TAIL_BYTES))
+    data = log.read(LOG_TAIL_BYTES)
+    lines = data[: data.rfind(b"\n") + 1]
+    if not lines:
+        log.seek(position)
+        return ""
+    log.seek(start + len(lines))
+    if start > position:
+        lines = b"...\n" + lines.partition(b"\n")[2]
+    return lines.decode(errors="replace")

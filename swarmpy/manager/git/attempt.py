@@ -29,7 +29,14 @@ from swarmpy.core.findings.finding import merged
 from swarmpy.core.findings.policy import unsilenced
 from swarmpy.core.model.kubernetes.kubernetes_object import display_name, key_of
 from swarmpy.core.model.volumes import mount_sources
-from swarmpy.core.stack.git_source import approval, is_newest, last_deployed, last_release, short_id
+from swarmpy.core.stack.git_source import (
+    freshest_release,
+    how_to_deploy,
+    is_newest,
+    last_deployed,
+    last_release,
+    short_id,
+)
 from swarmpy.core.storage.model import data_of
 from swarmpy.errors import (
     Conflict,
@@ -48,6 +55,7 @@ from swarmpy.manager.git.builds import Builds, built_images
 from swarmpy.manager.git.images import failed_digests, look_up, moved_tags, running_digests
 from swarmpy.manager.git.interface import LoadedCommit
 from swarmpy.manager.git.owner import OwnerCalls
+from swarmpy.manager.git.rebuilds import rebuild_target
 from swarmpy.manager.git.rollbacks import rollback_since, unchanged_services
 from swarmpy.manager.git.settings import keep_rejected
 from swarmpy.manager.git.status import (
@@ -122,6 +130,16 @@ def save(ctx: ManagerContext, tx: Transaction, source: GitSource) -> None:
             edited.CopyFrom(source)
 
 
+def set_refused(commit: GitCommit, error: SwarmPyError) -> None:
+    """Reject a commit, or let it wait if the cause can pass without a change to it."""
+    can_pass = isinstance(error, Conflict) or "migration" in error.fields
+    is_final = isinstance(error, _FINAL_ERRORS) and not can_pass
+    commit.state = COMMIT_STATE_REJECTED if is_final else COMMIT_STATE_WAITING
+    commit.message = error.message[:MESSAGE_MAX_CHARS]
+    commit.remedy = error.remedy
+    commit.pending_build = ""
+
+
 def deletion_of(row: KubernetesObject) -> KubernetesWrite:
     return KubernetesWrite(
         group=row.group, kind=row.kind, namespace=row.namespace, name=row.name, delete=True
@@ -138,6 +156,35 @@ def _dropped_mounts(tx: Transaction) -> Iterable[Finding]:
     for old, new in tx.services.written():
         for key, target, _ in sorted(_data_places(old) - _data_places(new)) if old else ():
             yield POD_MOUNT_DROPPED(new.spec.name, source=key, target=target)
+
+
+def _add_commit(source: GitSource, commit: GitCommit) -> None:
+    """Add a commit, and supersede what it replaces."""
+    commits, later = list(source.commits), []
+    if commit.is_earlier:  # the newest commit continues to wait
+        later.append(commits.pop())
+        commits = [x for x in commits if x.deployed_at_ms or x.id != commit.id]
+    if commits and commits[-1].id == commit.id and not commits[-1].deployed_at_ms:
+        commit.seen_at_ms = commits.pop().seen_at_ms
+    pending = {COMMIT_STATE_WAITING, COMMIT_STATE_HELD}
+    if commit.deployed_at_ms and not commit.unchanged:
+        pending.add(COMMIT_STATE_IN_PROGRESS)
+        if source.rebuild.state != COMMIT_STATE_WAITING:
+            source.ClearField("rebuild")
+    for other in commits:
+        if other.state in pending:
+            other.state, other.pending_build = COMMIT_STATE_SUPERSEDED, ""
+    _set_commits(source, commits, [commit, *later])
+
+
+def _set_commits(source: GitSource, older: Sequence[GitCommit], newer: Sequence[GitCommit]) -> None:
+    """Of `older`, keep the latest ones and those that later attempts depend on."""
+    needed = last_deployed(source), last_release(source), freshest_release(source)
+    first_kept = len(older) - COMMITS_KEPT + 1
+    kept = [one for index, one in enumerate(older) if one in needed or index >= first_kept]
+    commits = deepcopy([*kept, *newer])
+    del source.commits[:]
+    source.commits.extend(commits)
 
 
 class Attempt:
@@ -160,6 +207,8 @@ class Attempt:
         self._builds = builds
         self.missing_images: dict[str, str] = {}
         self._commit = commit
+        if not commit.is_rebuild:
+            commit.rebuilt_at_ms = freshest_release(self._source).rebuilt_at_ms
         self._head_findings = deepcopy([*commit.holds])
         self._set_holds(())
         self._owner = OwnerCalls(ctx, source)
@@ -204,7 +253,8 @@ class Attempt:
             moved = await self._choose_digests()
             if not await self._is_new_release(moved):
                 return
-            await self._check_rollback(loaded, moved)
+            for release in self._latest_releases():
+                await self._check_rollback(release, loaded, moved)
             plan = await self._deploy(loaded, dry_run=True)
             self._fail_on = plan.fail_on
             changes = [
@@ -229,6 +279,8 @@ class Attempt:
 
     def _match_stopped_release(self) -> None:
         """A README in a build context, or a lost image, must not repeat a stopped release."""
+        if self._commit.is_rebuild:
+            return
         commit, source, last = self._commit, self._source, last_deployed(self._source)
         stopped = [x for x in source.commits[-1:] if x.state == COMMIT_STATE_REJECTED]
         if last and last.input_hash == commit.input_hash:
@@ -250,7 +302,7 @@ class Attempt:
             missing = (f"image {x}: {why}" for x, why in sorted(self.missing_images.items()))
             commit.state, commit.waits_for_image = COMMIT_STATE_WAITING, True
             commit.message = "; ".join(missing)[:MESSAGE_MAX_CHARS]
-            command = approval(GitSource(name=self._source.name, commits=[commit]))
+            command = how_to_deploy(self._source.name, commit)
             commit.remedy = f"push the image, or deploy without waiting for it: {command}"
             return True
         return False
@@ -260,7 +312,7 @@ class Attempt:
         commit, source = self._commit, self._source
         last = last_deployed(source)
         newest = source.commits[-1] if source.commits else GitCommit()
-        if self._retries >= Retries.UNCHANGED:
+        if commit.is_rebuild or self._retries >= Retries.UNCHANGED:
             return True
         is_repeated = (newest.content_hash, newest.images) == (commit.content_hash, commit.images)
         stays_rejected = newest.state == COMMIT_STATE_REJECTED and self._retries < Retries.REJECTED
@@ -309,12 +361,22 @@ class Attempt:
         except (InvalidInput, WrongState):  # a forced push may have removed it
             return again, None
 
-    async def _check_rollback(self, loaded: LoadedCommit, moved: Sequence[str]) -> None:
+    def _latest_releases(self) -> list[GitCommit]:
+        """Return the last release, and any rebuild of an earlier commit that was deployed since."""
+        last = last_release(self._source)
+        if last is None or self._commit.is_rebuild:  # a rebuild keeps the versions that run
+            return []
+        rebuilds = (one for one in self._source.commits if one.is_rebuild)
+        latest = max([last, *rebuilds], key=lambda one: one.deployed_at_ms)
+        return [last] if latest == last else [last, latest]
+
+    async def _check_rollback(
+        self, last: GitCommit, loaded: LoadedCommit, moved: Sequence[str]
+    ) -> None:
         """Report the risk if the commit brings back, unchanged, what a user has rolled back."""
         commit, source = self._commit, self._source
-        last = last_release(source)
-        rollback = last and rollback_since(self._ctx.store.view, source, last, moved)
-        if last is None or rollback is None:
+        rollback = rollback_since(self._ctx.store.view, source, last, moved)
+        if rollback is None:
             return
         old, old_loaded = (commit, loaded) if last.id == commit.id else await self._load_again(last)
         names = unchanged_services(rollback.services, old_loaded, loaded)
@@ -329,7 +391,8 @@ class Attempt:
     async def _choose_digests(self) -> list[str]:
         """Set the digests of the commit's `images`, and return the tags that have moved."""
         commit, source = self._commit, self._source
-        found = await look_up(self._ctx, source, commit.images if source.spec.watch_images else ())
+        follows_tags = source.spec.watch_images and not commit.is_rebuild
+        found = await look_up(self._ctx, source, commit.images if follows_tags else ())
         self.missing_images.update(found.errors if self._ctx.images else {})
         running = running_digests(self._ctx.store.view, source)
         failed = () if self._retries == Retries.EVERYTHING else failed_digests(source)
@@ -352,11 +415,8 @@ class Attempt:
         await self._ctx.write(lambda tx: save(self._ctx, tx, self._with_commit(tx, self._commit)))
 
     def _refuse(self, error: SwarmPyError) -> None:
-        """Reject the commit, or let it wait if the cause can pass without a change to it."""
         self.error = None if "migration" in error.fields else error
-        is_final = isinstance(self.error, _FINAL_ERRORS) and not isinstance(error, Conflict)
-        self._commit.state = COMMIT_STATE_REJECTED if is_final else COMMIT_STATE_WAITING
-        self._commit.message, self._commit.remedy = error.message[:MESSAGE_MAX_CHARS], error.remedy
+        set_refused(self._commit, error)
 
     async def _deploy(self, loaded: LoadedCommit, *, dry_run: bool) -> DeployStackResponse:
         self.findings, self._is_plan = [*self._head_findings, *loaded.findings], dry_run
@@ -418,28 +478,23 @@ class Attempt:
             del source.accepted[:]
             source.accepted.extend(filter(self._holds, self._file_findings))
             source.accepted_risks[:] = map(stored_sentence, source.accepted)
-        commits, later = list(source.commits), []
-        if commit.is_earlier:  # the newest commit continues to wait
-            later.append(deepcopy(commits.pop()))
-            commits = [x for x in commits if x.deployed_at_ms or x.id != commit.id]
-        if commits and commits[-1].id == commit.id and not commits[-1].deployed_at_ms:
-            commit.seen_at_ms = commits.pop().seen_at_ms
-        pending = {COMMIT_STATE_WAITING, COMMIT_STATE_HELD}
-        if commit.deployed_at_ms and not commit.unchanged:
-            pending.add(COMMIT_STATE_IN_PROGRESS)
-        for other in commits:
-            if other.state in pending:
-                other.state, other.pending_build = COMMIT_STATE_SUPERSEDED, ""
-        deployed = last_deployed(source), last_release(source)
-        kept = [
-            x
-            for index, x in enumerate(commits)
-            if x in deployed or index > len(commits) - COMMITS_KEPT
-        ]
-        kept = [*map(deepcopy, kept), commit, *later]
-        del source.commits[:]
-        source.commits.extend(kept)
+        if commit.is_rebuild:
+            self._add_rebuild(source, commit)
+        else:
+            _add_commit(source, commit)
         return source
+
+    def _add_rebuild(self, source: GitSource, rebuild: GitCommit) -> None:
+        """A deployed one follows its commit, so later commits stay failed, held or rolled back."""
+        if not rebuild.deployed_at_ms:
+            source.rebuild.CopyFrom(rebuild)
+            return
+        target = rebuild_target(self._ctx.store.view, self._source)
+        if target.id != rebuild.id:
+            raise Conflict(f"{source.name} was rolled back meanwhile", remedy="try it again")
+        position = list(self._source.commits).index(target) + 1
+        source.ClearField("rebuild")
+        _set_commits(source, source.commits[:position], [rebuild, *source.commits[position:]])
 
     def _dropped(self) -> list[KubernetesObject]:
         """Return the Kubernetes objects that earlier commits had, and this one does not."""

@@ -2,7 +2,8 @@
 
 An attempt submits the inputs and stores `GitCommit.pending_build`. The build runs while that field
 keeps its value, and the next attempt finds the images or the failure. The inputs are only in
-memory: a new leader tries the waiting commit again, and so submits them again.
+memory: a new leader tries the waiting commit again, and so submits them again. The log of a running
+build is only in memory too.
 """
 
 from __future__ import annotations
@@ -11,7 +12,8 @@ import asyncio
 import hashlib
 import io
 from collections.abc import AsyncIterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+from functools import partial
 from weakref import WeakValueDictionary
 
 import structlog
@@ -23,7 +25,15 @@ from swarmpy.core.findings.catalogue.git import BUILD_FAILED, BUILD_NOT_ALLOWED
 from swarmpy.core.model.events import node_display_name
 from swarmpy.core.model.node import is_down
 from swarmpy.core.stack.builds import Builder, BuildJob, plan_builds
-from swarmpy.core.stack.git_builds import TIMEOUT_S, build_node, build_request, redacted_tail
+from swarmpy.core.stack.git_builds import (
+    LOG_MAX_CHARS,
+    TIMEOUT_S,
+    BuildLog,
+    build_node,
+    build_request,
+    redacted,
+)
+from swarmpy.core.stack.git_source import all_commits
 from swarmpy.errors import CannotBePlaced, InvalidInput, PermissionDenied, SwarmPyError, Unavailable
 from swarmpy.manager.brokers.transfer import TransferBroker
 from swarmpy.manager.context import ManagerContext
@@ -59,24 +69,40 @@ class _Build:
     inputs: BuildInputs
     error: SwarmPyError | None = None
     finding: Finding | None = None
-    log: str = ""
+    log: BuildLog = field(default_factory=BuildLog)
+    has_started: bool = False
 
 
 class Builds:
     def __init__(self, ctx: ManagerContext, transfers: TransferBroker) -> None:
         self._ctx = ctx
         self._transfers = transfers
-        self._builds: dict[str, _Build] = {}
-        """By stack."""
+        self._builds: dict[tuple[str, bool], _Build] = {}
+        """By stack, and whether it is a rebuild."""
         self._submitted = asyncio.Event()
         self._turn = asyncio.Lock()
         self.ended = WeakValueDictionary[str, asyncio.Event]()
         """By stack. Each wakes its poller."""
 
-    def is_running(self, source: GitSource) -> bool:
-        """Return whether the newest commit's build is running or queued."""
-        build = self._builds.get(source.name)
-        return bool(build and not build.error and build.id == source.commits[-1].pending_build)
+    def _build_of(self, stack: str, commit: GitCommit) -> _Build | None:
+        build = self._builds.get((stack, commit.is_rebuild))
+        return build if build and build.id == commit.pending_build else None
+
+    def is_running(self, stack: str, commit: GitCommit) -> bool:
+        """Return whether a commit's build is running or queued."""
+        build = self._build_of(stack, commit)
+        return build is not None and build.error is None
+
+    def add_progress(self, source: GitSource, *, with_log: bool) -> None:
+        """Add to a response what is not stored of its builds."""
+        for commit in all_commits(source):
+            if (build := self._build_of(source.name, commit)) is None:
+                continue
+            if self._turn.locked() and not build.has_started:
+                commit.build_queued = True
+                commit.message = "queued behind another build"
+            if with_log:
+                build.log.copy_to(commit)
 
     def submit(self, source: GitSource, commit: GitCommit, inputs: BuildInputs) -> None:
         """Let a commit wait for its build. The caller stores it.
@@ -95,13 +121,14 @@ class Builds:
             raise PermissionDenied(found.message, remedy=found.remedy, fields=fields)
         require_capability(self._ctx.managers(), GIT_BUILDS)
         build_id = hashlib.sha256(" ".join(x.image for x in inputs.builds).encode()).hexdigest()
-        build = self._builds.get(source.name)
+        key = source.name, commit.is_rebuild
+        build = self._builds.get(key)
         if build is None or build.id != build_id:
             self._plan(inputs)
-            self._builds[source.name] = _Build(build_id, inputs)
+            self._builds[key] = _Build(build_id, inputs)
             self._submitted.set()
         elif build.error is not None:
-            commit.build_log = self._builds.pop(source.name).log
+            self._builds.pop(key).log.copy_to(commit, LOG_MAX_CHARS)
             if build.finding is not None:
                 warn(build.finding)
             raise build.error
@@ -109,15 +136,17 @@ class Builds:
         commit.message = f"building {', '.join(services)}"
         commit.remedy = "it is deployed when the build has ended"
 
-    async def run(self, stack: str, build_id: str) -> None:
-        """Run this build whenever it is submitted, until cancelled."""
+    async def run(self, stack: str, commit: GitCommit) -> None:
+        """Run a stored commit's build whenever it is submitted, until cancelled."""
+        key = stack, commit.is_rebuild
         while True:
-            while (build := self._builds.get(stack)) is None or build.id != build_id or build.error:
+            while (build := self._build_of(stack, commit)) is None or build.error:
                 self._submitted.clear()
                 await self._submitted.wait()
             try:
                 async with self._turn, asyncio.timeout(2 * TIMEOUT_S):
-                    if self._builds.get(stack) is build:  # a cancelled call may have dropped it
+                    if self._builds.get(key) is build:  # a cancelled call may have dropped it
+                        build.has_started = True
                         await self._build(build)
             except SwarmPyError as error:
                 build.error = error
@@ -129,8 +158,8 @@ class Builds:
                     "the build gave no result", remedy="see the leader's log"
                 )
             finally:
-                if build.error is None and self._builds.get(stack) is build:
-                    del self._builds[stack]
+                if build.error is None and self._builds.get(key) is build:
+                    del self._builds[key]
                 self.ended.get(stack, asyncio.Event()).set()
 
     def _plan(self, inputs: BuildInputs) -> tuple[Node, list[BuildJob]]:
@@ -160,16 +189,23 @@ class Builds:
         ):
             for file in (io.BytesIO(request.SerializeToString()), inputs.archive):
                 await send_file(stream, file, ctx.executor)
-            await receive_file(stream, answer := io.BytesIO(), ctx.executor)
-            result = BuildResult.FromString(answer.getvalue())
+            result = await self._receive_result(stream, build)
             if result.error:
-                build.log = await ctx.executor(
-                    lambda: redacted_tail(result.log, inputs.private_values)
-                )
                 raise _failure(build, node, jobs, result)
             for job, offer in zip(jobs, result.offers, strict=True):
                 for one in (one for one in job.builds if one in inputs.builds):
                     await self._push(stack, one.image, offer, node)
+
+    async def _receive_result(self, stream: FramedStream, build: _Build) -> BuildResult:
+        """Collect the log until the final result arrives. A node of 0.5 sends only that one."""
+        executor = self._ctx.executor
+        while True:
+            await receive_file(stream, answer := io.BytesIO(), executor)
+            result = BuildResult.FromString(answer.getvalue())
+            lines = await executor(partial(redacted, result.log, build.inputs.private_values))
+            build.log.append(lines)
+            if not result.is_partial:
+                return result
 
     async def _watch_node(self, node: Node, stream: FramedStream) -> None:
         """Interrupt the build if its node is lost, or its disk fills up."""

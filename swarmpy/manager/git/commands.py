@@ -22,13 +22,14 @@ from swarmpy.pb.control_pb2 import (
     FOLLOW_ACTION_CHECK,
     FOLLOW_ACTION_DEPLOY,
     FOLLOW_ACTION_PAUSE,
+    FOLLOW_ACTION_REBUILD,
     FOLLOW_ACTION_RESUME,
     FOLLOW_ACTION_STOP,
     FollowStackRequest,
     FollowStackResponse,
 )
 from swarmpy.pb.findings_pb2 import FINDING_SEVERITY_NOTE
-from swarmpy.pb.git_pb2 import GitCommit, GitSource
+from swarmpy.pb.git_pb2 import COMMIT_STATE_WAITING, GitCommit, GitSource
 from swarmpy.pb.specs_pb2 import StackSpec
 from swarmpy.store.transaction import Transaction
 
@@ -39,6 +40,19 @@ async def follow_stack(
     """Raises as `Client.follow_stack`."""
     validate_stack(StackSpec(name=request.stack))
     response = FollowStackResponse()
+    try:
+        await _run_action(ctx, poller, request, response)
+    except SourceChanged as error:
+        raise StateConflict(error.message, remedy=error.remedy) from None
+    if (stored := poller.stored(request.stack)).version:
+        response.source.CopyFrom(for_response(ctx.store.view, stored, ctx.now_ms))
+        poller.builds.add_progress(response.source, with_log=False)
+    return response
+
+
+async def _run_action(
+    ctx: ManagerContext, poller: Poller, request: FollowStackRequest, response: FollowStackResponse
+) -> None:
     if request.action in {FOLLOW_ACTION_PAUSE, FOLLOW_ACTION_STOP}:
         if has_settings(request):
             raise InvalidInput("settings were given with pause or stop", remedy="use two commands")
@@ -56,15 +70,15 @@ async def follow_stack(
                     await ctx.write(lambda tx: save(ctx, tx, source))  # also if polls fail
                 else:
                     await _poll(ctx, poller, stored, source, request, response)
-            except SourceChanged as error:
-                raise StateConflict(error.message, remedy=error.remedy) from None
             finally:
                 warn_of_new_rights(stored, poller.stored(source.name))
+    elif request.action == FOLLOW_ACTION_REBUILD:
+        if has_settings(request):
+            raise InvalidInput("settings were given with rebuild", remedy="use two commands")
+        async with poller.turn(request.stack) as stored:
+            await _rebuild(ctx, poller, stored, request, response)
     else:
         raise InvalidInput(f"unknown action {request.action}", remedy="upgrade the managers")
-    if (stored := poller.stored(request.stack)).version:
-        response.source.CopyFrom(for_response(ctx.store.view, stored, ctx.now_ms))
-    return response
 
 
 def _not_followed(name: str) -> NotFound:
@@ -82,6 +96,7 @@ def _pause_or_stop(ctx: ManagerContext, tx: Transaction, request: FollowStackReq
         return
     with tx.git_sources.edit(rows[0].id) as edited:
         edited.paused = True
+        edited.ClearField("rebuild")
         for commit in (one for one in edited.commits if one.pending_build):
             commit.pending_build, commit.message = "", "its build was stopped by --pause"
         edited.generation += 1
@@ -105,7 +120,7 @@ async def _poll(
     """Poll once for a user, and store `source`, which is `stored` with the request's changes."""
     head = await poller.head(source)
     known = source.commits[-1] if is_newest(source, head) else GitCommit()
-    if request.approve and not (len(request.approve) >= 4 and known.id.startswith(request.approve)):
+    if request.approve and not _approves(request, known):
         raise StateConflict(
             f"cannot approve {request.approve!r}: the newest is {title(head)}",
             remedy=f"see its plan first: swarmpy stack follow {source.name} --now",
@@ -155,6 +170,43 @@ async def _poll(
         error.message = f"{prefix}{title(head)} was not deployed: {error.message}"
         error.args = (error.message,)
         raise error
+
+
+async def _rebuild(
+    ctx: ManagerContext,
+    poller: Poller,
+    source: GitSource,
+    request: FollowStackRequest,
+    response: FollowStackResponse,
+) -> None:
+    """Start a rebuild, or continue the one that waits or is approved. An error stores nothing."""
+    if not source.version:
+        raise _not_followed(request.stack)
+    known = source.rebuild
+    if request.approve and not _approves(request, known):
+        raise StateConflict(
+            f"cannot approve {request.approve!r}: no rebuild of that commit needs an approval",
+            remedy=f"see its plan first: swarmpy stack follow {source.name} --rebuild",
+        )
+    if not request.approve and known.state != COMMIT_STATE_WAITING:
+        known = GitCommit(rebuilt_at_ms=ctx.now_ms)
+    source.generation += 1
+    needs_images = not (request.approve and known.waits_for_image)
+    attempt = await poller.try_rebuild(
+        source, known.rebuilt_at_ms, known, needs_images=needs_images
+    )
+    if attempt.error is not None:
+        raise attempt.error
+    response.rebuilt_at_ms = known.rebuilt_at_ms
+    _add_findings(response, attempt)
+    if attempt.deployment is None:
+        await attempt.store()
+    else:
+        response.deployment.CopyFrom(attempt.deployment)
+
+
+def _approves(request: FollowStackRequest, commit: GitCommit) -> bool:
+    return len(request.approve) >= 4 and commit.id.startswith(request.approve)
 
 
 def _add_findings(response: FollowStackResponse, attempt: Attempt) -> None:

@@ -16,7 +16,7 @@ from swarmpy.manager.keyed_jobs import KeyedJob, run_keyed_jobs
 from swarmpy.manager.queries.stack_variables import variable_names
 from swarmpy.pb.access_pb2 import AccessQuestion
 from swarmpy.pb.control_pb2 import FollowStackRequest, FollowStackResponse
-from swarmpy.pb.git_pb2 import ListGitSourcesRequest, ListGitSourcesResponse
+from swarmpy.pb.git_pb2 import GitCommit, GitSource, ListGitSourcesRequest, ListGitSourcesResponse
 
 if TYPE_CHECKING:
     from swarmpy.manager.git.poller import Poller
@@ -41,9 +41,13 @@ class LeaderGit:
     def _jobs(self) -> Iterator[KeyedJob]:
         for row in self._ctx.store.view.git_sources:
             yield (row.id, row.generation), partial(self.poller.run, row.name)
-            if row.commits and (build_id := row.commits[-1].pending_build):
-                key = row.id, build_id, row.build_allowed, row.owner.account_id
-                yield key, partial(self.poller.builds.run, row.name, build_id)
+            for commit in _building(row):
+                key = row.id, commit.pending_build, row.build_allowed, row.owner.account_id
+                yield key, partial(self.poller.builds.run, row.name, commit)
+
+
+def _building(source: GitSource) -> list[GitCommit]:
+    return [one for one in (*source.commits[-1:], source.rebuild) if one.pending_build]
 
 
 class GitSources:
@@ -70,5 +74,7 @@ class GitSources:
                 source = for_response(view, row, self._ctx.now_ms)
                 source.stored_files[:] = sorted(row.secrets.files)
                 source.stored_variables[:] = variable_names(view, row.name, self._ctx.git_backend)
+                if _building(source):
+                    self._git().poller.builds.add_progress(source, with_log=bool(request.stack))
                 response.sources.append(source)
         return response

@@ -12,15 +12,22 @@ from weakref import WeakValueDictionary
 import structlog
 
 from swarmpy.core.model.kubernetes.kubernetes_object import key_of
-from swarmpy.core.stack.git_source import INTERVAL_S, content_hash, is_newest, last_deployed
+from swarmpy.core.stack.git_source import (
+    INTERVAL_S,
+    all_commits,
+    content_hash,
+    is_newest,
+    last_deployed,
+)
 from swarmpy.errors import InUse, InvalidInput, NotLeader, OutcomeUnknown, SwarmPyError, WrongState
 from swarmpy.manager.api.lookup import reject_if_file_used
 from swarmpy.manager.brokers.transfer import TransferBroker
 from swarmpy.manager.context import ManagerContext
-from swarmpy.manager.git.attempt import Attempt, SourceChanged, deletion_of, save
+from swarmpy.manager.git.attempt import Attempt, SourceChanged, deletion_of, save, set_refused
 from swarmpy.manager.git.builds import Builds
 from swarmpy.manager.git.images import TagWatch, look_up
 from swarmpy.manager.git.owner import OwnerCalls
+from swarmpy.manager.git.rebuilds import rebuild_of, rebuild_target
 from swarmpy.manager.git.status import drift, stored_objects, with_outcomes
 from swarmpy.pb.control_pb2 import WriteKubernetesObjectsRequest
 from swarmpy.pb.git_pb2 import (
@@ -101,9 +108,9 @@ class Poller:
             with suppress(SwarmPyError), handled_by(lambda _text: None):  # a write has failed
                 async with self.turn(name) as source:
                     if source.version:
-                        await self._step(source, tags, polls=is_due and not source.paused)
+                        await self._step(source, tags, is_due=is_due)
             source = self.stored(name)
-            states = {commit.state for commit in source.commits}
+            states = {commit.state for commit in all_commits(source)}
             if is_due:
                 interval_s = source.spec.interval_s or INTERVAL_S
                 is_retry = source.error or COMMIT_STATE_WAITING in states
@@ -114,24 +121,15 @@ class Poller:
                 async with asyncio.timeout(min(delay_s, OUTCOME_CHECK_S) if is_open else delay_s):
                     await build_ended.wait()
 
-    async def _step(self, stored: GitSource, tags: TagWatch, *, polls: bool) -> None:
+    async def _step(self, stored: GitSource, tags: TagWatch, *, is_due: bool) -> None:
         ctx = self._ctx
         source = with_outcomes(ctx.store.view, stored, ctx.now_ms)
         try:
-            if polls:
-                head = await self.head(source)
-                is_building = is_newest(source, head) and self.builds.is_running(source)
-                if not is_building and (
-                    not is_newest(source, head)
-                    or source.commits[-1].state == COMMIT_STATE_WAITING
-                    or await tags.has_moved(source)
-                ):
-                    attempt = Attempt(ctx, source, head, self.builds)
-                    await attempt.run(earlier_approval(source, head), needs_images=True)
-                    if attempt.deployment is None:
-                        await attempt.store()
-                        await self.deploy_earlier(source.name)
-                    stored, source = self.stored(source.name), self.stored(source.name)
+            if is_due and self._needs_attempt(source.name, source.rebuild):
+                await self._continue_rebuild(source)
+                stored, source = self.stored(source.name), self.stored(source.name)
+            if is_due and not source.paused and await self._poll(source, tags):
+                stored, source = self.stored(source.name), self.stored(source.name)
             await self._prune(source)
         except (SourceChanged, NotLeader, OutcomeUnknown):
             raise
@@ -146,6 +144,52 @@ class Poller:
             source.failing_since_ms = stored.failing_since_ms or ctx.now_ms
         if source != stored:
             await ctx.write(lambda tx: save(ctx, tx, source))
+
+    def _needs_attempt(self, stack: str, commit: GitCommit) -> bool:
+        return commit.state == COMMIT_STATE_WAITING and not self.builds.is_running(stack, commit)
+
+    async def _poll(self, source: GitSource, tags: TagWatch) -> bool:
+        """Try the newest commit if there is a reason to. Return whether the source was stored."""
+        head = await self.head(source)
+        is_pending = not is_newest(source, head) or self._needs_attempt(
+            source.name, source.commits[-1]
+        )
+        if not (is_pending or await tags.has_moved(source)):
+            return False
+        attempt = Attempt(self._ctx, source, head, self.builds)
+        await attempt.run(earlier_approval(source, head), needs_images=True)
+        if attempt.deployment is None:
+            await attempt.store()
+            await self.deploy_earlier(source.name)
+        return True
+
+    async def try_rebuild(
+        self, source: GitSource, requested_at_ms: int, approved: GitCommit, *, needs_images: bool
+    ) -> Attempt:
+        """Try to deploy a rebuild. Raises as `rebuild_target` and `Attempt.run`."""
+        view = self._ctx.store.view
+        target = rebuild_target(view, with_outcomes(view, source, self._ctx.now_ms))
+        if target.id != approved.id:  # an approval is for one commit
+            approved = GitCommit()
+        attempt = Attempt(self._ctx, source, rebuild_of(target, requested_at_ms), self.builds)
+        await attempt.run(approved, needs_images=needs_images)
+        return attempt
+
+    async def _continue_rebuild(self, source: GitSource) -> None:
+        """Try the waiting rebuild, and store the source. Its errors do not stop the polls."""
+        rebuild = source.rebuild
+        try:
+            attempt = await self.try_rebuild(
+                source, rebuild.rebuilt_at_ms, rebuild, needs_images=True
+            )
+        except (SourceChanged, NotLeader, OutcomeUnknown):
+            raise
+        except SwarmPyError as error:
+            set_refused(rebuild, error)
+            await self._ctx.write(lambda tx: save(self._ctx, tx, source))
+            return
+        if attempt.deployment is None:
+            await attempt.store()
 
     async def deploy_earlier(self, name: str) -> None:
         """If the newest commit waits for an image, deploy the newest earlier one that need not."""

@@ -39,7 +39,7 @@ def rollback_since(
     names = []
     for name, version in sorted((own.spec_versions or commit.spec_versions).items()):
         service = current.get(name, Service())
-        if name in renewed or _runs_version(view, service, version):
+        if name in renewed or runs_version(view, service, version):
             continue
         if own.rolled_back or _was_restored_by_user(view, service, version, commit):
             names.append(name)
@@ -65,7 +65,7 @@ def _was_restored_by_user(view: View, service: Service, version: int, commit: Gi
     return bool(next(restored, Revision()).deployed_by)  # an automatic rollback has no author
 
 
-def _runs_version(view: View, service: Service, version: int) -> bool:
+def runs_version(view: View, service: Service, version: int) -> bool:
     """A version has a new number after a restart, and after a user has undone a rollback."""
     for row in view.revisions.by("service_id", service.id):
         if row.verdict.spec_version == version:

@@ -7,7 +7,7 @@ from copy import deepcopy
 from swarmpy.core.auth.rbac import EVERYTHING
 from swarmpy.core.cluster.capabilities import GIT_SETTINGS
 from swarmpy.core.findings.catalogue.git import BUILDS_ALLOWED, OWNER_CHANGED, SETTINGS_KEPT
-from swarmpy.core.stack.git_source import CREDENTIALS, FORMAT, approval, parse_url, validate
+from swarmpy.core.stack.git_source import CREDENTIALS, FORMAT, how_to_deploy, parse_url, validate
 from swarmpy.errors import InvalidInput, PermissionDenied
 from swarmpy.manager.api.lookup import caller_may
 from swarmpy.manager.context import ManagerContext
@@ -121,7 +121,7 @@ def keep_rejected(source: GitSource, commit: GitCommit) -> None:
     same = (one.id for one in source.commits if one.content_hash == commit.content_hash)
     if {commit.id, *same}.intersection(source.rejected_ids):
         source.rejected_ids[:] = sorted({*source.rejected_ids, commit.id})
-        command = approval(GitSource(name=source.name, commits=[commit]))
+        command = how_to_deploy(source.name, commit)
         remedy = f"{source.owner.name} can review it and run: {command}"
         raise PermissionDenied("it was rejected under an earlier owner", remedy=remedy)
 

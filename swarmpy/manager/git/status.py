@@ -9,7 +9,9 @@ from typing import Final
 from swarmpy.core.auth.resources import RESOURCES, is_built_in
 from swarmpy.core.model.kubernetes.kubernetes_object import display_name, key_of
 from swarmpy.core.stack.git_source import (
+    all_commits,
     approval,
+    how_to_deploy,
     is_named_in,
     last_deployed,
     last_release,
@@ -161,7 +163,7 @@ def for_response(view: View, stored: GitSource, now_ms: int) -> GitSource:
     """Return a copy with outcomes and drift, and without secrets."""
     source = with_outcomes(view, stored, now_ms)
     source.ClearField("secrets")
-    for commit in source.commits:
+    for commit in all_commits(source):
         commit.content_hash = commit.input_hash = b""
     source.drift = drift(view, source)
     return source
@@ -171,6 +173,8 @@ def summary_of(view: View, source: GitSource) -> str:
     """Return a few words for a list of stacks."""
     words = ["Git paused" if source.paused else "Git poll failing" if source.error else ""]
     words += (f"commit {state_name(x)}" for x in source.commits[-1:] if not x.deployed_at_ms)
+    if source.HasField("rebuild"):
+        words.append(f"rebuild {state_name(source.rebuild)}")
     words.append("differs from Git" if drift(view, source) else "")
     return ", ".join(filter(None, words)) or "follows Git"
 
@@ -188,8 +192,12 @@ def add_problems(view: View, stored: GitSource, now_ms: int, problems: list[Heal
     for problem in own:
         problem.cause += cause_suffix(view, source)
     found = [(source.id, problem) for problem in _poll_problems(source, now_ms)]
-    for row in [commit] * (is_failed and not own) + [newest] * (not newest.deployed_at_ms):
+    rows = [commit] if is_failed and not own else []
+    rows += (one for one in (newest, source.rebuild) if not one.deployed_at_ms)
+    for row in rows:
         key = f"{source.id}-{short_id(row)}{row.new_digest[-7:]}"  # a notification for each release
+        if row.is_rebuild:
+            key += f"-{row.rebuilt_at_ms}"
         found += ((key, problem) for problem in _commit_problems(source, row, now_ms))
     problems += (
         HealthProblem(
@@ -206,11 +214,12 @@ def _poll_problems(source: GitSource, now_ms: int) -> Iterator[Problem]:
 
 
 def _commit_problems(source: GitSource, commit: GitCommit, now_ms: int) -> Iterator[Problem]:
-    name, retry = title(commit), f"swarmpy stack follow {source.name} --now"
+    name = title(commit)
+    retry = f"swarmpy stack follow {source.name} {'--rebuild' if commit.is_rebuild else '--now'}"
     if commit.state == COMMIT_STATE_HELD:
         plan = ", ".join(commit.plan) or "no changes"
         cause = f"{name} needs an approval: {'; '.join(commit.risks)}; plan: {plan}"
-        remedy = f"correct it, or deploy it as it is: {approval(source)}"
+        remedy = f"correct it, or deploy it as it is: {how_to_deploy(source.name, commit)}"
         yield Problem(SEVERITY_WARNING, "CommitHeld", cause, remedy)
     elif commit.state == COMMIT_STATE_REJECTED:
         cause = f"{name} was not deployed: {'; '.join(commit.message.splitlines())}"
@@ -219,7 +228,8 @@ def _commit_problems(source: GitSource, commit: GitCommit, now_ms: int) -> Itera
         )
         yield Problem(SEVERITY_WARNING, "CommitRejected", cause, remedy)
     elif commit.state == COMMIT_STATE_FAILED:
-        again = f", or try again: {approval(source)}" if source.commits[-1].deployed_at_ms else ""
+        command = retry if commit.is_rebuild else approval(source)
+        again = f", or try again: {command}" if source.commits[-1].deployed_at_ms else ""
         remedy = f"push a correction{again}"
         yield Problem(SEVERITY_WARNING, "CommitFailed", f"{name}: {commit.message}", remedy)
     elif commit.state == COMMIT_STATE_WAITING and now_ms - commit.seen_at_ms >= (

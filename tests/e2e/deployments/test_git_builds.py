@@ -7,13 +7,15 @@ import shutil
 import signal
 import time
 from dataclasses import replace
+from functools import partial
 
 import pytest
 
 from tests.buildx import buildx_config
 from tests.e2e import command_line, hosts
 from tests.e2e.cluster import Cluster, until
-from tests.gitops.servers import Repository, http_server, self_signed
+from tests.gitops.servers import Repository, git_daemon, http_server, self_signed
+from tests.gitops.test_submodules import add_submodule
 from tests.journeys import test_journeys
 from tests.journeys.images import copy_engine_data
 from tests.journeys.journey import Journey, Promise, create_sites, run
@@ -235,5 +237,38 @@ def test_a_single_host_builds_without_buildx_and_keeps_its_session(
         assert cluster.get(host, 8080) == "built"
         events = ("git_build_started", "session_ended", "raft_leadership")
         assert [log.read_text()[start:].count(event) for event in events] == [1, 0, 0]
+    finally:
+        hosts.down()
+
+
+def test_a_build_with_a_submodule_is_watched_repeated_and_rolled_back(tmp_path, monkeypatch):
+    monkeypatch.setenv("SWARMPY_KEY_DIR", str(tmp_path / "keys"))
+    compose = "services: {web: {build: ., init: true, ports: ['8080:80']}}"
+    dockerfile = """
+        FROM scratch
+        COPY theme /
+        SHELL ["/busybox", "sh", "-c"]
+        RUN echo $((6 * 7))nd; /busybox sleep 5; /busybox date >> /index.html
+        CMD ["/busybox", "httpd", "-f"]
+    """
+    theme = Repository(tmp_path, "theme")
+    shutil.copy(shutil.which("busybox"), theme.path)
+    repository = Repository(tmp_path)
+    add_submodule(repository, "theme", "../theme", theme.commit("First", {"index.html": "theme "}))
+    repository.commit("Add the shop", {"compose.yaml": compose, "Dockerfile": dockerfile})
+    try:
+        [host] = hosts.create(1)
+        host.start_engine(WAIT_S)
+        (cluster := Cluster([host])).init(host)
+        stack = partial(cluster.swarmpy, host, "stack", timeout_s=WAIT_S)
+        with on_bridge(), git_daemon(repository, BRIDGE) as (url, _):
+            assert "42nd" in stack("follow", "shop", url).stderr
+            first = cluster.get(host, 8080)
+            assert first.startswith("theme ")
+            print(stack("follow", "shop", "--rebuild").stderr)
+            assert cluster.get(host, 8080) not in {first, None, ""}
+            stack("rollback", "shop")
+            assert cluster.get(host, 8080) == first
+            print(stack("follow", "shop").stdout, stack("history", "shop").stdout)
     finally:
         hosts.down()

@@ -1,83 +1,12 @@
 """Commits with `build` in a simulated swarm, whose nodes have a fake builder."""
 
-import asyncio
-import io
-import tarfile
-from functools import partial
-
 import pytest
 
-from swarmpy.pb.builds_pb2 import BuildRequest, BuildResult
-from swarmpy.pb.images_pb2 import ImageSweep, ImageSweepReport
-from swarmpy.rpc.transfer_stream import receive_file, send_file
-from swarmpy.testing.fake_runtime import FakeRuntime
+from swarmpy.core.stack.git_builds import LOG_MAX_CHARS
+from swarmpy.errors import TimedOut
+from tests.gitops.builds.builders import WEB, Builders, follow, image
 from tests.gitops.team import FOLLOW, simulated
 from tests.gitops.test_settings import remedy as printed_remedy
-from tests.images import SampleImage
-
-WEB = "services: {web: {build: {context: app, args: [TOKEN]}}}"
-
-
-@pytest.fixture(autouse=True)
-def _engines(monkeypatch):
-    monkeypatch.setattr(FakeRuntime, "engine", "docker fake")
-
-
-async def inline(work):
-    return work()
-
-
-class Builders:
-    """An image depends only on its Dockerfile, which is "broken", "slow" or anything else."""
-
-    def __init__(self, team):
-        self.started, self.running = [], []
-        for name, host in team.cluster.hosts.items():
-            serve = host.daemon.running_agent.transfers.serve
-            serve("image.build", partial(self._build, name))
-            serve("image.push", self._store)
-            serve("image.copy", self._store)
-            serve("image.sweep", self._sweep)
-
-    async def _build(self, node, stream, _subject):
-        await receive_file(stream, data := io.BytesIO(), inline)
-        await receive_file(stream, archive := io.BytesIO(), inline)
-        with tarfile.open(fileobj=io.BytesIO(archive.getvalue())) as tar:
-            text = tar.extractfile("./app/Dockerfile").read()
-        self.started.append(node)
-        self.running.append(node)
-        try:
-            await asyncio.wait_for(stream.receive(), 300 if b"slow" in text else 2)
-        except TimeoutError:
-            result = BuildResult(offers=[{"config": SampleImage(text).config, "layer_sizes": [1]}])
-            if text == b"broken":
-                result = BuildResult(
-                    error="exit 1", log=str(BuildRequest.FromString(data.getvalue()))
-                )
-            await send_file(stream, io.BytesIO(result.SerializeToString()), inline)
-        finally:
-            self.running.remove(node)
-
-    async def _store(self, stream, _subject):
-        await stream.receive()
-        await stream.send(b"")
-        await stream.send(b"")
-
-    async def _sweep(self, stream, _subject):
-        held = ImageSweep.FromString(await stream.receive()).keep
-        await stream.send(ImageSweepReport(held=held, complete=True).SerializeToString())
-
-
-def image(dockerfile):
-    return f"shop-web:{SampleImage(dockerfile.encode()).content_id[7:19]}"
-
-
-async def follow(team, flags=""):
-    builders = Builders(team)
-    team.push("Add web", WEB, app__Dockerfile="1")
-    assert "succeeded" in await team.run(f"{FOLLOW} {flags}")
-    assert team.images() == [image("1")]
-    return builders
 
 
 @simulated()
@@ -238,3 +167,48 @@ async def test_the_remedies_that_turn_builds_off_and_on_work(team):
         team.push("Edit the build", compose)
         await team.run(printed_remedy(await team.run("stack follow shop --now", 2)))
         assert team.images() == [expected]
+
+
+@simulated(managers=1, workers=1)
+async def test_a_running_build_shows_its_log_to_those_who_may_read_the_stack(team):
+    (file := team.directory / "env").write_text("TOKEN=s3cret")
+    builders = await follow(team, f"--env-file {file}")
+    builders.output = ["step 1 s3cret\n", "step 2 \x1b]0;title\x07\u202e\n", "step 3\n"]
+    team.push("Release 2", app__Dockerfile="slow")
+    output = await team.run("stack follow shop --now --timeout 10s", TimedOut.exit_code)
+    assert output.splitlines()[2:5] == ["  step 1 ***", r"  step 2 ]0;title\u202e", "  step 3"]
+    assert output.count("step") == 3
+    assert builders.running
+    assert "step" not in str(list(team.view.git_sources))
+
+    await team.invite("alice")
+    await team.swarm.accept("bob", await team.run("user add -q -n blog --role edit bob"))
+    assert "step 1 ***" in await team.run("stack follow shop", user="alice")
+    assert "step" not in await team.run("stack follow shop", 1, "bob")
+    assert "step" not in await team.run("stack follow shop --now --quiet")
+    assert team.images() == [image("slow")]
+
+
+@simulated()
+async def test_a_long_log_is_cut_and_a_failure_repeats_no_line(team):
+    builders = await follow(team)
+    builders.output = ["first\n" + ("x" * 999 + "\n") * 70 + "last\n"]
+    team.push("Break it", app__Dockerfile="broken")
+    output = await team.run("stack follow shop --now", 2)
+    counts = [output.count(text) for text in ("first", "  ...", "last", "namespace")]
+    assert counts == [0, 1, 1, 1]
+    [source] = team.view.git_sources
+    assert len(source.commits[-1].build_log) == LOG_MAX_CHARS
+
+
+@pytest.mark.long
+@simulated()
+async def test_a_queued_build_says_so_and_the_default_timeout_does_not_end_the_wait(team):
+    Builders(team)
+    team.push("Add web", WEB, app__Dockerfile="slow")
+    for stack in ("blog", "wiki"):
+        await team.run(FOLLOW.replace("follow shop", f"follow {stack} --detach"))
+    assert "queued" not in await team.run("stack follow blog")
+    assert "queued" in await team.run("stack follow wiki")
+    output = await team.run(FOLLOW)
+    assert output.index("queued") < output.index("building") < output.index("succeeded")

@@ -5,8 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from swarmpy.core.stack.git_builds import LOG_MAX_CHARS, build_request, redacted_tail
+from swarmpy.core.stack.git_builds import build_request, redacted
 from swarmpy.errors import InvalidManifest
+from swarmpy.gitops.builds.node import LOG_TAIL_BYTES, new_lines
 from swarmpy.pb.objects_pb2 import RegistryCredential
 from tests.gitops.builds.project import WEB, inputs_of
 
@@ -113,9 +114,22 @@ def test_a_log_hides_the_values_that_the_build_gets(tmp_path):
     variables = {"A": 'pass"word', "B": "42", "C": "first line\nsecond  line", "D": "unused"}
     values = inputs_of(tmp_path, {"compose.yaml": compose}, **variables).private_values
     log = '\x1b[91mx/pass"word pass\\"word 42 1425 unused\n#5 first line\n#5 second line'
-    assert redacted_tail(log, values) == "x/*** *** *** 1425 unused\n#5 ***\n#5 ***"
-    filler = "." * (LOG_MAX_CHARS - 2)
-    assert redacted_tail('pass"word' + filler, values) == "**" + filler
+    assert redacted(log, values) == "x/*** *** *** 1425 unused\n#5 ***\n#5 ***"
+
+
+def test_a_node_never_sends_a_part_of_a_line(tmp_path):
+    steps = [
+        (b"one\ns3", "one\n"),
+        (b"cr", ""),
+        (b"et\n", "s3cret\n"),
+        (b"x" * LOG_TAIL_BYTES + b"s3", ""),
+        (b"cret\ntwo\n", "...\ntwo\n"),
+        (b"", ""),
+    ]
+    with (tmp_path / "log").open("wb", buffering=0) as writer, (tmp_path / "log").open("rb") as log:
+        for written, expected in steps:
+            writer.write(written)
+            assert new_lines(log) == expected
 
 
 def test_a_build_gets_only_the_logins_of_its_namespace():
