@@ -169,7 +169,8 @@ async def test_the_remedies_that_turn_builds_off_and_on_work(team):
         assert team.images() == [expected]
 
 
-@simulated(managers=1, workers=1)
+@pytest.mark.long
+@simulated(workers=1)
 async def test_a_running_build_shows_its_log_to_those_who_may_read_the_stack(team):
     (file := team.directory / "env").write_text("TOKEN=s3cret")
     builders = await follow(team, f"--env-file {file}")

@@ -71,6 +71,7 @@ async def test_a_rebuild_outlasts_a_history_full_of_failures(team):
     assert team.images() == [image("1+second fix")]
 
 
+@pytest.mark.long
 @simulated()
 async def test_the_live_commit_is_rebuilt_and_newer_ones_stay_rolled_back_or_rejected(team):
     builders = await follow(team)
@@ -92,6 +93,7 @@ async def test_the_live_commit_is_rebuilt_and_newer_ones_stay_rolled_back_or_rej
     assert "rollback of shop_web" in await team.run(NOW, 6)
 
 
+@pytest.mark.long
 @simulated()
 async def test_a_rebuild_that_fails_does_not_affect_later_commits(team):
     builders = await follow(team)
@@ -110,6 +112,7 @@ async def test_a_rebuild_that_fails_does_not_affect_later_commits(team):
     assert (team.images(), await team.problems()) == ([image("1")], [])
 
 
+@pytest.mark.long
 @simulated()
 async def test_commits_during_a_rebuild_are_deployed_and_get_the_new_base_image(team):
     builders = await follow(team)
@@ -128,6 +131,7 @@ async def test_commits_during_a_rebuild_are_deployed_and_get_the_new_base_image(
     assert team.images() == [image("2+slow")]
 
 
+@pytest.mark.long
 @simulated()
 async def test_a_pause_cancels_a_rebuild_and_a_paused_stack_can_be_rebuilt(team):
     builders = await follow(team)
@@ -143,6 +147,7 @@ async def test_a_pause_cancels_a_rebuild_and_a_paused_stack_can_be_rebuilt(team)
     assert (outcome.commit.is_rebuild, team.images()) == (True, [image("1+fix")])
 
 
+@pytest.mark.long
 @simulated()
 async def test_a_rebuild_with_a_new_risk_needs_an_approval(team):
     builders = await follow(team)
@@ -155,6 +160,7 @@ async def test_a_rebuild_with_a_new_risk_needs_an_approval(team):
     assert team.images() == [image("1+fix")]
 
 
+@pytest.mark.long
 @simulated()
 async def test_a_rebuild_undoes_no_manual_change(team):
     builders = await follow(team)
