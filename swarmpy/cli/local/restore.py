@@ -4,6 +4,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from dataclasses import asdict
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
@@ -35,16 +36,18 @@ from swarmpy.core.model.volumes import missing_reason
 from swarmpy.core.storage.backups.repositories import validate_repository
 from swarmpy.core.storage.backups.snapshots import SHORT_ID_LENGTH
 from swarmpy.core.storage.recovery.standby_copies import offer
-from swarmpy.daemon.settings import is_member, local_backup_file
+from swarmpy.daemon.keys.key_choice import KeyOptions
+from swarmpy.daemon.settings import Settings, is_member, local_backup_file
 from swarmpy.errors import InvalidInput, NotFound, SwarmPyError, WrongState
 from swarmpy.pb.backups_pb2 import RepositoryAccess
+from swarmpy.pb.local_pb2 import LOCK_KIND_PASSPHRASE, LockKind
 from swarmpy.pb.objects_pb2 import Volume
 from swarmpy.security.backup_file import EncryptedBackup
 
 if TYPE_CHECKING:
     from swarmpy.daemon.bootstrap import PreparedNode
-    from swarmpy.daemon.keys.key_choice import KeyOptions
     from swarmpy.daemon.restore.repository_restore import RestoreSource
+    from swarmpy.daemon.restore.survivor import Survivor
 
 app = command_app()
 
@@ -108,7 +111,8 @@ def restore(  # noqa: PLR0913, PLR0917
     """Restore a swarm from a backup, with this host as its only manager.
 
     Stop any remaining old managers first. You are prompted for the backup's recovery key or
-    passphrase.
+    passphrase. On a worker of the swarm, the node keeps its ID, settings and current data, and its
+    tasks restart. That is refused while one of its managers answers.
 
     From FILE, the managers in the backup are removed and must join again. Workers reconnect
     automatically if this manager is at an address that they know. Bound, pinned and slot volumes
@@ -117,8 +121,8 @@ def restore(  # noqa: PLR0913, PLR0917
     If FILE is state-backup in the state directory of an only manager, it replaces that manager's
     damaged Raft log. The node keeps its ID, settings, volumes and containers.
 
-    With --repository, all nodes are removed, and tasks wait until their volumes are restored. The
-    exit code is 1 if the swarm runs but a volume is not back.
+    With --repository, all other nodes are removed, and tasks wait until their volumes are restored.
+    The exit code is 1 if the swarm runs but a volume is not back.
 
     A restored swarm runs its cron jobs and writes to the repository. To test a backup, use --drill,
     which starts nothing and writes nothing. Its exit code is 1 if data is damaged or missing.
@@ -195,17 +199,23 @@ def _restore_file(file: Path, flags: NodeFlags) -> None:
             file, flags.state_dir or (file.parent if is_in_place else None), flags
         )
         return
+    if _resume(flags):
+        return
     backup = EncryptedBackup(str(file), data)
     render.note(f"{REAL_RESTORE}; to only test a repository, use --drill")
     label = "backup passphrase" if backup.needs_passphrase else "backup recovery key"
     content = backup.open(prompt_secret(label))
-    key_options = flags.key_options()
-    prepared = prepare_restored(settings, content, key_options)
+    survivor, key_options = _open_node(flags)
+    if survivor is None:
+        prepared = prepare_restored(settings, content, key_options)
+    else:
+        prepared = survivor.take_over(content)
     volumes = open_state(content).view.volumes
-    for copy in standby_copies.find(settings, volumes, render.warn):
+    for copy in standby_copies.find(prepared.settings, volumes, render.warn):
         doubt = "the volume's own host may return with newer data"
         render.warn(offer(copy, volumes.get(copy.volume_id), None, doubt, time.now_ms()))
     _start(prepared, key_options, backup.header.cluster_id, flags)
+    _finish(prepared.settings, (), ())
 
 
 def _restore_local_backup(file: Path, state_dir: Path | None, flags: NodeFlags) -> None:
@@ -241,22 +251,87 @@ def _restore_repository(source: RestoreSource, flags: NodeFlags) -> None:
         temporary_engine,
     )
 
-    settings = flags.settings()
+    if _resume(flags):
+        return
+    survivor, key_options = _open_node(flags)
     with temporary_engine() as engine:
         saved = SavedSwarm(source, engine, render.note)
         job = RepositoryRestore(saved)
-        key_options = flags.key_options()
-        prepared = job.prepare(settings, key_options)
+        if survivor is None:
+            prepared = job.prepare(flags.settings(), key_options)
+        else:
+            prepared = job.prepare_on(survivor)
     for result in job.results:
         render.echo(f"✔ {result}")
     for warning in job.warnings:
         render.warn(warning)
     _start(prepared, key_options, saved.view.cluster.id, flags)
+    _finish(prepared.settings, job.volumes, job.awaited.values())
+
+
+def _open_node(flags: NodeFlags) -> tuple[Survivor | None, KeyOptions]:
+    """Return this host's worker if it has one, and what the restored node needs to get its key."""
+    from swarmpy.cli.local.unlock import prompt_for_key
+    from swarmpy.daemon.bootstrap import stored_settings
+    from swarmpy.daemon.restore.survivor import Survivor
+
+    if not is_member(flags.settings().state_dir):
+        return None, flags.key_options()
+    entered: dict[LockKind.ValueType, str] = {}
+
+    def prompt(kind: LockKind.ValueType) -> str:
+        entered[kind] = prompt_for_key(kind)
+        return entered[kind]
+
+    survivor = Survivor(stored_settings(flags.settings()), prompt)
+    _require_same_settings(flags, survivor.settings)
+    return survivor, KeyOptions(passphrase=entered.get(LOCK_KIND_PASSPHRASE, ""))
+
+
+def _require_same_settings(flags: NodeFlags, stored: Settings) -> None:
+    defaults = settings_of(flags.state_dir)
+    changed = [
+        name
+        for name, value in asdict(flags.settings()).items()
+        if value not in (getattr(defaults, name), getattr(stored, name))
+    ]
+    if changed:
+        raise InvalidInput(
+            f"this node keeps its settings, but the flags would change {', '.join(changed)}",
+            remedy="omit those flags; to change a setting, see docs/operations/configuration.md",
+        )
+    if flags.key_source != "auto":
+        render.warn("this node keeps its key, so --key-source has no effect")
+
+
+def _resume(flags: NodeFlags) -> bool:
+    """Finish a restore that had already made this node the manager. Return whether there is one."""
+    from swarmpy.cli.local.readiness import start_and_wait
+    from swarmpy.daemon import bootstrap
+    from swarmpy.daemon.restore.survivor import is_unfinished, mark_finished
+
+    if not is_unfinished(flags.settings()):
+        return False
+    settings = bootstrap.stored_settings(flags.settings())
+    render.note("an interrupted restore has made this node the manager; only finishing that one")
     if flags.foreground:
-        return
-    with SyncClient.connect(f"unix://{prepared.settings.socket_path}") as client:
-        problems = [_wait_for_data(client, volume) for volume in job.volumes]
-    if problems := list(filter(None, problems)):
+        mark_finished(settings)
+        bootstrap.run_foreground(settings)
+    start_and_wait(settings, None)
+    with SyncClient.connect(f"unix://{settings.socket_path}") as client:
+        volumes = [item.volume for item in client.volumes(host_paths=True)]
+    _finish(settings, volumes, ())
+    return True
+
+
+def _finish(settings: Settings, volumes: Iterable[Volume], awaited: Iterable[str]) -> None:
+    """Wait for the volumes. `awaited` describes the data that only another host can return."""
+    from swarmpy.daemon.restore.survivor import mark_finished
+
+    with SyncClient.connect(f"unix://{settings.socket_path}") as client:
+        outcomes = [_wait_for_data(client, volume) for volume in volumes]
+    mark_finished(settings)
+    if problems := [*filter(None, outcomes), *awaited]:
         raise WrongState(
             "the swarm runs, but tasks wait for data:\n" + "\n".join(problems),
             remedy="swarmpy status follows these volumes",
@@ -286,14 +361,17 @@ def _wait_for_data(client: SyncClient, volume: Volume) -> str:
 
 def _start(prepared: PreparedNode, keys: KeyOptions, swarm_id: str, flags: NodeFlags) -> None:
     from swarmpy.cli.local.start import run_in_foreground, start_node
+    from swarmpy.daemon.restore.survivor import mark_finished
 
     warn_about_old_managers()
     warn_about_old_hosts("the former workers")
     if flags.foreground:
+        mark_finished(prepared.settings)
         run_in_foreground(prepared)
         return
     start_node(prepared, keys)
     render.echo(f"✔ this node is the only manager of swarm {swarm_id}")
+    render.echo("To add a former host again: swarmpy machine add --replace NODE USER@HOST")
     render.echo("To add more managers: swarmpy token create --role manager")
 
 

@@ -135,15 +135,23 @@ def add(
     role: Annotated[
         str, typer.Option(metavar="worker|manager", help="Role of the node. Default: worker.")
     ] = "",
+    replace: Annotated[
+        str,
+        typer.Option(metavar="NODE", help="Take the place of a node that is down or was removed."),
+    ] = "",
     flags: SetupFlags,
 ) -> None:
     """Install SwarmPy on a host and join it to the swarm.
 
     If the host is already in the swarm, only its SSH address is recorded in the context.
+
+    With --replace, the host gets that node's name, role and labels, and its outdated data is set
+    aside. The node's volumes come from the host, or else from a standby copy or a backup. The exit
+    code is 1 if one of them has none of these.
     """
     address = inventory.parse_host(host)
     wanted = parse_choice(ROLES, role, "--role") if role else None
-    provision.add(address, wanted, flags.setup(node_flags))
+    provision.add(address, wanted, flags.setup(node_flags), replace)
 
 
 _COLUMNS: Columns[dict[str, Any]] = {

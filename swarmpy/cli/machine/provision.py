@@ -14,6 +14,7 @@ from swarmpy.cli.commands.access.public_addresses import record_public_address
 from swarmpy.cli.machine import inventory
 from swarmpy.cli.machine.host import STATE_DIR, Host, HostFacts, log_in, report, secret_line
 from swarmpy.cli.machine.package import Package
+from swarmpy.cli.machine.replacement import Replacement, warn_if_lost_node_matches
 from swarmpy.cli.output import render
 from swarmpy.client import contexts
 from swarmpy.client.contexts import Context
@@ -22,6 +23,7 @@ from swarmpy.core.findings.catalogue.nodes import TWO_MANAGERS
 from swarmpy.daemon.install.version_skew import skew_problem
 from swarmpy.errors import AlreadyExists, SwarmPyError, TimedOut, WrongState
 from swarmpy.pb.control_pb2 import ListNodesResponse
+from swarmpy.pb.objects_pb2 import Cluster
 from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER, NODE_ROLE_WORKER, NODE_STATE_READY, NodeRole
 from swarmpy.rpc.call_warnings import warn
 from swarmpy.security.certificates import Subject
@@ -85,36 +87,78 @@ def init(address: SshAddress, name: str, setup: Setup) -> None:
     warn_if_overridden(name)
 
 
-def add(address: SshAddress, role: NodeRole.ValueType | None, setup: Setup) -> None:
+def add(
+    address: SshAddress, role: NodeRole.ValueType | None, setup: Setup, replaced: str = ""
+) -> None:
     """Join the host to the selected swarm. A `role` of None accepts a member's present role.
+
+    `replaced` names the lost node whose place the host takes.
 
     Raises:
         WrongState: the host belongs to another swarm or has another role, or the client's version
             is too far from the swarm's.
     """
     with SyncClient.connect() as client:
-        swarm, cluster_id = client.nodes(), client.cluster().id
         report(address, "Checking the host")
         with log_in(address) as host:
             facts = inspect_host(host)
-            if facts.node is None:
-                _check_version(swarm)
-                _install(host, facts, setup)
-                _join(client, host, role, setup.node_flags)
+            replacement = Replacement(client, host, replaced, facts.node) if replaced else None
+            if replacement is None:
+                node = _add_host(client, host, facts, role, setup)
             else:
-                _check_member(address, facts.node, cluster_id, client.nodes(), role)
-                _resume(host, setup, "The host is already in this swarm")
-            node = facts.node or host.facts().node
+                node = _replace_node(client, host, facts, role, setup, replacement)
             _doctor(host, "policies", "probe")
-        assert node is not None
         is_manager = node.role == NODE_ROLE_MANAGER
         inventory.record(node.node_id, address, is_manager=is_manager)
         _wait_until_ready(client, address, node.node_id, node.role)
         record_public_address(client, client.node(node.node_id), address)
+        if replacement is None:
+            warn_if_lost_node_matches(client, address, node.node_id)
+        else:
+            replacement.recover_data(node.node_id)
         managers = sum(other.HasField("manager") for other in client.nodes().nodes)
     render.echo(f"✔ {address.host} is a {_role_name(node.role)} of the swarm")
     if is_manager and managers == 2 and facts.node is not None:  # otherwise join has warned
         warn(TWO_MANAGERS())
+
+
+def _add_host(
+    client: SyncClient, host: Host, facts: HostFacts, role: NodeRole.ValueType | None, setup: Setup
+) -> Subject:
+    if facts.node is not None:
+        _check_member(host.address, facts.node, client.cluster(), client.nodes(), role)
+        _resume(host, setup, "The host is already in this swarm")
+        return facts.node
+    _check_version(client.nodes())
+    _install(host, facts, setup)
+    return _join(client, host, role, setup.node_flags)
+
+
+def _replace_node(
+    client: SyncClient,
+    host: Host,
+    facts: HostFacts,
+    role: NodeRole.ValueType | None,
+    setup: Setup,
+    replacement: Replacement,
+) -> Subject:
+    """The host joins as a worker, so that a failed join cannot cost the quorum."""
+    if facts.node is None or replacement.must_leave:
+        _check_version(client.nodes())
+        if replacement.must_leave:
+            host.report("Stopping its former node; its data stays")
+            host.swarmpy("stop")  # a former manager must not act on its own state as it leaves
+            host.swarmpy("leave", "--force")
+        _install(host, facts, setup)
+        replacement.prepare_data()
+        node = _join(client, host, None, [f"--hostname={replacement.name}", *setup.node_flags])
+    elif facts.node.node_id == replacement.lost.id:
+        return _add_host(client, host, facts, role, setup)  # the node only has to be started
+    else:
+        node = _add_host(client, host, facts, None, setup)
+        replacement.prepare_data(node.node_id)
+    _wait_until_ready(client, host.address, node.node_id, node.role)
+    return replace(node, role=replacement.take_place(node.node_id, role))
 
 
 def inspect_host(host: Host) -> HostFacts:
@@ -152,18 +196,23 @@ def _check_version(swarm: ListNodesResponse) -> None:
 def _check_member(
     address: SshAddress,
     found: Subject,
-    cluster_id: str,
+    cluster: Cluster,
     swarm: ListNodesResponse,
     role: NodeRole.ValueType | None,
 ) -> None:
     leave = f"to delete its state, run swarmpy leave --force on {address.host}"
-    if found.cluster_id != cluster_id:
+    if found.cluster_id != cluster.id:
         raise WrongState(
             f"{address.host} belongs to another swarm ({found.cluster_id})", remedy=leave
         )
     node = next((node for node in swarm.nodes if node.id == found.node_id), None)
     if node is None:
-        raise WrongState(f"{address.host} was removed from this swarm", remedy=leave)
+        names = (inventory.node_name(x) for x in cluster.former_nodes if x.id == found.node_id)
+        name = next(names, "")
+        raise WrongState(
+            f"{address.host} was removed from this swarm",
+            remedy=f"to join it again, add --replace {name}" if name else leave,
+        )
     if role not in {None, node.spec.role}:
         change = "promote" if role == NODE_ROLE_MANAGER else "demote"
         raise WrongState(
@@ -214,7 +263,7 @@ def _resume(host: Host, setup: Setup, state: str) -> None:
 
 def _join(
     client: SyncClient, host: Host, role: NodeRole.ValueType | None, flags: Sequence[str]
-) -> None:
+) -> Subject:
     token = client.create_token(role or NODE_ROLE_WORKER, ttl_s=TOKEN_TTL_S)
     try:
         swarm = client.nodes()
@@ -227,6 +276,9 @@ def _join(
         with suppress(SwarmPyError):  # it expires anyway
             client.revoke_token(token.token.id)
         raise
+    node = host.facts().node
+    assert node is not None
+    return node
 
 
 def _wait_until_ready(

@@ -17,7 +17,8 @@ from typing import Protocol
 
 from swarmpy.core.auth.ca_rotation import trusted_roots
 from swarmpy.core.cluster.capabilities import require_known
-from swarmpy.core.model.task import is_running, should_run
+from swarmpy.core.model.actions import Action, EndTask, SetDesiredState
+from swarmpy.core.model.task import has_node, is_live, is_running, occupies_slot, should_run
 from swarmpy.core.model.volumes import ANY_IDENTITY, data_kind, is_bound
 from swarmpy.core.storage.recovery.lost_hosts import forget_requested_restore
 from swarmpy.core.storage.volumes import copy_check
@@ -35,15 +36,17 @@ from swarmpy.daemon.settings import Settings, save
 from swarmpy.daemon.state_lock import lock_state_dir
 from swarmpy.errors import WrongState
 from swarmpy.ids import IdSource
-from swarmpy.manager.removal import record_node_removal
+from swarmpy.manager.controllers.apply_actions import apply_actions
+from swarmpy.manager.removal import record_node_removal, remember_node
 from swarmpy.manager.storage.stack_restore.transitions import release
 from swarmpy.pb.keys_pb2 import BackupContent
-from swarmpy.pb.objects_pb2 import ManagerStatus, Node, NodeStatus
-from swarmpy.pb.specs_pb2 import NodeSpec
+from swarmpy.pb.objects_pb2 import Cluster, Node
 from swarmpy.pb.types_pb2 import (
     AVAILABILITY_ACTIVE,
     NODE_ROLE_MANAGER,
+    NODE_ROLE_WORKER,
     NODE_STATE_UNKNOWN,
+    TASK_STATE_ORPHANED,
     TASK_STATE_SHUTDOWN,
 )
 from swarmpy.pb.volume_move_pb2 import COPY_STATE_KEPT, COPY_STATE_OBSOLETE
@@ -53,6 +56,7 @@ from swarmpy.raft.storage.encryption import Encryption
 from swarmpy.raft.storage.offline import OfflineStorage
 from swarmpy.raft.storage.snapshot_file import Snapshot
 from swarmpy.security.certificates import Authority
+from swarmpy.security.node_identity import NodeIdentity
 from swarmpy.store.store import Store
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
@@ -99,10 +103,10 @@ class LostHosts(Protocol):
         """Change the restored state, in which `node_id` is the only node."""
 
     def write_files(self, settings: Settings) -> None:
-        """Fill the state directory, which is removed again if this raises."""
+        """Add the pushed images to the state directory."""
 
-    def promote_copies(self, settings: Settings, node_id: str) -> None:
-        """Make volumes of the host's standby copies. This comes last, because it is not undone."""
+    def arrange_data(self, settings: Settings, node_id: str) -> None:
+        """Set outdated copies aside, and promote standby copies. This is not undone."""
 
 
 def open_state(content: BackupContent) -> Store:
@@ -133,12 +137,10 @@ def prepare_restored(
         WrongState, EngineUnavailable, InvalidInput: as `bootstrap.prepare_first`.
     """
     settings, disk = check_new_host(settings, key_options), LocalDisk()
-    rng, clock = random.SystemRandom(), SystemClock()
+    rng = random.SystemRandom()
     store = open_state(content)
     cluster = store.view.cluster
-    authority = Authority(cluster.ca_certificate_pem, cluster.ca_key_pem)
-    identity = first_identity(authority, cluster.id, IdSource(rng).new_id(), clock.now())
-    identity = replace(identity, ca_certificate_pem=trusted_roots(cluster))
+    identity = manager_identity(cluster, IdSource(rng).new_id())
     source = select_key_source(key_options, identity.node_id, settings.state_dir)
     snapshot = initial_snapshot(settings, identity.node_id, store, content, lost_hosts)
     with create_state_dir(settings, disk) as undo:
@@ -146,14 +148,26 @@ def prepare_restored(
             lost_hosts.write_files(settings)
         keys = new_keys(settings, disk, identity, source, undo)
         files = KeyFiles(disk, settings.state_dir, identity.node_id, cluster.id, rng)
-        encryption = Encryption(cluster.id, files.create_raft(keys.key).keys, rng)
-        offline = OfflineStorage(disk, settings.raft_dir, clock, encryption)
-        asyncio.run(offline.init_from_snapshot(snapshot))
+        write_log(settings, files, keys.key, snapshot)
         identity.save(disk, settings.state_dir, keys.seal)
         if lost_hosts is not None:
-            lost_hosts.promote_copies(settings, identity.node_id)
+            lost_hosts.arrange_data(settings, identity.node_id)
         save(settings, disk)
     return PreparedNode(settings, keys.to_keep)
+
+
+def manager_identity(cluster: Cluster, node_id: str) -> NodeIdentity:
+    """Return a manager's identity that the CA in a backup has signed."""
+    authority = Authority(cluster.ca_certificate_pem, cluster.ca_key_pem)
+    identity = first_identity(authority, cluster.id, node_id, SystemClock().now())
+    return replace(identity, ca_certificate_pem=trusted_roots(cluster))
+
+
+def write_log(settings: Settings, files: KeyFiles, node_key: bytes, snapshot: Snapshot) -> None:
+    """Create the Raft log and its keys. Raises OSError."""
+    encryption = Encryption(files.cluster_id, files.create_raft(node_key).keys, files.rng)
+    offline = OfflineStorage(files.disk, settings.raft_dir, SystemClock(), encryption)
+    asyncio.run(offline.init_from_snapshot(snapshot))
 
 
 def initial_snapshot(
@@ -162,8 +176,13 @@ def initial_snapshot(
     store: Store,
     content: BackupContent,
     lost_hosts: LostHosts | None,
+    *,
+    is_new_history: bool = True,
 ) -> Snapshot:
-    """Return the first snapshot of the restored swarm, with this node as its only manager."""
+    """Return the first snapshot of the restored swarm, with this node as its only manager.
+
+    Without `is_new_history`, a manager continues from its own local backup, with its containers.
+    """
     tx = Transaction(store.view)
     removed = [
         node.id
@@ -178,11 +197,11 @@ def initial_snapshot(
     _remove_nodes(tx, removed)
     _keep_volume_copies(tx, store.view)
     require_volume_data(tx, store.view)
-    is_in_place = store.view.nodes.find(node_id) is not None
-    if is_in_place:
+    if node_id in store.view.nodes:
         _doubt_empty_volumes(tx, store.view)
-    else:
+    if is_new_history:
         _disown_snapshots(tx, store.view)
+        _make_manager(tx, settings, node_id)
     if lost_hosts is not None:
         lost_hosts.edit(tx, store.view, node_id)
     else:
@@ -195,8 +214,6 @@ def initial_snapshot(
             with tx.nodes.edit(node.id) as kept:
                 kept.status.state = NODE_STATE_UNKNOWN
                 kept.status.message = "no heartbeat since the swarm was restored"
-    if not is_in_place:
-        tx.nodes.create(_this_node(settings, node_id))
     record_recovery(tx, store.view, settings, node_id)
     index = content.index + 1
     store.apply(index, _entry(tx))
@@ -214,25 +231,38 @@ def _forget_stack_restores(tx: Transaction, view: View) -> None:
         release(tx, stack, error, stack.updated_at_ms)
 
 
-def _this_node(settings: Settings, node_id: str) -> Node:
-    return Node(
-        id=node_id,
-        spec=NodeSpec(role=NODE_ROLE_MANAGER, availability=AVAILABILITY_ACTIVE),
-        status=NodeStatus(
-            state=NODE_STATE_UNKNOWN,
-            message="the agent has not connected yet",
-            address=settings.advertise_address,
-        ),
-        role=NODE_ROLE_MANAGER,
-        manager=ManagerStatus(raft_address=settings.raft_address, api_address=settings.api_address),
-    )
+def _make_manager(tx: Transaction, settings: Settings, node_id: str) -> None:
+    """Add this node, or promote it if it has survived. None of its containers is left."""
+    if node_id not in tx.view.nodes:
+        tx.nodes.create(Node(id=node_id))
+    with tx.nodes.edit(node_id) as node:
+        node.role = node.spec.role = NODE_ROLE_MANAGER
+        node.spec.availability = AVAILABILITY_ACTIVE
+        node.ClearField("reboot")
+        node.ClearField("status")
+        node.status.state = NODE_STATE_UNKNOWN
+        node.status.message = "the agent has not connected yet"
+        node.status.address = settings.advertise_address
+        node.manager.raft_address = settings.raft_address
+        node.manager.api_address = settings.api_address
+    actions: list[Action] = []
+    for task in filter(is_live, tx.view.tasks.by("node_id", node_id)):
+        if occupies_slot(task):
+            actions.append(SetDesiredState(task.id, TASK_STATE_SHUTDOWN))
+        if has_node(task):
+            actions.append(EndTask(task.id, TASK_STATE_ORPHANED, "the swarm was restored"))
+    apply_actions(tx, actions, IdSource(random.SystemRandom()), int(SystemClock().now() * 1000))
 
 
 def _remove_nodes(tx: Transaction, node_ids: Iterable[str]) -> None:
     """Delete nodes and record them as removed."""
+    managers = sum(node.spec.role == NODE_ROLE_MANAGER for node in tx.view.nodes)
     with tx.clusters.edit(tx.view.cluster.id) as cluster:
         for node_id in node_ids:
-            if tx.nodes.find(node_id) is not None:
+            if (node := tx.nodes.find(node_id)) is not None:
+                former = remember_node(cluster, node)
+                if managers == 1:  # the restored node has taken that place
+                    former.spec.role = NODE_ROLE_WORKER
                 tx.nodes.delete(node_id)
             record_node_removal(cluster, node_id)
 

@@ -32,6 +32,15 @@ SKIPPED_TERMS: Final = 1_000
 """Agents and clients have seen the versions and terms of the lost entries, so none is reused."""
 
 
+def after_lost_entries(content: BackupContent) -> BackupContent:
+    """Return a backup whose log continues beyond anything that this node has seen."""
+    return BackupContent(
+        index=content.index + SKIPPED_INDEXES,
+        term=content.term + SKIPPED_TERMS,
+        state=content.state,
+    )
+
+
 def restore_in_place(manager: OfflineManager, file: Path) -> int:
     """Return the number of other nodes. An interrupted call can be repeated.
 
@@ -51,13 +60,14 @@ def restore_in_place(manager: OfflineManager, file: Path) -> int:
             "this manager's Raft log is intact, and has everything that its local backup has",
             remedy="swarmpy status shows what the node needs",
         )
-    content = BackupContent(
-        index=backup.header.index + SKIPPED_INDEXES,
-        term=backup.header.term + SKIPPED_TERMS,
-        state=b"".join(backup.state()),
+    header = backup.header
+    content = after_lost_entries(
+        BackupContent(index=header.index, term=header.term, state=b"".join(backup.state()))
     )
     store, staged = open_state(content), settings.raft_dir.with_suffix(".new")
-    snapshot = initial_snapshot(settings, manager.identity.node_id, store, content, None)
+    snapshot = initial_snapshot(
+        settings, manager.identity.node_id, store, content, None, is_new_history=False
+    )
     with _log_closed(settings), writing(settings):
         shutil.rmtree(staged, ignore_errors=True)
         asyncio.run(replace(manager.offline, directory=staged).init_from_snapshot(snapshot))

@@ -1,14 +1,15 @@
-"""`swarmpy restore --repository`: rebuilds a swarm whose hosts are all lost.
+"""`swarmpy restore --repository`: rebuilds a swarm on a new host, or on a surviving worker.
 
 The state and the pushed images are restored before the daemon starts. The volumes are marked in the
 state, and the leader then has them restored (manager/storage/recovery/restores.py).
-A newer standby copy on this host takes the place of a volume's backup.
+A surviving worker's current data, or a newer standby copy, takes the place of a volume's backup.
 """
 
 from __future__ import annotations
 
 import asyncio
 import random
+import socket
 import tempfile
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import aclosing, contextmanager, suppress
@@ -18,8 +19,8 @@ from pathlib import Path
 from swarmpy.agent.images.exchange import disk_errors
 from swarmpy.agent.images.layers import LayerDirectory
 from swarmpy.core.container.pushed_images import subject_of
-from swarmpy.core.model.events import format_utc_time
-from swarmpy.core.model.volumes import describe
+from swarmpy.core.model.events import format_utc_time, node_display_name
+from swarmpy.core.model.volumes import ANY_IDENTITY, data_kind, describe
 from swarmpy.core.storage.backups.repositories import find_repository, shown_location
 from swarmpy.core.storage.backups.snapshots import (
     FORMAT_TAG,
@@ -28,7 +29,12 @@ from swarmpy.core.storage.backups.snapshots import (
     volume_selector,
 )
 from swarmpy.core.storage.recovery.histories import History, ambiguous, histories, rivals
-from swarmpy.core.storage.recovery.lost_hosts import recover, unrecorded_paths, unsaved_reason
+from swarmpy.core.storage.recovery.lost_hosts import (
+    record_backup,
+    recover,
+    unrecorded_paths,
+    unsaved_reason,
+)
 from swarmpy.core.storage.recovery.standby_copies import (
     StandbyCopy,
     bind_to_copy,
@@ -44,26 +50,37 @@ from swarmpy.core.storage.recovery.state_snapshots import (
     choose_state,
     key_id,
 )
+from swarmpy.core.storage.recovery.surviving_data import (
+    UNKNOWN_NODE,
+    HostCopy,
+    has_one_copy,
+    is_current,
+    keep,
+    may_set_aside,
+)
 from swarmpy.core.storage.recovery.volume_restore import (
     NoSnapshot,
     is_output,
     matching_snapshot,
 )
 from swarmpy.core.storage.restore_points.tags import point_selector, restore_points
+from swarmpy.core.storage.volumes.reattach import owner_id
 from swarmpy.daemon.bootstrap import PreparedNode
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.daemon.keys.key_choice import KeyOptions
 from swarmpy.daemon.restore.disaster_recovery import check_new_host, open_state, prepare_restored
+from swarmpy.daemon.restore.survivor import Survivor
 from swarmpy.daemon.settings import Settings
-from swarmpy.daemon.storage import standby_copies
+from swarmpy.daemon.storage import host_copies, standby_copies
 from swarmpy.errors import InvalidInput, PermissionDenied, StorageCorrupt, SwarmPyError
 from swarmpy.ids import IdSource
 from swarmpy.interfaces.backups import BackupEngine
 from swarmpy.manager.auth.namespaces import Namespaces
+from swarmpy.manager.storage.users import redirect_mounts
 from swarmpy.pb.backups_pb2 import Repository, RepositoryAccess, VolumeRestore
 from swarmpy.pb.images_pb2 import PushedImage
 from swarmpy.pb.keys_pb2 import BackupContent
-from swarmpy.pb.objects_pb2 import Stack, Volume
+from swarmpy.pb.objects_pb2 import Node, Stack, Volume
 from swarmpy.pb.restore_points_pb2 import RestorePoint
 from swarmpy.runtime.storage.restic.engine import Restic
 from swarmpy.security.backup_file import EncryptedBackup
@@ -320,6 +337,13 @@ class RepositoryRestore:
         self._copies: dict[str, tuple[StandbyCopy, Snapshot | None]] = {}
         """By volume id: each standby copy that is used, and the backup that it supersedes."""
         self._promoted: list[tuple[Volume, StandbyCopy]] = []
+        self._kept: dict[str, tuple[HostCopy, Volume, Snapshot | None]] = {}
+        """By volume id: the surviving node's current data, its newest row, and its backup."""
+        self._outdated: list[Volume] = []
+        self._unverified: set[str] = set()
+        """The ids of the volumes whose copy on the surviving node is not known to be current."""
+        self.awaited: dict[str, str] = {}
+        """By volume id: which running host has its current data, and how that host joins."""
         self.results: list[str] = []
         self.warnings: list[str] = []
         self.volumes: list[Volume] = []
@@ -333,17 +357,81 @@ class RepositoryRestore:
         asyncio.run(self.choose_copies(copies))
         return prepare_restored(settings, content, key_options, self)
 
+    def prepare_on(self, survivor: Survivor) -> PreparedNode:
+        """Make a surviving worker the swarm's only node. Raises as `Survivor.take_over`."""
+        content = asyncio.run(self._saved.read_state())
+        view = self._saved.view
+        survivor.require_member_of(view.cluster)
+        asyncio.run(self.choose_surviving_data(survivor))
+        lost = (row for row in view.volumes if row.id not in {*self._kept, *self.awaited})
+        copies = standby_copies.find(survivor.settings, lost, self.warnings.append)
+        asyncio.run(self.choose_copies(copies))
+        return survivor.take_over(content, self)
+
+    async def choose_surviving_data(self, survivor: Survivor) -> None:
+        """Decide which data on this node, and on the others that still run, is current."""
+        view, assigned = self._saved.view, survivor.assigned_volumes()
+        # A conversion may have changed the name in the engine since the state was saved.
+        newest = [
+            max(row, assigned.get(row.id, row), key=lambda one: one.version)
+            for row in filter(has_one_copy, view.volumes)
+        ]
+        identities = await survivor.find_copies(newest)
+        peers = {node.id: node for node in await survivor.running_peers(view.nodes)}
+        for row in newest:
+            try:
+                if row.id in identities:
+                    copy = HostCopy(survivor.node_id, socket.gethostname(), identities[row.id])
+                    await self._choose_own(row, copy)
+                if owner_id(row) in peers and row.id not in self._kept:
+                    await self._choose_peer(row, peers[owner_id(row)])
+            except SwarmPyError as error:
+                self.warnings.append(
+                    f"the surviving copy of {describe(row)} is not used, because its backups "
+                    f"cannot be listed ({error.message}); to use it: swarmpy volume reattach"
+                )
+
+    async def _choose_own(self, newest: Volume, copy: HostCopy) -> None:
+        self._unverified.add(newest.id)
+        backup = await self._backup_of(newest)
+        if self._is_wanted(copy, newest, backup):
+            self._unverified.remove(newest.id)
+            self._kept[newest.id] = copy, newest, backup
+            self.results.append(f"kept this node's current data of {describe(newest)}")
+        elif backup is not None:
+            self._outdated.append(newest)
+
+    async def _choose_peer(self, row: Volume, peer: Node) -> None:
+        name = node_display_name(peer)
+        copy = HostCopy(peer.id, name, row.identity or ANY_IDENTITY)
+        if not row.anonymous.optional and self._is_wanted(copy, row, await self._backup_of(row)):
+            self.awaited[row.id] = (
+                f"the current data of {describe(row)} is on {name}, which still runs; add that "
+                f"host again: swarmpy machine add --replace {name} root@{peer.status.address}"
+            )
+
+    def _is_wanted(self, copy: HostCopy, newest: Volume, backup: Snapshot | None) -> bool:
+        saved = self._saved
+        if saved.source.not_after_ms and backup is not None:
+            return False  # --at asks for the data of that time
+        row = saved.view.volumes.get(newest.id)
+        return is_current(copy, row, saved.state.at_ms, backup, newest)
+
+    async def _backup_of(self, row: Volume) -> Snapshot | None:
+        """Raises SwarmPyError if the volume's repository cannot be read."""
+        volume = self._saved.recovered(self._saved.view.volumes.get(row.id))
+        try:
+            return await self._saved.volume_snapshot(volume) if volume.restore.id else None
+        except NoSnapshot:
+            return None
+
     async def choose_copies(self, copies: Iterable[StandbyCopy]) -> None:
         """Decide which of the host's standby copies to use, and offer the other newer ones."""
         saved, now_ms = self._saved, _now_ms()
         for copy in copies:
             row = saved.view.volumes.get(copy.volume_id)
-            backup = None
             try:
-                volume = saved.recovered(row)
-                backup = await saved.volume_snapshot(volume) if volume.restore.id else None
-            except NoSnapshot:
-                pass
+                backup = await self._backup_of(row)
             except SwarmPyError as error:
                 doubt = f"its backups cannot be listed ({error.message})"
                 self.warnings.append(offer(copy, row, None, doubt, now_ms))
@@ -370,20 +458,41 @@ class RepositoryRestore:
         self._reconnect(tx)
         for row in view.volumes:
             with tx.volumes.edit(row.id) as volume:
-                recover(volume, self._saved.restore_of(row))
-                if row.id in self._copies:
-                    copy, backup = self._copies[row.id]
-                    bind_to_copy(volume, copy, backup, node_id, _now_ms())
-                    self._promoted.append((volume, copy))
-                elif volume.restore.id or volume.missing:
-                    self.volumes.append(volume)
-                elif reason := unsaved_reason(volume):
-                    self.warnings.append(f"{describe(volume)} is in no backup: {reason}")
+                if row.id in self._kept:
+                    self._keep(tx, volume)
+                else:
+                    self._recover(volume, node_id)
         for image in view.pushed_images:
             with tx.pushed_images.edit(image.id) as edited:
                 edited.node_ids[:], edited.pending_node_ids[:] = [node_id], []
-        for name, reason in unrecorded_paths(view.volumes, (*view.services, *view.cron_jobs)):
+        for name, reason in unrecorded_paths(
+            view.volumes, (*view.services, *view.cron_jobs), node_id
+        ):
             self.warnings.append(f"{name} is in no backup: {reason}")
+
+    def _keep(self, tx: Transaction, volume: Volume) -> None:
+        copy, newest, backup = self._kept[volume.id]
+        if backup is not None:
+            record_backup(volume, backup, self._saved.restore_of(volume).repository)
+        if data_kind(volume).is_host_path:
+            redirect_mounts(tx, Volume(host_path=volume.host_path), copy.node_id)
+        volume.engine_name, volume.storage = newest.engine_name, newest.storage
+        keep(volume, copy, _now_ms())
+
+    def _recover(self, volume: Volume, node_id: str) -> None:
+        recover(volume, self._saved.restore_of(volume))
+        if volume.id in self._unverified and owner_id(volume) == node_id:
+            volume.node_ids[:] = [UNKNOWN_NODE]
+        if volume.id in self.awaited:
+            volume.ClearField("restore")
+        elif volume.id in self._copies:
+            copy, backup = self._copies[volume.id]
+            bind_to_copy(volume, copy, backup, node_id, _now_ms())
+            self._promoted.append((volume, copy))
+        elif volume.restore.id or volume.missing:
+            self.volumes.append(volume)
+        elif node_id not in volume.node_ids and (reason := unsaved_reason(volume)):
+            self.warnings.append(f"{describe(volume)} is in no backup: {reason}")
 
     def _reconnect(self, tx: Transaction) -> None:
         """Store how the repository that the state came from is reached now."""
@@ -398,7 +507,14 @@ class RepositoryRestore:
     def write_files(self, settings: Settings) -> None:
         asyncio.run(self._restore_images(LayerDirectory(settings.state_dir / "agent" / "images")))
 
-    def promote_copies(self, settings: Settings, node_id: str) -> None:
+    def outdated_copies(self) -> list[Volume]:
+        """Return the volumes whose copy on this node has to make room for the backup."""
+        kept = [row for _, row, _ in self._kept.values()]
+        unused = (row for row in self._outdated if row.id not in self._copies)
+        return [row for row in unused if may_set_aside(row, kept)]
+
+    def arrange_data(self, settings: Settings, node_id: str) -> None:
+        asyncio.run(host_copies.set_aside(settings, self.outdated_copies(), self._saved.report))
         standby_copies.promote(settings, node_id, self._promoted)
 
     async def _restore_images(self, directory: LayerDirectory) -> None:

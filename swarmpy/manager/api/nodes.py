@@ -31,7 +31,7 @@ from swarmpy.manager.dispatcher.attachments import remove_attachments
 from swarmpy.manager.events import record_node_event
 from swarmpy.manager.leader import LeaderState
 from swarmpy.manager.queries.selectors import scheduling_context
-from swarmpy.manager.removal import record_node_removal
+from swarmpy.manager.removal import record_node_removal, remember_node
 from swarmpy.manager.storage.quorum_warnings import warn_of_node_update
 from swarmpy.manager.storage.volumes.controllers import cluster_state
 from swarmpy.pb.control_pb2 import (
@@ -219,6 +219,7 @@ class Nodes:
             remove_attachments(tx, node.id)
             with tx.clusters.edit(tx.view.cluster.id) as cluster:
                 record_node_removal(cluster, node.id)
+                remember_node(cluster, node)
 
         await self._ctx.write(decide)
         return RemoveNodeResponse()

@@ -69,6 +69,11 @@ ONLY_COPY_ON_NODE = note(
     "no copy of {objects} exists outside {node}",
     "see swarmpy node what-if {argument_text}",
 )
+HOST_MATCHES_LOST_NODE = warning(
+    "HostMatchesLostNode",
+    "this host has the name or address of the lost node {object}, but has not taken its place",
+    "to give it that node's role and data, run {command}",
+)
 MACHINE_KEEPS_VOLUMES = risk(
     "MachineKeepsVolumes", "the data of these volumes stays on {object}: {volumes}"
 )

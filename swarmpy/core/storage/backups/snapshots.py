@@ -10,6 +10,7 @@ The tags are a stored format. restic shows each as KEY=VALUE.
     owner=ID          Repository.owner_id
     volume-id=ID      finds a volume's snapshots after it has moved to another namespace
     identity=TEXT     Volume.identity, percent-encoded
+    node=ID           the node that it was read from; release 0.5 does not write it
     content=files     or `output`: the file OUTPUT_FILE has the output of the backup command
     trigger=schedule  or `manual`
     hostname.v1.SERVICE.SLOT=NAME    optional: one for each entry of Volume.task_hostnames
@@ -30,6 +31,7 @@ from swarmpy.pb.backups_pb2 import Repository, VolumeRestore, VolumeSnapshot
 from swarmpy.pb.objects_pb2 import Volume
 
 FORMAT_TAG: Final[Mapping[str, str]] = {"swarmpy": "1"}
+NODE_TAG: Final = "node"
 ROOT_TAG: Final = "root"
 EMPTY_TAG: Final = "empty"
 POINT_TRIGGER_TAG: Final = "point-trigger"

@@ -17,6 +17,7 @@ from swarmpy.core.model.volumes import (
     is_per_node,
     workloads_using,
 )
+from swarmpy.core.storage.backups.snapshots import Snapshot
 from swarmpy.pb.backups_pb2 import VolumeRestore
 from swarmpy.pb.objects_pb2 import VOLUME_BINDING_DISPOSABLE, CronJob, Service, Volume
 
@@ -29,8 +30,17 @@ def forget_requested_restore(volume: Volume) -> None:
         volume.ClearField("restore")
 
 
+def forget_other_copies(volume: Volume) -> None:
+    """Clear what a volume records about the nodes that a restore removes, and about their work."""
+    for name in (
+        "hold", "move", "copies", "standby", "restore", "copy_check", "missing",
+        "candidate_node_ids", "found_identities", "found_engine_names",
+    ):  # fmt: skip
+        volume.ClearField(name)
+
+
 def recover(volume: Volume, restore: VolumeRestore) -> None:
-    """Have a volume restored from a repository, because all nodes are gone.
+    """Have a volume restored from a repository, because its node is gone.
 
     It keeps the id of its former node, so no task can start on it even if the restore is cancelled.
     """
@@ -38,11 +48,7 @@ def recover(volume: Volume, restore: VolumeRestore) -> None:
     pending.CopyFrom(volume.restore)
     had_data = bool(volume.node_ids or volume.candidate_node_ids)
     volume.node_ids[:] = volume.node_ids or volume.candidate_node_ids[:1]
-    for name in (
-        "hold", "move", "copies", "standby", "restore", "copy_check", "missing",
-        "candidate_node_ids", "found_identities", "found_engine_names",
-    ):  # fmt: skip
-        volume.ClearField(name)
+    forget_other_copies(volume)
     if _has_no_data(volume) or is_per_node(volume):
         return
     if is_derived(volume) and not (volume.backup.snapshot_id or volume.spec.HasField("backup")):
@@ -64,6 +70,12 @@ def recover(volume: Volume, restore: VolumeRestore) -> None:
         elif pending.id and not had_data:
             volume.ClearField("restore")
             set_message(volume, f"its restore from {pending.repository} had not finished")
+
+
+def record_backup(volume: Volume, backup: Snapshot, repository: str) -> None:
+    """The state may know only an older backup, which a later restore would use."""
+    volume.backup.snapshot_id, volume.backup.snapshot_at_ms = backup.id, backup.at_ms
+    volume.backup.repository = repository
 
 
 def unsaved_reason(volume: Volume) -> str:
@@ -91,12 +103,13 @@ def _has_no_data(volume: Volume) -> bool:
 
 
 def unrecorded_paths(
-    volumes: Iterable[Volume], users: Iterable[Service | CronJob]
+    volumes: Iterable[Volume], users: Iterable[Service | CronJob], survivor_id: str = ""
 ) -> Iterator[tuple[str, str]]:
     """Yield the host paths without a row that tasks need from a lost node, with the effect."""
     recorded = {volume.host_path.path for volume in volumes} - {""}
     for user in users:
-        for path in sorted({one.source for one in bind_locations(task_spec(user))}):
+        locations = bind_locations(task_spec(user))
+        for path in sorted({one.source for one in locations if survivor_id not in one.node_ids}):
             if not any(is_within(path, directory) for directory in recorded):
                 yield f"host path {path}", _waits_for_path(user.spec.name)
 

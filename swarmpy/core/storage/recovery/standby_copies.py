@@ -16,6 +16,7 @@ from typing import Final
 from swarmpy.core.model.events import format_utc_time
 from swarmpy.core.model.volumes import ANY_IDENTITY, is_per_node
 from swarmpy.core.storage.backups.snapshots import Snapshot
+from swarmpy.core.storage.recovery.lost_hosts import record_backup
 from swarmpy.core.storage.recovery.rewinds import record_rewind
 from swarmpy.pb.backups_pb2 import VolumeRestore
 from swarmpy.pb.objects_pb2 import Cluster, Volume
@@ -78,9 +79,8 @@ def bind_to_copy(
     volume: Volume, copy: StandbyCopy, backup: Snapshot | None, node_id: str, now_ms: int
 ) -> None:
     """Give a recovered volume the data that its new node promotes. This changes `volume`."""
-    if backup is not None:  # the state may know only an older one, which a later restore would use
-        volume.backup.snapshot_id, volume.backup.snapshot_at_ms = backup.id, backup.at_ms
-        volume.backup.repository = volume.restore.repository
+    if backup is not None:
+        record_backup(volume, backup, volume.restore.repository)
     volume.ClearField("restore")
     volume.node_ids[:], volume.missing, volume.confirmed_at_ms = [node_id], "", now_ms
     volume.identity, volume.storage = ANY_IDENTITY, VOLUME_STORAGE_SUBVOLUME

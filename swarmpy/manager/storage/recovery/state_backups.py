@@ -14,6 +14,7 @@ from typing import Final
 import structlog
 
 from swarmpy.core.container.pushed_images import subject_of
+from swarmpy.core.model.volumes import is_bound
 from swarmpy.core.storage.backups.schedule import (
     correct_times,
     due_at_ms,
@@ -49,7 +50,7 @@ RECONNECT_S: Final = 10.0
 """How long a new leader lets the agents connect, which have the images."""
 SPEC_TABLES: Final = (
     "services", "cron_jobs", "volumes", "networks", "routes", "load_balancers", "network_policies",
-    "accounts", "roles", "role_bindings",
+    "accounts", "roles", "role_bindings", "nodes",
 )  # fmt: skip
 
 
@@ -149,7 +150,7 @@ class StateBackups:
 
 
 def state_digest(view: View, repository: Repository) -> bytes:
-    """Return a digest of what users have declared. Tasks and statuses do not count."""
+    """Return a digest of what users have declared, and of where the data is. Tasks do not count."""
     digest = hashlib.sha256(repository.recovery_key + view.cluster.ca_certificate_pem)
     for table in SPEC_TABLES:
         for row in sorted(view.table(table), key=lambda row: row.id):
@@ -157,6 +158,8 @@ def state_digest(view: View, repository: Repository) -> bytes:
                 digest.update(row.id.encode() + row.spec.SerializeToString(deterministic=True))
     for row in sorted(view.repositories, key=lambda row: row.id):
         digest.update(row.access.SerializeToString(deterministic=True))
+    for volume in sorted(filter(is_bound, view.volumes), key=lambda row: row.id):
+        digest.update(f"{volume.id} {volume.node_ids[0]} {volume.identity}".encode())
     marks = [
         *((row.id, row.version) for row in (*view.secrets, *view.configs)),
         *((row.id, row.version) for row in view.registry_credentials),

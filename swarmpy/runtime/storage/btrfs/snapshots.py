@@ -140,6 +140,9 @@ class PoolSnapshots:
         check_snapshot_id(copy_id)
         name, volumes = volume.spec.name, self._volumes
         async with volumes.changing(volume.id):
+            for record in volume.standby.diverged:
+                if record.id == copy_id:  # its host may have joined again as this node
+                    await volumes.adopt_from(volume, record.node_id)
             pool, item = await volumes.open(volume.id), await volumes.lookup(volume)
             live = None if item is None else subvolume_of(item)
             if pool is None:

@@ -147,6 +147,12 @@ class PoolVolumes:
 
         return await in_pool(volume.spec.name, work)
 
+    async def adopt_from(self, volume: Volume, node_id: str) -> None:
+        """Take over the pool that this host had under an earlier node id."""
+        pools = await self.pools()
+        if pool := await asyncio.to_thread(Pools(pools.root, node_id).find, volume.id):
+            await in_pool(volume.spec.name, lambda: pools.adopt(pool, volume.id))
+
     async def tidy(self, volume_id: str) -> None:
         """Free removed subvolumes, and the pool if it is empty. The caller holds `changing`."""
         pools = await self.pools()

@@ -1,0 +1,97 @@
+"""Decides whether a volume's copy on a surviving or returning host is its current data.
+
+A volume may have moved after the swarm's state was saved. A restore therefore has up to three
+records of where the data was, all with the leader's time, and the latest one decides:
+
+    the saved state        the volume's node and identity
+    the newest backup      the node and identity that it was read from
+    the last assignment    the same as the state, as the surviving node received it
+
+So a copy is never current if the backup was made from another copy afterwards.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass
+from typing import Final
+from urllib.parse import unquote
+
+from swarmpy.core.model.binds import stack_of
+from swarmpy.core.model.volumes import data_kind, has_identity, is_per_node, nonlocal_data_reason
+from swarmpy.core.storage.backups.snapshots import NODE_TAG, Snapshot
+from swarmpy.core.storage.model import overlaps
+from swarmpy.core.storage.recovery.lost_hosts import forget_other_copies
+from swarmpy.core.storage.volumes.identity import is_known, mismatch
+from swarmpy.core.storage.volumes.reattach import owner_id
+from swarmpy.pb.objects_pb2 import Volume
+
+UNKNOWN_NODE: Final = "unknown"
+"""The node of a volume whose saved node does not have the current data. No task starts there."""
+
+
+@dataclass(frozen=True, slots=True)
+class HostCopy:
+    node_id: str
+    hostname: str
+    identity: str
+    """ANY_IDENTITY for a host path."""
+
+
+def has_one_copy(volume: Volume) -> bool:
+    """Return whether a row stands for data that is on one node, and is to be kept."""
+    return not (volume.removing or data_kind(volume).is_template or is_per_node(volume))
+
+
+def is_current(
+    copy: HostCopy,
+    saved: Volume,
+    saved_at_ms: int,
+    backup: Snapshot | None,
+    assigned: Volume | None = None,
+) -> bool:
+    """Return whether the latest record names this copy. At equal times, all must name it."""
+    records = [(saved_at_ms, is_bound_to(saved, copy))]
+    if backup is not None:
+        records.append((backup.at_ms, _was_read_from(backup, copy)))
+    if assigned is not None and assigned.version > saved.version:
+        records.append((assigned.updated_at_ms, is_bound_to(assigned, copy)))
+    latest_ms = max(at_ms for at_ms, _ in records)
+    return all(names_copy for at_ms, names_copy in records if at_ms == latest_ms)
+
+
+def is_bound_to(volume: Volume, copy: HostCopy) -> bool:
+    """Return whether a row names this copy as its data, and no earlier recovery doubts that."""
+    if volume.restore.is_automatic or volume.HasField("copy_check"):
+        return False
+    return owner_id(volume) == copy.node_id and not mismatch(volume.identity, copy.identity)
+
+
+def _was_read_from(backup: Snapshot, copy: HostCopy) -> bool:
+    identity = unquote(backup.tags.get("identity", ""))
+    if mismatch(identity, copy.identity):
+        return False
+    if NODE_TAG in backup.tags:
+        return backup.tags[NODE_TAG] == copy.node_id
+    return is_known(identity) or backup.hostname == copy.hostname  # release 0.5 has no such tag
+
+
+def keep(volume: Volume, copy: HostCopy, now_ms: int) -> None:
+    """Bind a volume of a restored state to the surviving copy. This changes `volume`."""
+    forget_other_copies(volume)
+    volume.node_ids[:] = [copy.node_id]
+    volume.confirmed_at_ms = now_ms
+    if has_identity(volume):
+        volume.identity = copy.identity
+
+
+def may_set_aside(volume: Volume, current: Iterable[Volume]) -> bool:
+    """Return whether a host's outdated copy may be renamed. `current` is what stays on that host.
+
+    Other programs may depend on a driver's volume, or on a path outside the stack's own directory.
+    """
+    if not data_kind(volume).is_host_path:
+        return not nonlocal_data_reason(volume.spec)
+    path = volume.host_path.path
+    paths = (other.host_path.path for other in current if data_kind(other).is_host_path)
+    return bool(stack_of(path)) and not any(overlaps(path, other) for other in paths)

@@ -1,0 +1,99 @@
+"""The state that a restore on a surviving node produces from a simulated swarm's repository."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from pathlib import Path
+
+from swarmpy.core.model.task import is_live
+from swarmpy.daemon.restore.disaster_recovery import initial_snapshot, open_state
+from swarmpy.daemon.restore.repository_restore import RepositoryRestore
+from swarmpy.daemon.settings import Settings
+from swarmpy.manager.storage.recovery.state_backups import state_digest
+from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER, NODE_ROLE_WORKER
+from swarmpy.pb.volume_move_pb2 import MoveVolumeRequest
+from tests.simulation.test_backups import simulate
+from tests.simulation.test_drill import Saved, simulated_repository
+
+
+@dataclass
+class FakeSurvivor:
+    node_id: str
+    copies: dict[str, str]
+    running: tuple[str, ...] = ()
+
+    def assigned_volumes(self):
+        return {}
+
+    async def find_copies(self, _volumes):
+        return self.copies
+
+    async def running_peers(self, nodes):
+        return [node for node in nodes if node.id in self.running]
+
+
+def repository_and_holder():
+    saved = Saved(*simulated_repository())
+    tags = saved.snapshot.tags
+    return saved, FakeSurvivor(tags["node"], {tags["volume-id"]: tags["identity"]})
+
+
+def restore(saved, survivor, **source):
+    async def choose(swarm):
+        content, job = await swarm.read_state(), RepositoryRestore(swarm)
+        await job.choose_surviving_data(survivor)
+        return content, job
+
+    content, job = saved.run(choose, **source)
+    store = open_state(content)
+    initial_snapshot(Settings(Path("/unused"), "127.0.0.1"), survivor.node_id, store, content, job)
+    return job, store.view, store.view.volumes.resolve("data")
+
+
+def test_the_survivor_keeps_its_id_and_data_and_the_other_hosts_are_remembered():
+    saved, holder = repository_and_holder()
+    job, view, volume = restore(saved, holder)
+    assert [(node.id, node.role) for node in view.nodes] == [(holder.node_id, NODE_ROLE_MANAGER)]
+    assert (volume.node_ids, volume.restore.id) == ([holder.node_id], "")
+    assert not job.outdated_copies()
+    assert not any(map(is_live, view.tasks.by("node_id", holder.node_id)))
+    former = {node.id: node.spec.role for node in view.cluster.former_nodes}
+    assert former == dict.fromkeys({"m1", "w1", "w2", "w3"} - {holder.node_id}, NODE_ROLE_WORKER)
+    assert saved.state.tags["owner"] not in [row.owner_id for row in view.repositories]
+
+
+def test_a_copy_that_is_older_than_the_backup_is_set_aside_and_not_bound():
+    saved, holder = repository_and_holder()
+    saved.add(saved.snapshot, "later", 10, node="m1", identity="moved")
+    job, _, volume = restore(saved, holder)
+    assert volume.restore.id
+    assert holder.node_id not in volume.node_ids
+    assert [row.id for row in job.outdated_copies()] == [volume.id]
+
+
+def test_a_restore_to_a_time_sets_the_current_data_aside():
+    job, _, volume = restore(*repository_and_holder(), not_after_ms=1 << 50)
+    assert volume.restore.id
+    assert [row.id for row in job.outdated_copies()] == [volume.id]
+
+
+def test_no_backup_replaces_the_data_of_another_worker_that_still_runs():
+    saved, holder = repository_and_holder()
+    job, _, volume = restore(saved, FakeSurvivor("joined-later", {}, (holder.node_id,)))
+    assert (volume.node_ids, volume.restore.id) == ([holder.node_id], "")
+    assert "machine add --replace" in job.awaited[volume.id]
+    _, _, volume = restore(saved, FakeSurvivor("joined-later", {}))
+    assert volume.restore.id
+
+
+def test_a_move_makes_a_backup_of_the_state_due():
+    async def scenario(site):
+        await site.start(schedule="")
+        [repository] = site.view.repositories
+        before = state_digest(site.view, repository)
+        target = min({"w1", "w2"} - set(site.volume.node_ids))
+        await site.call("MoveVolume", MoveVolumeRequest(volume="data", node=target))
+        await site.swarm.until(lambda: site.volume.node_ids == [target], 60, "the move")
+        assert state_digest(site.view, repository) != before
+
+    simulate(scenario)
