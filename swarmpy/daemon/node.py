@@ -197,7 +197,7 @@ class Node:
         self._agent = None
 
     async def _run_stopped(self, seal: FileCipher) -> None:
-        from swarmpy.daemon.superseded.stopped import StoppedNode  # noqa: PLC0415  rarely needed
+        from swarmpy.daemon.superseded.stopped_node import StoppedNode  # noqa: PLC0415  rare
 
         settings = self._settings
         listeners = node_listeners(settings, is_manager=False)

@@ -1,19 +1,20 @@
 """Keeps `recoveries.pb`: the history that a node follows, its peers, and their attestations.
 
-The file has no secret and is not encrypted, so a manager reads it before it is unlocked.
+The file is a SHA-256 checksum and a StoredRecoveries message. It has no secret, and is outside the
+Raft log, so a manager reads it before it is unlocked.
 """
 
 from __future__ import annotations
 
+import hashlib
 from collections.abc import Iterable
 from pathlib import Path
 from typing import Final
 
 import structlog
-from google.protobuf.message import DecodeError
 
 from swarmpy.core.cluster.recoveries import recoveries_of
-from swarmpy.errors import InvalidInput
+from swarmpy.errors import StorageCorrupt
 from swarmpy.interfaces import Disk
 from swarmpy.pb.recovery_pb2 import RecoveryAttestation, StoredRecoveries, SwarmHistory
 from swarmpy.security.node_identity import NodeIdentity
@@ -23,6 +24,7 @@ log = structlog.get_logger()
 
 FILE_NAME: Final = "recoveries.pb"
 FORMAT: Final = 1
+CHECKSUM_BYTES: Final = 32
 
 
 class RecoveryRecord:
@@ -32,14 +34,12 @@ class RecoveryRecord:
         self._disk = disk
         self._path = state_dir / FILE_NAME
         try:
-            stored = StoredRecoveries.FromString(disk.read(self._path))
-            if stored.format != FORMAT:
-                raise InvalidInput(f"unknown format {stored.format}")  # noqa: TRY301
-            self._set(stored.history, stored.attestations)
-        except (OSError, DecodeError, InvalidInput) as error:  # the leader sends the history again
+            stored = _decode(disk.read(self._path))
+        except (OSError, StorageCorrupt) as error:  # the leader sends the history again
             if not isinstance(error, FileNotFoundError):
                 log.warning("recoveries_unreadable", path=str(self._path), error=str(error))
-            self._set(SwarmHistory(), [])
+            stored = StoredRecoveries()
+        self._set(stored.history, stored.attestations)
         self._saved = self.stored
 
     def follow(self, history: SwarmHistory, identity: NodeIdentity) -> None:
@@ -67,7 +67,7 @@ class RecoveryRecord:
         """Write any change, and return whether the file is current."""
         if self.stored != self._saved:
             try:
-                self._disk.replace(self._path, self.stored.SerializeToString())
+                self._disk.replace(self._path, _encode(self.stored))
             except OSError as error:
                 log.warning("recoveries_not_saved", path=str(self._path), error=str(error))
                 return False
@@ -80,3 +80,18 @@ class RecoveryRecord:
         )
         self.history = recoveries_of(history.proofs)
         self.attestations = [read_attestation(one) for one in self.stored.attestations]
+
+
+def _encode(stored: StoredRecoveries) -> bytes:
+    message = stored.SerializeToString()
+    return hashlib.sha256(message).digest() + message
+
+
+def _decode(data: bytes) -> StoredRecoveries:
+    message = data[CHECKSUM_BYTES:]
+    if hashlib.sha256(message).digest() != data[:CHECKSUM_BYTES]:
+        raise StorageCorrupt("the checksum does not match")
+    stored = StoredRecoveries.FromString(message)
+    if stored.format != FORMAT:
+        raise StorageCorrupt(f"unknown format {stored.format}")
+    return stored

@@ -211,7 +211,8 @@ def test_the_golden_record_stops_its_node_and_its_signatures_verify():
 
 
 def test_a_damaged_record_counts_as_empty(tmp_path):
-    (tmp_path / FILE_NAME).write_bytes((GOLDEN_DIR / FILE_NAME).read_bytes()[:-9])
+    golden = (GOLDEN_DIR / FILE_NAME).read_bytes()
+    (tmp_path / FILE_NAME).write_bytes(golden.replace(b"r1", b"r3", 1))
     assert RecoveryRecord(LocalDisk(), tmp_path).attestations == []
 
 
