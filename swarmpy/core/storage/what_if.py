@@ -180,8 +180,9 @@ class _Recovery:
 
     def _reference(self, node: Node) -> str:
         """A host that has joined again shares its name with its former node."""
-        name, names = node_display_name(node), map(node_display_name, self._after.nodes.values())
-        return name if Counter(names)[name] == 1 else node.id
+        name = node_display_name(node)
+        others = (row for row in self._after.nodes.values() if row.id != node.id)
+        return node.id if name in map(node_display_name, others) else name
 
     def _add_removal(self) -> None:
         loss, name = self._loss, self._reference(self._node)

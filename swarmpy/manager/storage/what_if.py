@@ -48,5 +48,6 @@ async def predict_loss(
 def _find_lost_node(view: View, reference: str) -> Node:
     """A recovery continues after the removal of its node, for as long as volumes refer to that."""
     if reference not in view.nodes and view.volumes.by("node_id", reference):
-        return Node(id=reference)
+        former = (node for node in view.cluster.former_nodes if node.id == reference)
+        return next(former, Node(id=reference))
     return find_node(view, reference)
