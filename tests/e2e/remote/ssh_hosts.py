@@ -58,6 +58,12 @@ mount --bind "$root/home" /mnt
 mkdir -m 700 /mnt/root /mnt/root/.ssh
 sed -i 's|^\\(root:[^:]*:0:0:[^:]*\\):[^:]*:|\\1:/mnt/root:|' /etc/passwd
 """
+SHELL_WITHOUT_INSTALLER = """#!/bin/sh
+case $1 in
+*/install.sh) exit 0 ;;
+esac
+exec /bin/sh "$@"
+"""
 SSHD_CONFIG = """
 HostKey {root}/host_key
 PidFile {root}/sshd.pid
@@ -82,6 +88,15 @@ def make_files_private(host: Host, all_hosts: list[Host]) -> None:
     host.exec("sh", "-c", PRIVATE_FILES, "sh", str(host.root), str(PYTHON), *directories)
     names = "".join(f"{other.address} {other.name}\n" for other in all_hosts)
     write(host, "/etc/hosts", f"127.0.0.1 localhost\n{names}")
+
+
+def use_checkout(host: Host) -> None:
+    """Give a host this checkout as its installation, and let it skip the slow installer."""
+    host.exec("mkdir", "/opt/swarmpy")
+    host.exec("ln", "-s", sys.prefix, "/opt/swarmpy/current")
+    host.exec("ln", "-s", command_line.SWARMPY, "/usr/local/bin/swarmpy")
+    write(host, "/usr/local/bin/sh", SHELL_WITHOUT_INSTALLER)
+    host.exec("chmod", "755", "/usr/local/bin/sh")
 
 
 def write(host: Host, path: str, text: str) -> None:

@@ -18,7 +18,6 @@ import pytest
 
 from tests.e2e import hosts as test_hosts
 from tests.e2e.cluster import until
-from tests.e2e.paths import REPO_ROOT
 from tests.e2e.remote import ssh_hosts
 
 pytestmark = [pytest.mark.hosts, pytest.mark.timeout(1200)]
@@ -77,7 +76,7 @@ class Site:
 
     def _prepare(self, host):
         host.exec("ln", "-sf", os.environ["SWARMPY_TEST_RESTIC"], "/usr/local/bin/restic")
-        host.exec("rm", "-f", "/usr/bin/cc")  # compiling the ingress takes minutes
+        ssh_hosts.use_checkout(host)
 
     def run(self, command, *, on="", codes=(0,), stdin=""):
         """Run a command on the laptop, or on the host named `on`. Return its output."""
@@ -175,7 +174,6 @@ def regain_leader(site, answer):
         status = site.run("swarmpy status", codes=(1,))
         [command] = re.findall(r"with no manager left, run (swarmpy .*?) on a ", status)
         site.reinstall(site.hosts[0])
-        site.run(f"sh {REPO_ROOT}/install.sh {REPO_ROOT}", on="h1")
     command = command.replace("REPOSITORY", REPOSITORY)
     site.run(command, on=survivor or "h1")
     return command
