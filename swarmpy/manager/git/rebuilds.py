@@ -6,6 +6,8 @@ none. Each of its attempts takes the commit that is live at that time.
 
 from __future__ import annotations
 
+from swarmpy.core.container.images import images_of
+from swarmpy.core.model.service import is_restored
 from swarmpy.core.stack.git_source import live_commit, title
 from swarmpy.errors import Conflict, InvalidInput, StateConflict
 from swarmpy.manager.git.rollbacks import runs_version
@@ -15,6 +17,7 @@ from swarmpy.pb.objects_pb2 import (
     REVISION_OUTCOME_IN_PROGRESS,
     REVISION_OUTCOME_SUCCEEDED,
     Service,
+    StackRevision,
 )
 from swarmpy.store.view import View
 
@@ -47,10 +50,24 @@ def rebuild_target(view: View, source: GitSource) -> GitCommit:
         )
     good = next(row for row in reversed(revisions) if row.outcome == REVISION_OUTCOME_SUCCEEDED)
     services = {row.spec.name: row for row in view.services.by("stack_id", source.stack_id)}
-    for service, version in sorted(good.spec_versions.items()):
-        if not runs_version(view, services.get(service, Service()), version):
+    for service in sorted(good.spec_versions):
+        if not _runs_revision(view, services.get(service), good):
             raise StateConflict(f"{service} no longer runs {title(live)}", remedy=remedy)
     return next((one for one in reversed(source.commits) if _is_same_release(one, live)), live)
+
+
+def _runs_revision(view: View, service: Service | None, revision: StackRevision) -> bool:
+    if service is None:
+        return False
+    version = revision.spec_versions[service.spec.name]
+    history = view.revisions.by("service_id", service.id)
+    is_recorded = any(row.verdict.spec_version == version for row in history)
+    if is_recorded or not is_restored(service):
+        return runs_version(view, service, version)
+    # After many failed releases and their rollbacks, the service's history lacks that version.
+    images = set(images_of(service.spec.task))
+    declared = (one for one in revision.spec.services if one.name == service.spec.name)
+    return any(set(images_of(one.task)) == images for one in declared)
 
 
 def _is_same_release(commit: GitCommit, live: GitCommit) -> bool:
