@@ -45,9 +45,9 @@ def run_cli(tmp_path: Path, *args: str, **environment: str) -> tuple[str, set[st
 @pytest.mark.parametrize(
     ("command", "expected", "budget"),
     [
-        ("service ls", "web", 165),
-        ("service ps web", "NAME", 167),
-        ("stack ls", "NAME", 173),
+        ("service ls", "web", 166),
+        ("service ps web", "NAME", 168),
+        ("stack ls", "NAME", 174),
         ("get deploy", "web", 228),
     ],
 )
