@@ -221,7 +221,8 @@ async def test_a_member_deploys_rolls_back_and_removes_the_stack_of_its_namespac
                 "taken": "",
             }
             empty = await tab.open("stack", id="a")
-            assert (empty["can_create"], empty["can_deploy"], labels(empty)) == (True, False, [])
+            assert (empty["can_create"], empty["can_deploy"]) == (True, False)
+            assert labels(empty) == ["Follow a repository"]
             await take(tab, await tab.open("new_secret"), "New secret", name="db", content=b"1")
             for tag in (1, 2):
                 body = {"name": "a", "text": text, "variables": f"TAG={tag}", "new": tag == 1}

@@ -27,7 +27,7 @@ interface RestorePoint {
 const COLUMNS: Column<RestorePoint>[] = [
   { title: "ID", cell: (row) => <code>{row.id}</code> },
   { title: "Time", cell: (row) => <Time ms={row.at_ms} /> },
-  { title: "Trigger", cell: (row) => capitalize(row.trigger) },
+  { title: "Trigger", cell: (row) => capitalize(row.trigger), optional: true },
   { title: "Revision", cell: (row) => row.revision, optional: true },
   { title: "Data", cell: (row) => row.data.join(", "), optional: true },
 ];

@@ -125,7 +125,7 @@ async def stack(ctx: ViewContext) -> Json:
         **_row(ctx, found, services, sources),
         "objects": objects,
         "can_deploy": may_deploy and is_compose and not is_unused,
-        "can_create": may_deploy and is_unused,
+        "can_create": may_deploy and is_unused and not follows_git,
         "can_read_logs": await ctx.permissions.allows(read_logs),
         "can_list_variables": await ctx.may_read(list_variables),
         "offers": [
@@ -146,8 +146,12 @@ def _stop_or_start(name: str, *, stop: bool) -> Offer:
 
 
 def _removal(stack: Stack, *, with_namespace: bool) -> Offer:
-    effect = "Its services stop, and its configs, secrets, routes and history are deleted. " + (
-        "So is its namespace, with all that is in it, unless it has members."
+    effect = (
+        "Its services stop, and its configs, secrets, routes, history and variables for commits "
+        "only are deleted. "
+    )
+    effect += (
+        "So is its namespace, with all that is in it, unless it has members or other variables."
         if with_namespace
         else "Its namespace stays, with the members and what they created outside the file."
     )

@@ -1,5 +1,7 @@
 """A stack that follows a repository, in Chromium against a real swarm."""
 
+import shutil
+
 import pytest
 from playwright.sync_api import expect
 
@@ -21,6 +23,14 @@ services:
     x-swarmpy: {ingress: {host: shop.example, port: 80}}
 configs:
   fail: {content: "#!/bin/sh\\necho 'Status: 500 Error\\r\\n\\r'"}
+"""
+# It has no base image, which a rebuild would have to pull.
+DOCKERFILE = """\
+FROM scratch
+COPY busybox /
+SHELL ["/busybox", "sh", "-c"]
+RUN /busybox mkdir /www && /busybox seq 60 && echo compiled $((6 * 7)) && /busybox sleep 15
+ENTRYPOINT ["/busybox"]
 """
 
 
@@ -73,8 +83,9 @@ def test_a_stack_is_created_from_git_and_gets_a_new_variable_and_a_rebuild(brows
     repository = Repository(tmp_path)
     files = {
         "compose.yaml": SHOP % "build: .\n    environment: {KEY: '${KEY:?}'}",
-        "Dockerfile": "FROM swarmpy/hello:1\nRUN seq 60 && echo compiled $((6 * 7)) && sleep 15",
+        "Dockerfile": DOCKERFILE,
     }
+    shutil.copy(shutil.which("busybox"), repository.path)
     repository.commit("Add web", files)
     with (
         local_swarm(workers=0) as swarm,
