@@ -54,13 +54,16 @@ class Site:
         (password := self.directory / "password").write_text("secret")
         await self.run("repository", "add", "main", location, "--password-file", str(password))
 
-    async def deploy(self, services, verb="deploy", exit_code=0, **volumes):
+    async def deploy(self, services, verb="deploy", exit_code=0, stack=None, **volumes):
         declared = {
             name: one if "driver_opts" in one else {"x-swarmpy": one}
             for name, one in volumes.items()
         }
         file = self.directory / "compose.yaml"
-        file.write_text(yaml.safe_dump({"services": services, "volumes": declared}))
+        document = {"services": services, "volumes": declared}
+        if stack:
+            document["x-swarmpy"] = stack
+        file.write_text(yaml.safe_dump(document))
         flags = ("-c", str(file), "--resolve-image", "never")
         return await self.run("stack", verb, *flags, "shop", exit_code=exit_code)
 
@@ -186,6 +189,7 @@ def printed_commands(text):
     ("mounts", "verbs"),
     [
         (("db", "files"), ["demote", "rm", "restore", "failover"]),
+        (("db", "./uploads"), ["demote", "rm", "restore", "failover"]),
         (("db",), ["failover", "demote", "rm"]),
     ],
 )
@@ -193,7 +197,9 @@ def test_status_and_why_print_the_remaining_steps_of_the_answer(simulate, mounts
     async def scenario(site):
         await site.add_repository()
         await site.label("m1")
-        await site.deploy({"db": service(*mounts)}, db=STANDBY, files=BACKUP)
+        yearly = {"backup": {"schedule": "@yearly"}}
+        await site.deploy({"db": service(*mounts)}, stack=yearly, db=STANDBY, files={})
+        await site.run("stack", "backup", "shop")
         await site.label("m2")
         await asyncio.sleep(45)
         answer = await site.what_if("m1")

@@ -289,17 +289,35 @@ class _Recovery:
         )
 
     def _with_standbys(self, row: Volume) -> ClusterState:
-        """Return the state without the lost volumes that have no copy on this one's standby."""
+        """Return the state in which a volume fails over, after the steps for the other lost data.
+
+        By then, its tasks' directories are restored on the standby. Volumes without a copy there
+        no longer matter.
+        """
+        standby_id = row.standby.node_id
+        group = volumes_with(row, self._after)
+        directories = {one.id for one in group if self._is_restorable_directory(one)}
 
         def find(name: str) -> Volume | None:
             other = self._after.find_volume(name)
-            is_lost = other is not None and is_bound(other) and self._node.id in other.node_ids
-            stays = (
-                other and other.standby.snapshot.id and other.standby.node_id == row.standby.node_id
-            )
-            return None if is_lost and not stays else other
+            if other is None or not is_bound(other) or self._node.id not in other.node_ids:
+                return other
+            if other.standby.snapshot.id and other.standby.node_id == standby_id:
+                return other
+            if other.id not in directories:
+                return None
+            restored = deepcopy(other)
+            restored.node_ids[:] = [standby_id]
+            return restored
 
-        return replace(self._after, find_volume=find)
+        nodes = self._remaining if directories else self._after.nodes  # a restore needs the removal
+        return replace(self._after, nodes=nodes, find_volume=find)
+
+    def _is_restorable_directory(self, row: Volume) -> bool:
+        if protection.kind_of(row) != HOST_PATH:
+            return False
+        backup = self._backup(row)
+        return backup is not None and backup.is_usable
 
     def _standby(self, row: Volume) -> DataCopy | None:
         status, obstacle = row.standby, ""

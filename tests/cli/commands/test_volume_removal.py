@@ -56,7 +56,7 @@ def test_volume_rm_says_where_the_data_is_removed(run, swarm):
     ("kind", "expected"),
     [
         (PLAIN, "the only copy of volume data is on w1"),
-        ({**PLAIN, "backup": {"snapshot_id": "1"}}, "its backup: swarmpy volume restore data ["),
+        ({**PLAIN, "backup": {"snapshot_id": "1"}}, "its backup; swarmpy status"),
         (DIRECTORY, "[MachineKeepsPaths]"),
         ({**DIRECTORY, "backup": {"snapshot_id": "1"}}, "[RemovedNodeNeedsRestore]"),
         (PER_NODE, "a copy of volume data stays"),

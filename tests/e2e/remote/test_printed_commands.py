@@ -123,7 +123,7 @@ class Site:
             [row] = self.json("repository", "ls")
             return int((row.get("state_backup") or {}).get("snapshot_at_ms", 0)) > saved_ms
 
-        if not self.json("node", "what-if", host.name)["keeps_quorum"]:
+        if any(REPOSITORY in one for one in self.json("node", "what-if", host.name)["commands"]):
             until(has_state_backup, WAIT_S, "the state is backed up")
         self.wait_for_standby(saved_ms)
 
@@ -136,11 +136,14 @@ class Site:
             until(is_copied, WAIT_S, "the standby has a new copy")
 
     def status_with(self, text):
-        def status():
-            output = self.run("swarmpy status", codes=(0, 1, 4))
-            return output if text in output else ""
+        outputs = []
 
-        return ssh_hosts.wait_for(status, WAIT_S)
+        def has_text():
+            outputs.append(self.run("swarmpy status", codes=(0, 1, 4)))
+            return text in outputs[-1]
+
+        until(has_text, WAIT_S, f"status prints {text!r}")
+        return outputs[-1]
 
     def check_data(self, host):
         def is_served():
@@ -162,6 +165,14 @@ class Site:
 
 def containers(host):
     return host.docker("ps", "-q", "--filter", "name=shop_files").split()
+
+
+def lose(site, host):
+    """Switch a host off, and return what `node what-if` has said just before."""
+    site.write_and_protect(host)
+    answer = site.json("node", "what-if", host.name)
+    host.power_off()
+    return answer
 
 
 def regain_leader(site, answer):
@@ -190,6 +201,27 @@ def serve_again(site, answer):
             site.run(command)
 
 
+def add_back(site, lost, answer):
+    if others := [host for host in site.hosts if host != lost]:
+        site.check_data(others[0])
+        if lost == site.hosts[0]:
+            site.reinstall(lost)
+        else:
+            site.power_on(lost)
+        site.run(answer["replace_command"].replace("USER@HOST", f"root@{lost.name}"))
+    site.check_data(lost)
+
+
+def check_swarm(site, roles):
+    site.wait_for_standby(time.time() * 1000)
+    assert len(site.writers()) == 1
+    assert sorted(row["role"] for row in site.json("machine", "ls")) == roles
+    status = site.run("swarmpy status", codes=(0, 4))
+    for command in set(re.findall(r"swarmpy volume prune-diverged \w+", status)):
+        site.run(command)
+    site.status_with("Swarm:  healthy")
+
+
 @pytest.mark.parametrize("roles", SWARMS.values(), ids=SWARMS)
 def test_the_printed_commands_recover_from_the_loss_of_each_host(
     make_hosts, image_file, tmp_path, roles
@@ -199,23 +231,7 @@ def test_the_printed_commands_recover_from_the_loss_of_each_host(
         site = Site(hosts, client, image_file)
         site.create(roles)
         for lost in reversed(hosts):  # the worker first, because a restore makes it the manager
-            site.write_and_protect(lost)
-            answer = site.json("node", "what-if", lost.name)
-            lost.power_off()
+            answer = lose(site, lost)
             serve_again(site, answer)
-
-            if others := [host for host in hosts if host != lost]:
-                site.check_data(others[0])
-                if lost == hosts[0]:
-                    site.reinstall(lost)
-                else:
-                    site.power_on(lost)
-                site.run(answer["replace_command"].replace("USER@HOST", f"root@{lost.name}"))
-            site.check_data(lost)
-            site.wait_for_standby(time.time() * 1000)
-            assert len(site.writers()) == 1
-            assert sorted(row["role"] for row in site.json("machine", "ls")) == roles
-            status = site.status_with(f"{len(hosts)}/{len(hosts)} nodes ready")
-            for command in set(re.findall(r"swarmpy volume prune-diverged \w+", status)):
-                site.run(command)
-            site.status_with("Swarm:  healthy")
+            add_back(site, lost, answer)
+            check_swarm(site, roles)

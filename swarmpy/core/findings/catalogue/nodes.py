@@ -36,12 +36,12 @@ OLD_MANAGERS_MUST_STAY_OFF = risk(
 REMOVED_NODE_NEEDS_FAILOVER = risk(
     "RemovedNodeNeedsFailover",
     "the current data of volume {object} is on {node}; its tasks wait until that host joins "
-    "again, or start on the standby copy: swarmpy volume failover {object}",
+    "again, or start on the standby copy; swarmpy status shows the steps",
 )
 REMOVED_NODE_NEEDS_RESTORE = risk(
     "RemovedNodeNeedsRestore",
     "the current data of volume {object} is on {node}; its tasks wait until that host joins "
-    "again, or for its backup: swarmpy volume restore {object}",
+    "again, or for its backup; swarmpy status shows the steps",
 )
 REMOVED_NODE_HAS_ONLY_COPY = risk(
     "RemovedNodeHasOnlyCopy",
