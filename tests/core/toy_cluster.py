@@ -125,13 +125,13 @@ class ToyCluster:
         self.on_commit(self)
         return self._index
 
-    def deploy(self, spec: ServiceSpec, service_id: str = "s1") -> None:
+    def deploy(self, spec: ServiceSpec, service_id: str = "s1", stack_id: str = "") -> None:
         """Create a service or update its spec, as the control API does."""
         with self.change() as tx:
             if self.view.services.find(service_id) is None:
-                record_revision(
-                    tx, tx.services.create(service(service_id, spec)), "created", self.ids
-                )
+                row = service(service_id, spec)
+                row.stack_id = stack_id
+                record_revision(tx, tx.services.create(row), "created", self.ids)
                 return
             with tx.services.edit(service_id) as row:
                 set_spec(row, spec, self.view)

@@ -67,6 +67,7 @@ SAFE_TO_IGNORE: dict[str, str] = {
     "Task.container_dependencies": "it is never stored",
     "Task.engine_names": "it is never stored",
     "NodeFault.service_id": "every member who uses the node sees the fault",
+    "Task.displaced_from_node_id": "the replicas stay where they are, as in that release",
     "Task.health_rule": "the task keeps running, and keeps its readiness",
     "TaskStatus.failing_checks": "it judges the task by its readiness",
     "TaskStatus.check_time_s": "the progress deadline is not extended, as in that release",

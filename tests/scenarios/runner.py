@@ -96,7 +96,7 @@ class ScenarioRunner:
 
     def _deploy(self, stack: StackSpec) -> None:
         for spec in stack.services:
-            self._world.deploy(spec, f"id-{spec.name}")
+            self._world.deploy(spec, f"id-{spec.name}", stack_id=STACK)
         with self._world.change() as tx:
             for cron in stack.cron_jobs:
                 now_ms = self._world.clock.now_ms

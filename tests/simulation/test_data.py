@@ -312,7 +312,7 @@ async def test_an_outage_leaves_an_anonymous_volume_behind_and_says_so(scene):
     assert "node is down, it starts on another node" in await scene.apply(user(ANONYMOUS))
     node = scene.fill()
     await scene.swarm.stop(node)
-    await scene.swarm.run_for(60)
+    await scene.swarm.run_for(120)
     assert (scene.nodes(), scene.files()) == ([other(node)], {})
     scene.files()["later"] = b""
     scene.swarm.restart(node)
@@ -365,7 +365,7 @@ async def test_a_volume_that_was_last_reported_empty_is_left_behind_until_its_no
     node = scene.fill() if kind == "written" else scene.nodes()[0]
     assert [row.anonymous.empty for row in scene.anonymous()] == [True]
     await scene.swarm.stop(node)
-    await scene.swarm.run_for(60)
+    await scene.swarm.run_for(120)
     assert "DataLeftBehind" in scene.problems()
     scene.swarm.restart(node)
     await scene.swarm.run_for(40)
@@ -383,7 +383,7 @@ async def test_the_return_to_an_anonymous_volume_works_while_the_later_task_stil
     await scene.apply(slow(1))
     node = scene.fill()
     await scene.swarm.stop(node)
-    await scene.swarm.run_for(60)
+    await scene.swarm.run_for(120)
     scene.swarm.restart(node)
     await scene.swarm.run_for(40)
     [old] = (row for row in scene.anonymous() if row.anonymous.superseded)

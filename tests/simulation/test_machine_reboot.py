@@ -109,7 +109,9 @@ class Machines(Site):
 def app(name, *constraints, replicas=1):
     task = task_spec(constraints=constraints)
     task.containers[0].labels["fake.start_s"] = "3"
-    return service_spec(f"s_{name}", replicas=replicas, task=task)
+    spec = service_spec(f"s_{name}", replicas=replicas, task=task)
+    spec.wait_for_node_s = 0  # like a server
+    return spec
 
 
 def db(*constraints):
@@ -128,7 +130,10 @@ def simulated(managers=1, workers=2):
                 await site.call("UpdateNode", request)
                 await scenario(site)
 
-        return lambda: run(main, 1)
+        def test():
+            run(main, 1)
+
+        return test
 
     return decorate
 

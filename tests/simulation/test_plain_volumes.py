@@ -276,7 +276,7 @@ async def test_the_user_can_start_empty_while_the_node_is_down(scene):
     await scene.deploy(user())
     node, _ = scene.write()
     await scene.swarm.crash(node)
-    await scene.swarm.run_for(30)
+    await scene.swarm.run_for(70)
     await scene.call("RemoveVolume", api.RemoveVolumeRequest(volume="s_data", force=True))
     assert scene.nodes() == [other(node)]
 

@@ -279,6 +279,9 @@ GIT_SOURCES: Final = _register(
     tables=("git_sources",),
     fields=("FollowStackRequest.stack", "BindSource.repository_path"),
 )
+NODE_WAITS: Final = _register(
+    "node-waits", "set x-swarmpy.wait_for_node", fields=("ServiceSpec.wait_for_node_s",)
+)
 NOTIFICATIONS: Final = _register("notifications", "add a receiver", tables=("receivers",))
 ONE_OFF_TASKS: Final = _register(
     "one-off-tasks", "run a one-off task", fields=("Service.one_off", "Task.one_off")

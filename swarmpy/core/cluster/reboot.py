@@ -168,7 +168,10 @@ def restore(node: Node, state: ClusterState) -> Step:
         return Step(waiting)
     left, returning = +Counter(node.reboot.moved), []
     nodes = state.nodes.values()
-    for move in plan_rebalance(nodes, state.tasks, state.context, state.now_ms, only=set(left)):
+    moves = plan_rebalance(
+        nodes, state.tasks, state.context, state.now_ms, only=lambda task: task.service_id in left
+    )
+    for move in moves:
         if move.to_node_id == node.id and left[move.task.service_id]:
             left[move.task.service_id] -= 1
             returning.append(move.task)

@@ -54,13 +54,19 @@ def awaited_ports(task: Task) -> list[int]:
     return sorted(targets) if targets and not needs_sandbox(task.spec) else []
 
 
-def inherited_readiness(tasks: Iterable[Task], now_ms: int) -> Task:
-    """Return the fields that a new task takes from the latest tasks of its service."""
+def latest_listening(tasks: Iterable[Task]) -> Listening | None:
+    """Return the latest result of a wait for ports among the tasks of a service."""
     tasks = sorted(tasks, key=lambda task: task.sequence, reverse=True)
     reported = (task.status.listening for task in tasks if task.status.HasField("listening"))
     inherited = (task.previous_listening for task in tasks if task.HasField("previous_listening"))
+    return next(reported, None) or next(inherited, None)
+
+
+def inherited_readiness(tasks: Iterable[Task], now_ms: int) -> Task:
+    """Return the fields that a new task takes from the latest tasks of its service."""
+    tasks = sorted(tasks, key=lambda task: task.sequence, reverse=True)
     return Task(
-        previous_listening=next(reported, None) or next(inherited, None),
+        previous_listening=latest_listening(tasks),
         unready_since_ms=(tasks[0].unready_since_ms if tasks else 0) or now_ms,
     )
 

@@ -129,6 +129,13 @@ class Evict:
 
 
 @dataclass(frozen=True, slots=True)
+class KeepOnNode:
+    """Leave a displaced task where it is, and cancel its eviction."""
+
+    task_id: str
+
+
+@dataclass(frozen=True, slots=True)
 class Nominate:
     """Reserve a node for a pending task, so that lower-priority tasks are not placed there."""
 
@@ -479,6 +486,7 @@ Action: TypeAlias = (
     | AssignTask
     | SetPendingReason
     | Evict
+    | KeepOnNode
     | Nominate
     | EndTask
     | DeleteTask
@@ -552,6 +560,11 @@ def batch_steps(steps: Iterable[tuple[Action, ...]], requeue_at_ms: int | None =
         actions.extend(step)
         split_points.add(len(actions))
     return Decision(tuple(actions), requeue_at_ms, split_points)
+
+
+def earliest(*times_ms: int | None) -> int | None:
+    """Return the first of several requeue times, or None if there is none."""
+    return min((time_ms for time_ms in times_ms if time_ms is not None), default=None)
 
 
 def removal_steps(tasks: Iterable[Task]) -> Iterator[tuple[Action, ...]]:

@@ -110,6 +110,19 @@ def rules_of(spec: ServiceSpec) -> Rules:
     return _RULES[follows_kubernetes_rules(spec.task)][spec.HasField("docker")]
 
 
+def is_from_compose(service: Service) -> bool:
+    """Return whether a stack's Compose file declares the service."""
+    rules = rules_of(service.spec)
+    is_other = rules.is_docker or rules.is_kubernetes or service.standalone
+    return bool(service.stack_id) and not is_other
+
+
+def spreads_after_failure(service: Service) -> bool:
+    """Return whether its replicas spread again after a node's failure has gathered them."""
+    rules = rules_of(service.spec)
+    return service.spec.replicated.replicas > 1 and not (rules.is_docker or rules.is_kubernetes)
+
+
 def mode_of(service: Service) -> str:
     """Return one of the mode names above, or "" if the spec has no mode."""
     return service.spec.WhichOneof("mode") or ""

@@ -5,15 +5,18 @@ a no-execute taint that the task does not (or no longer) tolerate. Global tasks 
 (global_mode.py). The orchestrator of the task's service performs the eviction. An eviction is not
 a restart: the restart policy and its delay do not apply.
 
-Involuntary evictions are immediate. Voluntary ones (drain, rebalance) respect the service's
-disruption budget. If the budget allows no unavailable tasks, a surge replacement starts first, as
-it does in an update:
+Involuntary evictions are immediate, unless the task waits for a down node (node_wait.py). Voluntary
+ones (drain, rebalance) respect the service's disruption budget. If the budget allows no unavailable
+tasks, a surge replacement starts first, as it does in an update:
 
     task         RUNNING ──────────────────────────────── SHUTDOWN
     replacement       NEW ── placed elsewhere ── ready ───│
 
 A replacement that is unschedulable or does not become ready records the reason in its own task.
 The eviction stops waiting for it after the update progress deadline.
+
+A single replica or a job that would wait for its node avoids overlaps in other evictions too: when
+it is stopped, its replacement starts only after it has terminated.
 
 The agent of a stopped task reports its termination. If the agent cannot, the task becomes ORPHANED
 once its node is removed or has been down for a day.
@@ -35,7 +38,12 @@ from swarmpy.core.model.actions import (
     removal_steps,
 )
 from swarmpy.core.model.node import is_down, is_drained, is_rebooting, is_schedulable
-from swarmpy.core.model.service import desired_replicas, is_current_version
+from swarmpy.core.model.service import (
+    desired_replicas,
+    is_current_version,
+    is_job,
+    spreads_after_failure,
+)
 from swarmpy.core.model.slots import Slot
 from swarmpy.core.model.task import (
     has_node,
@@ -55,7 +63,13 @@ from swarmpy.core.model.volumes import (
     no_volume,
 )
 from swarmpy.core.orchestrator.disruption import RemainingBudget
-from swarmpy.core.orchestrator.stop_first import hold_for_predecessors, is_at_most_one
+from swarmpy.core.orchestrator.node_wait import wait_end_ms
+from swarmpy.core.orchestrator.stop_first import (
+    hold_for_predecessors,
+    is_at_most_one,
+    is_held_for_data,
+    stop_deadline_ms,
+)
 from swarmpy.core.orchestrator.task_factory import successor
 from swarmpy.core.scheduler.constraint import matches
 from swarmpy.core.scheduler.taint import (
@@ -181,21 +195,27 @@ def eviction_steps(
     nodes: Mapping[str, Node],
     now_ms: int,
     find_volume: VolumeById = no_volume,
+    *,
+    node_wait_ms: int = 0,
 ) -> Iterator[tuple[Action, ...]]:
     """Yield a step for each task to evict now. `slots` must be all the desired slots."""
     kept = list(slots)
-    due = list(_pending_evictions(kept, nodes, now_ms, find_volume))
+    due = list(_pending_evictions(kept, nodes, now_ms, find_volume, node_wait_ms))
     yield from removal_steps(_unneeded_replacements(service, kept, {x.id for _, x, _ in due}))
     if not due:
         return
     budget = RemainingBudget.of(service, kept)
     reported = _reported_nodes(kept, nodes)
+    avoids_overlap = node_wait_ms > 0 and (is_job(service) or desired_replicas(service) == 1)
     for slot, task, cause in due:
         if cause.is_voluntary and is_serving(task):
-            step = _evict_within_budget(service, slot, task, budget, now_ms)
+            step = _evict_within_budget(
+                service, slot, task, budget, now_ms, avoids_overlap=avoids_overlap
+            )
+        elif is_down(nodes.get(task.node_id)):
+            step = _replace_lost(service, slot, task)
         else:
-            is_lost = is_down(nodes.get(task.node_id))
-            step = (_stop(task), _create_replacement(slot, task, is_restart=is_lost))
+            step = _replace(service, slot, task, now_ms, avoids_overlap=avoids_overlap)
         creates_task = any(isinstance(action, CreateTask) for action in step)
         if not creates_task or (cause.is_node_wide and task.node_id in reported):
             yield step
@@ -216,35 +236,77 @@ def _unneeded_replacements(
 
 
 def _evict_within_budget(
-    service: Service, slot: Slot, task: Task, budget: RemainingBudget, now_ms: int
+    service: Service,
+    slot: Slot,
+    task: Task,
+    budget: RemainingBudget,
+    now_ms: int,
+    *,
+    avoids_overlap: bool,
 ) -> tuple[Action, ...]:
     """Return the actions that evict a serving task within the budget, or none if it must wait."""
-    is_single = any(task.anonymous_volumes.values()) and desired_replicas(service) == 1
-    has_data = is_single or any(mounted_volumes(task.spec)) or written_keys(task.spec)
     starts_first = task.eviction.starts_first and not is_at_most_one(task)
-    if has_data or not (budget.uses_surge or starts_first):
-        return (_stop(task), _create_replacement(slot, task)) if budget.take_unavailable() else ()
+    may_surge = (budget.uses_surge or starts_first) and not has_data(service, task)
+    prefers_stop = starts_first and avoids_overlap and len(slot.holders) == 1
+    if (prefers_stop or not may_surge) and budget.take_unavailable():
+        return _replace(service, slot, task, now_ms, avoids_overlap=avoids_overlap)
+    if not may_surge:
+        return ()
     replacements = surge_replacements(slot, task)
     if not replacements:
-        return (_create_replacement(slot, task),) if starts_first or budget.take_surge() else ()
+        return (_create(slot, _moved(task)),) if starts_first or budget.take_surge() else ()
     if any(is_serving(replacement) for replacement in replacements):
         return (_stop(task),)
     is_late = not starts_first and surge_deadline_ms(service, replacements) <= now_ms
     return (_stop(task),) if is_late and budget.take_unavailable() else ()
 
 
+def has_data(service: Service, task: Task) -> bool:
+    """Return whether a task has data that its replacement must not use at the same time."""
+    is_single = any(task.anonymous_volumes.values()) and desired_replicas(service) == 1
+    return is_single or any(mounted_volumes(task.spec)) or bool(written_keys(task.spec))
+
+
 def _stop(task: Task) -> Action:
     return SetDesiredState(task.id, TASK_STATE_SHUTDOWN)
 
 
-def _create_replacement(slot: Slot, task: Task, *, is_restart: bool = False) -> Action:
+def _replace(
+    service: Service, slot: Slot, task: Task, now_ms: int, *, avoids_overlap: bool
+) -> tuple[Action, ...]:
+    replacement = _moved(task)
+    if avoids_overlap and not is_held_for_data(replacement):
+        drain_timeout_s = service.spec.endpoint.drain_timeout_s
+        replacement.start_after_ms = stop_deadline_ms([task], now_ms, drain_timeout_s)
+        replacement.stop_first = True
+    return _stop(task), _create(slot, replacement)
+
+
+def _replace_lost(service: Service, slot: Slot, task: Task) -> tuple[Action, ...]:
     replacement = successor(task)
-    replacement.last_node_id = last_node_id(task) if is_restart else ""
+    replacement.last_node_id = last_node_id(task)
+    if spreads_after_failure(service):
+        replacement.displaced_from_node_id = task.node_id
+    return _stop(task), _create(slot, replacement)
+
+
+def _moved(task: Task) -> Task:
+    """Return the replacement of a task that leaves a working node."""
+    replacement = successor(task)
+    replacement.displaced_from_node_id = ""
+    return replacement
+
+
+def _create(slot: Slot, replacement: Task) -> Action:
     return CreateTask(hold_for_predecessors(replacement, slot.tasks))
 
 
 def _pending_evictions(
-    slots: Iterable[Slot], nodes: Mapping[str, Node], now_ms: int, find_volume: VolumeById
+    slots: Iterable[Slot],
+    nodes: Mapping[str, Node],
+    now_ms: int,
+    find_volume: VolumeById,
+    node_wait_ms: int,
 ) -> Iterator[tuple[Slot, Task, EvictionCause]]:
     """Yield the tasks that must or should leave their nodes, each with the cause."""
     causes: dict[tuple[str, int], EvictionCause | None] = {}
@@ -254,7 +316,7 @@ def _pending_evictions(
                 continue
             key = (task.node_id, task.spec_version)
             if key not in causes:
-                causes[key] = _node_cause(task, nodes.get(task.node_id), now_ms)
+                causes[key] = _node_cause(task, nodes.get(task.node_id), now_ms, node_wait_ms)
             cause = causes[key]
             if cause is not None and _stays_with_data(task, nodes.get(task.node_id), find_volume):
                 cause = None
@@ -273,8 +335,11 @@ def _stays_with_data(task: Task, node: Node | None, find_volume: VolumeById) -> 
     return node is not None and bool(bound) and (is_down(node) or all(map(follows_tasks, bound)))
 
 
-def _node_cause(task: Task, node: Node | None, now_ms: int) -> EvictionCause | None:
-    reason = eviction_reason(task.spec, node, now_ms)
+def _node_cause(
+    task: Task, node: Node | None, now_ms: int, node_wait_ms: int
+) -> EvictionCause | None:
+    is_awaited = wait_end_ms(node, node_wait_ms, now_ms) is not None
+    reason = eviction_reason(task.spec, node, now_ms, may_be_down=is_awaited)
     return (
         EvictionCause(reason, is_voluntary=node is not None and is_drained(node))
         if reason

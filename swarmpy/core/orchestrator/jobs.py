@@ -22,6 +22,7 @@ from swarmpy.core.model.actions import (
     SetDesiredState,
     SetJobStatus,
     batch_steps,
+    earliest,
     removal_steps,
 )
 from swarmpy.core.model.job_status import (
@@ -43,6 +44,7 @@ from swarmpy.core.model.task import is_live, should_run
 from swarmpy.core.model.volumes import VolumeById, no_volume
 from swarmpy.core.orchestrator.eviction import eviction_steps, next_taint_eviction_ms
 from swarmpy.core.orchestrator.global_mode import fill_node_slots, tasks_to_stop
+from swarmpy.core.orchestrator.node_wait import next_wait_end_ms
 from swarmpy.core.orchestrator.stop_first import start_steps
 from swarmpy.core.orchestrator.task_factory import can_create_tasks, new_task
 from swarmpy.pb.objects_pb2 import (
@@ -56,7 +58,7 @@ from swarmpy.pb.objects_pb2 import (
 from swarmpy.pb.types_pb2 import TASK_STATE_SHUTDOWN
 
 
-def reconcile(
+def reconcile(  # noqa: PLR0913
     service: Service,
     tasks: Iterable[Task],
     nodes: Mapping[str, Node],
@@ -64,6 +66,7 @@ def reconcile(
     *,
     may_start: bool = True,
     find_volume: VolumeById = no_volume,
+    node_wait_ms: int = 0,
 ) -> Decision:
     """Return the actions that advance the job. `tasks` are all its tasks, and `nodes` all nodes.
 
@@ -83,19 +86,23 @@ def reconcile(
     expiry_ms = ttl_expiry_ms(service)
     if expiry_ms is not None and now_ms >= expiry_ms:
         return Decision((RemoveService(service.id),))
+    wait_end_ms = next_wait_end_ms(current_tasks, nodes, node_wait_ms, now_ms)
+    # A recorded failure would let the next cron run start beside a task that cannot be stopped.
+    is_failure_deferred = status.state == JOB_STATE_FAILED and wait_end_ms is not None
     return batch_steps(
         chain(
             removal_steps(task for task in all_tasks if not is_current_version(service, task)),
-            _record_status(service, status),
+            () if is_failure_deferred else _record_status(service, status),
             ()
             if status.state == JOB_STATE_FAILED
-            else _evict(service, slots, nodes, now_ms, find_volume),
+            else _evict(service, slots, nodes, now_ms, find_volume, node_wait_ms=node_wait_ms),
             _advance(service, status, slots, nodes, now_ms),
             start_steps(current_tasks, nodes, now_ms),
         ),
-        requeue_at_ms=_earliest(
+        requeue_at_ms=earliest(
             expiry_ms or active_deadline_ms(service, status),
             next_taint_eviction_ms(slots, nodes, now_ms),
+            wait_end_ms,
         ),
     )
 
@@ -110,10 +117,6 @@ def _skip(service: Service, now_ms: int) -> Action:
         completions=service.spec.replicated_job.completions,
     )
     return SetJobStatus(service.id, status)
-
-
-def _earliest(*times_ms: int | None) -> int | None:
-    return min((time_ms for time_ms in times_ms if time_ms is not None), default=None)
 
 
 def _record_status(service: Service, status: JobStatus) -> Iterator[tuple[Action, ...]]:
@@ -171,6 +174,8 @@ def _evict(
     nodes: Mapping[str, Node],
     now_ms: int,
     find_volume: VolumeById,
+    *,
+    node_wait_ms: int,
 ) -> Iterator[tuple[Action, ...]]:
     """Yield the steps that evict tasks from unsuitable nodes and remove those of dropped slots."""
     if mode_of(service) == REPLICATED_JOB:
@@ -179,7 +184,9 @@ def _evict(
             if slot.number > completions and slot.is_live:
                 yield from removal_steps(slot.tasks)
         kept = (slot for slot in slots if slot.number <= completions)
-        yield from eviction_steps(service, kept, nodes, now_ms, find_volume)
+        yield from eviction_steps(
+            service, kept, nodes, now_ms, find_volume, node_wait_ms=node_wait_ms
+        )
         return
     for slot in slots:
         node = nodes.get(slot.node_id)

@@ -8,21 +8,50 @@ the next one to move.
 These tasks never move: those of binpacked services or services being updated, those with a
 required affinity or with volumes, and those that their service mode ties to a node. The only
 task of a colocated service moves only to the node of its stack, and with its data only on request.
+
+Only `spread_displaced` runs by default. It undoes the effect of a node's failure.
 """
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from itertools import islice
 
-from swarmpy.core.model.actions import AssignTask
-from swarmpy.core.model.node import is_schedulable
-from swarmpy.core.model.service import REPLICATED, SETTLED_ROLLOUT_STATES, mode_of
-from swarmpy.core.model.task import is_live, is_serving, occupies_slot
+from swarmpy.core.model.actions import (
+    MAX_ACTIONS_PER_DECISION,
+    Action,
+    AssignTask,
+    Decision,
+    Evict,
+    KeepOnNode,
+    SetDesiredState,
+    earliest,
+)
+from swarmpy.core.model.events import service_event, task_name
+from swarmpy.core.model.node import can_replace_tasks, is_schedulable, reboot_phase
+from swarmpy.core.model.service import (
+    REPLICATED,
+    SETTLED_ROLLOUT_STATES,
+    has_unfinished_update,
+    mode_of,
+    phase,
+    spreads_after_failure,
+)
+from swarmpy.core.model.slots import Slot, occupied_slots
+from swarmpy.core.model.task import (
+    is_available,
+    is_live,
+    is_serving,
+    is_terminated,
+    is_unschedulable,
+    occupies_slot,
+    should_run,
+)
 from swarmpy.core.model.volumes import volumes_empty_elsewhere
+from swarmpy.core.orchestrator.eviction import has_data, surge_deadline_ms, surge_replacements
 from swarmpy.core.scheduler.colocation import ColocatedStack, Colocation
 from swarmpy.core.scheduler.constraint import value_of
 from swarmpy.core.scheduler.context import SchedulingContext
@@ -33,9 +62,12 @@ from swarmpy.core.storage.volumes.move_plan import ClusterState, MovePlan, tasks
 from swarmpy.core.storage.volumes.relocation import plan_relocation
 from swarmpy.errors import SwarmPyError
 from swarmpy.pb.objects_pb2 import Node, Service, Task
-from swarmpy.pb.types_pb2 import PLACEMENT_STRATEGY_BINPACK, TASK_STATE_PENDING
+from swarmpy.pb.types_pb2 import PLACEMENT_STRATEGY_BINPACK, TASK_STATE_PENDING, TASK_STATE_REMOVE
 
 REBALANCE_REASON = "is being rebalanced"
+STABLE_AFTER_MS = 5 * 60_000
+"""How long a node must have been up before displaced replicas move to it."""
+RECHECK_MS = 10_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,11 +83,11 @@ def plan_rebalance(
     tasks: Iterable[Task],
     context: SchedulingContext,
     now_ms: int,
-    only: Collection[str] | None = None,
+    only: Callable[[Task], bool] | None = None,
 ) -> Iterator[Move]:
     """Yield moves, most unbalanced service first. Each assumes that the earlier ones are done.
 
-    `only` limits them to the services with these ids.
+    `only` limits them to the tasks that it accepts.
     """
     all_tasks = list(tasks)
     if any(_is_being_evicted(task) for task in all_tasks):
@@ -64,11 +96,7 @@ def plan_rebalance(
     colocation = Colocation(context.stacks, node_infos)
     by_service: dict[str, list[Task]] = {}
     for task in all_tasks:
-        if (
-            is_serving(task)
-            and task.node_id in node_infos
-            and (only is None or task.service_id in only)
-        ):
+        if is_serving(task) and task.node_id in node_infos and (only is None or only(task)):
             by_service.setdefault(task.service_id, []).append(task)
     for service_id, own in sorted(
         by_service.items(), key=lambda pair: (-_max_per_node(pair[1]), pair[0])
@@ -169,7 +197,7 @@ def _move(
     source = node_infos[task.node_id]
     source.remove(task)
     pending = _as_pending(task)
-    if only_to:  # its replacement has neither
+    if only_to or task.displaced_from_node_id:  # its replacement has neither
         pending.predecessor_node_id, pending.image_node_ids[:] = "", []
     placed = next(place([pending], node_infos, context), None)
     if isinstance(placed, AssignTask):
@@ -233,3 +261,92 @@ def _count(task: Task, key: str, value: str, node_infos: Mapping[str, NodeInfo])
 def first_moves(moves: Iterable[Move], limit: int) -> list[Move]:
     """Return the first moves up to the limit, without computing the rest of the plan."""
     return list(islice(moves, limit))
+
+
+def spread_displaced(
+    nodes: Mapping[str, Node], tasks: Iterable[Task], context: SchedulingContext, now_ms: int
+) -> Decision:
+    """Return the next step that spreads the replicas which the failure of a node has gathered.
+
+    Once that node is stable again, each displaced task either moves or stays for good. One moves at
+    a time, and its replacement starts first. The caller must decide again when a node is removed,
+    or `can_replace_tasks` changes for it.
+    """
+    all_tasks = list(tasks)
+    displaced = [task for task in all_tasks if task.displaced_from_node_id and should_run(task)]
+    due: dict[str, list[Task]] = {}
+    requeue_at_ms = None
+    for task in displaced:
+        node = nodes.get(task.displaced_from_node_id)
+        due_ms = now_ms if node is None or task.eviction.starts_first else _stable_at_ms(node)
+        if due_ms is not None and due_ms <= now_ms:
+            due.setdefault(task.service_id, []).append(task)
+            due_ms = now_ms + RECHECK_MS
+        requeue_at_ms = earliest(requeue_at_ms, due_ms)
+    if not due or any(map(reboot_phase, nodes.values())):
+        return Decision(requeue_at_ms=requeue_at_ms)
+    is_busy = any(map(_is_being_evicted, all_tasks))
+    for service in filter(None, map(context.services.get, sorted(due))):
+        slots = occupied_slots(context.stacks.tasks_of(service.id)).values()
+        actions = _cancel_failed_move(service, slots, now_ms)
+        if not (actions or is_busy) and _is_steady(service, slots):
+            actions = _move_or_keep(due[service.id], nodes, all_tasks, context, now_ms)
+        if actions:
+            return Decision(actions, requeue_at_ms=now_ms)
+    return Decision(requeue_at_ms=requeue_at_ms)
+
+
+def _stable_at_ms(node: Node) -> int | None:
+    return node.status.since_ms + STABLE_AFTER_MS if can_replace_tasks(node) else None
+
+
+def _is_steady(service: Service, slots: Iterable[Slot]) -> bool:
+    if not phase(service).is_active or has_unfinished_update(service):
+        return False
+    return all(is_available(task) for slot in slots for task in slot.holders if should_run(task))
+
+
+def _move_or_keep(
+    displaced: Sequence[Task],
+    nodes: Mapping[str, Node],
+    tasks: Sequence[Task],
+    context: SchedulingContext,
+    now_ms: int,
+) -> tuple[Action, ...]:
+    """Move one of a service's displaced tasks if that evens out its replicas, or else keep all."""
+    service = context.services[displaced[0].service_id]
+    replicas = Counter(x.node_id for x in context.stacks.tasks_of(service.id) if is_serving(x))
+    movable = {x.id for x in displaced if replicas[x.node_id] > 1 and not has_data(service, x)}
+    move = None
+    if movable and spreads_after_failure(service):
+        moves = plan_rebalance(nodes.values(), tasks, context, now_ms, lambda x: x.id in movable)
+        move = next(moves, None)
+    if move is None or replicas[move.task.node_id] - replicas[move.to_node_id] < 2:
+        return tuple(KeepOnNode(task.id) for task in displaced[:MAX_ACTIONS_PER_DECISION])
+    stable_at_ms = _stable_at_ms(nodes[move.to_node_id])
+    if stable_at_ms is None or now_ms < stable_at_ms:
+        return ()
+    return (Evict(move.task.id, REBALANCE_REASON, starts_first=True),)
+
+
+def _cancel_failed_move(
+    service: Service, slots: Collection[Slot], now_ms: int
+) -> tuple[Action, ...]:
+    """If the replacement of a displaced task fails or is late, none of the service's moves."""
+    for slot in slots:
+        task = slot.holders[0]
+        if not (task.displaced_from_node_id and task.eviction.starts_first):
+            continue
+        replacements = surge_replacements(slot, task)
+        if not replacements or any(map(is_serving, replacements)):
+            continue
+        is_late = surge_deadline_ms(service, replacements) <= now_ms
+        if is_late or any(is_terminated(x) or is_unschedulable(x) for x in replacements):
+            message = f"{task_name(task)} stays on its node: its replacement did not become ready"
+            holders = (holder for one in slots for holder in one.holders)
+            return (
+                *(KeepOnNode(one.id) for one in holders if one.displaced_from_node_id),
+                *(SetDesiredState(one.id, TASK_STATE_REMOVE) for one in replacements),
+                service_event(service, "RebalanceCancelled", message, warning=True),
+            )
+    return ()

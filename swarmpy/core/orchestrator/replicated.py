@@ -18,6 +18,7 @@ from swarmpy.core.model.actions import (
     Decision,
     SetDesiredState,
     batch_steps,
+    earliest,
     removal_steps,
 )
 from swarmpy.core.model.pod import follows_kubernetes_rules
@@ -28,12 +29,13 @@ from swarmpy.core.orchestrator.eviction import (
     next_surge_deadline_ms,
     next_taint_eviction_ms,
 )
+from swarmpy.core.orchestrator.node_wait import next_wait_end_ms
 from swarmpy.core.orchestrator.task_factory import can_create_tasks, near_data_of, new_tasks
 from swarmpy.pb.objects_pb2 import Node, Service, Task
 from swarmpy.pb.types_pb2 import TASK_STATE_SHUTDOWN
 
 
-def reconcile(
+def reconcile(  # noqa: PLR0913
     service: Service,
     tasks: Iterable[Task],
     nodes: Mapping[str, Node],
@@ -41,6 +43,7 @@ def reconcile(
     *,
     may_start: bool = True,
     find_volume: VolumeById = no_volume,
+    node_wait_ms: int = 0,
 ) -> Decision:
     """Return the actions that bring `service` to its desired replica count.
 
@@ -59,18 +62,13 @@ def reconcile(
     return batch_steps(
         chain(
             (step for slot in surplus for step in _vacate(slot, is_stop=not desired)),
-            eviction_steps(service, kept, nodes, now_ms, find_volume),
+            eviction_steps(service, kept, nodes, now_ms, find_volume, node_wait_ms=node_wait_ms),
             _fill(service, all_tasks, occupied, desired - len(occupied)) if may_fill else (),
         ),
-        requeue_at_ms=min(
-            filter(
-                None,
-                (
-                    next_taint_eviction_ms(kept, nodes, now_ms),
-                    next_surge_deadline_ms(service, kept, now_ms),
-                ),
-            ),
-            default=None,
+        requeue_at_ms=earliest(
+            next_taint_eviction_ms(kept, nodes, now_ms),
+            next_surge_deadline_ms(service, kept, now_ms),
+            next_wait_end_ms(all_tasks, nodes, node_wait_ms, now_ms),
         ),
     )
 

@@ -24,6 +24,7 @@ from swarmpy.core.model.actions import (
     Decision,
     SetDesiredState,
     batch_steps,
+    earliest,
     removal_steps,
 )
 from swarmpy.core.model.service import (
@@ -37,13 +38,14 @@ from swarmpy.core.model.slots import Slot, slots_of
 from swarmpy.core.model.task import has_completed, is_live, occupies_slot
 from swarmpy.core.model.volumes import VolumeById, no_volume
 from swarmpy.core.orchestrator.eviction import eviction_steps, next_taint_eviction_ms
+from swarmpy.core.orchestrator.node_wait import next_wait_end_ms
 from swarmpy.core.orchestrator.stop_first import hold_for_predecessors
 from swarmpy.core.orchestrator.task_factory import can_create_tasks, is_current, new_task, successor
 from swarmpy.pb.objects_pb2 import Node, Service, Task
 from swarmpy.pb.types_pb2 import TASK_STATE_SHUTDOWN
 
 
-def reconcile(
+def reconcile(  # noqa: PLR0913
     service: Service,
     tasks: Iterable[Task],
     nodes: Mapping[str, Node],
@@ -51,6 +53,7 @@ def reconcile(
     *,
     may_start: bool = True,
     find_volume: VolumeById = no_volume,
+    node_wait_ms: int = 0,
 ) -> Decision:
     """Return the actions that bring `service` to its desired slots.
 
@@ -69,10 +72,13 @@ def reconcile(
     return batch_steps(
         (
             *_scale_down(service, surplus, may_stop=not waiting),
-            *eviction_steps(service, kept, nodes, now_ms, find_volume),
+            *eviction_steps(service, kept, nodes, now_ms, find_volume, node_wait_ms=node_wait_ms),
             *(_fill(service, slots) if may_fill else ()),
         ),
-        requeue_at_ms=next_taint_eviction_ms(kept, nodes, now_ms),
+        requeue_at_ms=earliest(
+            next_taint_eviction_ms(kept, nodes, now_ms),
+            next_wait_end_ms(all_tasks, nodes, node_wait_ms, now_ms),
+        ),
     )
 
 

@@ -132,10 +132,11 @@ def successor(task: Task, *, start_after_ms: int = 0) -> Task:
 def near_data_of(task: Task, predecessor: Task) -> Task:
     """Return a new task, made to prefer the node on which its predecessor may have left data.
 
-    Loopback ports count too, because their clients are on that node.
+    Loopback ports count too, because their clients are on that node. A displaced slot stays so.
     """
     if not task.slot:
         return task
+    task.displaced_from_node_id = predecessor.displaced_from_node_id
     keeps_ports = task.loopback_ports and predecessor.loopback_ports
     if has_node(predecessor) and (keeps_ports or keeps_data_on_node(predecessor)):
         task.preferred_node_ids[:] = [predecessor.node_id]

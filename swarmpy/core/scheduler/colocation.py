@@ -15,7 +15,7 @@ from typing import Final
 from swarmpy.core.model.binds import all_constraints
 from swarmpy.core.model.node import is_down, is_drained, is_schedulable
 from swarmpy.core.model.requests import reservations_of
-from swarmpy.core.model.service import can_be_scaled, phase, rules_of
+from swarmpy.core.model.service import can_be_scaled, is_from_compose, phase
 from swarmpy.core.model.task import has_node, is_live
 from swarmpy.core.model.volumes import VolumeLookup, is_before_switch, volume_uses
 from swarmpy.core.routes.own_proxy import proxy_kind, site_kind, watches
@@ -41,10 +41,8 @@ def located_data(service: Service, find: VolumeLookup, last: Task | None = None)
     return [use.volume for use in volume_uses(task, find) if use.volume and use.node_id]
 
 
-def _is_from_compose(service: Service) -> bool:
-    rules = rules_of(service.spec)
-    is_other = rules.is_docker or rules.is_kubernetes or service.standalone or service.removing
-    return can_be_scaled(service) and not is_other
+def _is_candidate(service: Service) -> bool:
+    return is_from_compose(service) and can_be_scaled(service) and not service.removing
 
 
 def _may_join(service: Service) -> bool:
@@ -93,7 +91,7 @@ class ColocatedStack:
         self._row, self._decision = row, decision
         self._lookup, self._infos = decision.lookup, decision.infos
         own = (one for one in self._lookup.services_of(row.id) if not one.cron_job_id)
-        self._services = list(islice(filter(_is_from_compose, own), MAX_TASKS))
+        self._services = list(islice(filter(_is_candidate, own), MAX_TASKS))
         self.members = {one.id: one for one in self._services if _may_join(one)}
         self.singles = {key: one for key, one in self.members.items() if concurrency(one) == 1}
         self._partners = {

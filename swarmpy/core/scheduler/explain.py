@@ -40,6 +40,7 @@ from swarmpy.core.model.task import (
 )
 from swarmpy.core.network.ports import closed_ports
 from swarmpy.core.orchestrator.depends_on import describe_dependency, unmet_dependencies
+from swarmpy.core.orchestrator.node_wait import next_wait_end_ms
 from swarmpy.core.orchestrator.stop_first import is_held_indefinitely, may_be_running
 from swarmpy.core.scheduler.colocation import Colocation
 from swarmpy.core.scheduler.context import StackLookup
@@ -188,6 +189,8 @@ class ExplainInput:
     tasks: Sequence[Task]
     now_ms: int
     stacks: StackLookup = field(default_factory=StackLookup)
+    node_wait_ms: int = 0
+    """How long the tasks that are explained wait for a node that is down."""
 
 
 def explain_task(task: Task, state: ExplainInput) -> Explanation:
@@ -254,6 +257,17 @@ def _replicas_summary(replicas: Replicas, first: TaskExplanation, view: _Cluster
     closed = "".join(f"; {text}" for text in closed_ports(service, view.state.nodes))
     notes = closed + _vip_note(service)
     return f"{name} is running: {ready} of {desired} tasks are up{completed}{notes}"
+
+
+def _node_wait_note(task: Task, state: ExplainInput) -> str:
+    if task.volumes or not should_run(task):
+        return ""
+    nodes = {node.id: node for node in state.nodes}
+    end_ms = next_wait_end_ms([task], nodes, state.node_wait_ms, state.now_ms)
+    if end_ms is None:
+        return ""
+    left = format_ms_as_seconds(end_ms - state.now_ms)
+    return f"; it may still run there, so it is not replaced for {left} (x-swarmpy.wait_for_node)"
 
 
 def _vip_note(service: Service) -> str:
@@ -331,6 +345,7 @@ def _explain(task: Task, view: _ClusterView) -> TaskExplanation:
     state = view.state
     if not is_pending(task):
         text = describe_task_state(task, view.node_infos, state.tasks, state.now_ms)
+        text += _node_wait_note(task, state)
         return TaskExplanation(task=task, summary=text + _colocation_note(task, view))
     requirements = view.requirements_of(task)
     filters = applicable_filters(FILTERS, requirements)

@@ -9,7 +9,7 @@ from graphlib import CycleError, TopologicalSorter
 from swarmpy.core.model.events import port_name
 from swarmpy.core.model.protocol import SUPPORTED_PROTOCOLS_TEXT
 from swarmpy.core.model.requests import reservations_of
-from swarmpy.core.model.service import AUTOSCALABLE_MODES, rules_of
+from swarmpy.core.model.service import AUTOSCALABLE_MODES, SCALABLE_MODES, rules_of
 from swarmpy.core.network.loopback import loopback_address
 from swarmpy.core.orchestrator.cron import parse
 from swarmpy.core.validation.errors import LONG_HOST_NAME, NAME, REPLICAS_MAX, ErrorList
@@ -132,6 +132,7 @@ def check_service(spec: ServiceSpec, errors: ErrorList) -> None:
     for field in ("drain_s", "drain_timeout_s", "hold_s"):
         errors.check_duration(f"endpoint.{field}", getattr(spec.endpoint, field))
     errors.check_duration("replace_unhealthy.wait_s", spec.replace_unhealthy.wait_s)
+    _check_node_wait(spec, errors)
     check_updates(spec, errors)
     _check_depends_on(spec, errors)
     _check_container_dependencies(spec, errors)
@@ -159,6 +160,16 @@ def _check_address(spec: ServiceSpec, errors: ErrorList) -> None:
             "use one replica, or remove the address and connect by service name",
         )
     check_no_overlap(spec, errors)
+
+
+def _check_node_wait(spec: ServiceSpec, errors: ErrorList) -> None:
+    errors.check_duration("wait_for_node_s", spec.wait_for_node_s)
+    if spec.HasField("wait_for_node_s") and spec.WhichOneof("mode") not in SCALABLE_MODES:
+        errors.reject(
+            "wait_for_node_s",
+            "is not allowed for global and bare tasks, which no other node replaces",
+            "remove it",
+        )
 
 
 def _check_depends_on(spec: ServiceSpec, errors: ErrorList) -> None:

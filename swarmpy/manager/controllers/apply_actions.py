@@ -33,6 +33,7 @@ from swarmpy.core.model.actions import (
     EndTask,
     Evict,
     JoinRelease,
+    KeepOnNode,
     Nominate,
     ProveRevision,
     RecordSchedule,
@@ -184,6 +185,7 @@ def apply_actions(  # noqa: C901, PLR0912  # one case per group of actions
                 | AllocateTask()
                 | SetPendingReason()
                 | Evict()
+                | KeepOnNode()
                 | Nominate()
                 | EndTask()
             ):
@@ -440,6 +442,7 @@ def _edit_task(  # noqa: C901  one case for each action
         | AllocateTask
         | SetPendingReason
         | Evict
+        | KeepOnNode
         | Nominate
         | EndTask
     ),
@@ -475,6 +478,9 @@ def _edit_task(  # noqa: C901  one case for each action
             case Evict(_, reason, at_once, starts_first):
                 task.eviction.CopyFrom(Eviction(reason=reason, at_once=at_once))
                 task.eviction.starts_first = starts_first
+            case KeepOnNode():
+                task.displaced_from_node_id = ""
+                task.ClearField("eviction")
             case Nominate(_, node_id):
                 task.nominated_node_id = node_id
             case EndTask(_, state, error):

@@ -9,9 +9,16 @@ from collections.abc import Iterable, Sequence
 from typing import ClassVar
 
 from swarmpy.core.model.actions import NO_ACTION, Decision, Evict, batch_steps
+from swarmpy.core.model.node import can_replace_tasks
+from swarmpy.core.model.task import awaits_restart
 from swarmpy.core.orchestrator.maintenance import reconcile as reconcile_maintenance
 from swarmpy.core.orchestrator.preempt import may_preempt, reconcile
-from swarmpy.core.orchestrator.rebalance import REBALANCE_REASON, first_moves, plan_rebalance
+from swarmpy.core.orchestrator.rebalance import (
+    REBALANCE_REASON,
+    first_moves,
+    plan_rebalance,
+    spread_displaced,
+)
 from swarmpy.core.scheduler.place import is_pending
 from swarmpy.ids import IdSource
 from swarmpy.interfaces import Clock
@@ -43,27 +50,50 @@ class MaintenanceController(Controller):
 
 
 REBALANCE_KEY = "balance"
-"""The only key: each move changes the best placement of the other tasks."""
+DISPLACED_KEY = "displaced"
+"""Each key covers all services: a move changes the best placement of the other tasks."""
 MOVES_AT_ONCE = 1
 INTERVAL_S = 60.0
 
 
 class RebalanceController(Controller):
-    """Evens out the task spread if automatic rebalancing is enabled.
+    """Spreads the replicas that a failure has displaced, and all if rebalancing is automatic.
 
     It runs at an interval rather than on every change, because rebalancing is never urgent.
     """
 
-    tables: ClassVar[tuple[str, ...]] = ("clusters",)
+    tables: ClassVar[tuple[str, ...]] = ("clusters", "nodes", "tasks")
+
+    def __init__(self, store: Store, clock: Clock, ids: IdSource) -> None:
+        super().__init__(store, clock, ids)
+        self._is_spreading = False
 
     def keys(self, view: View) -> Iterable[str]:
-        return (REBALANCE_KEY,)
+        return (REBALANCE_KEY, DISPLACED_KEY)
 
     def affected_keys(self, change: RowChange) -> Iterable[str]:
-        return (REBALANCE_KEY,)
+        if change.table == "clusters":
+            return (REBALANCE_KEY,)
+        if change.old is None:
+            return ()
+        if change.new is None or can_replace_tasks(change.old) != can_replace_tasks(change.new):
+            return (DISPLACED_KEY,)
+        return ()
+
+    def affected_keys_for_tasks(
+        self, service_id: str, changes: Sequence[RowChange]
+    ) -> Iterable[str]:
+        """A failed move is cancelled at once, before a retry starts on the crowded node."""
+        if self._is_spreading and any(awaits_restart(change.new) for change in changes):
+            return (DISPLACED_KEY,)
+        return ()
 
     def decide(self, view: View, key: str, now_ms: int) -> Decision:
-        assert key == REBALANCE_KEY
+        if key == DISPLACED_KEY:
+            context = scheduling_context(view)
+            decision = spread_displaced(view.nodes.by_id(), view.tasks, context, now_ms)
+            self._is_spreading = decision != NO_ACTION
+            return decision
         policy = cluster_settings(view).rebalance
         if not policy.automatic:
             return NO_ACTION

@@ -62,7 +62,7 @@ from swarmpy.manager.controllers.service_base import (
 )
 from swarmpy.manager.history.probation import restarted_revision
 from swarmpy.manager.history.service_revisions import verdict_of
-from swarmpy.manager.queries.selectors import scheduling_context
+from swarmpy.manager.queries.selectors import node_wait_of, scheduling_context
 from swarmpy.manager.queries.service_status import service_lookup
 from swarmpy.manager.queries.volumes import volume_finder
 from swarmpy.manager.storage.users import volumes_of
@@ -165,6 +165,7 @@ class JobController(SlotController):
             now_ms,
             may_start=not awaits_dependencies(service),
             find_volume=view.volumes.find,
+            node_wait_ms=node_wait_of(view, service),
         )
 
 
@@ -223,6 +224,7 @@ class ReplicatedController(SlotController):
             now_ms,
             may_start=may_start,
             find_volume=view.volumes.find,
+            node_wait_ms=node_wait_of(view, service),
         )
 
 
@@ -236,7 +238,13 @@ class StatefulController(SlotController):
         service, may_start = version_to_start(service, tasks)
         nodes = nodes_of(view, tasks)
         return reconcile_stateful(
-            service, tasks, nodes, now_ms, may_start=may_start, find_volume=view.volumes.find
+            service,
+            tasks,
+            nodes,
+            now_ms,
+            may_start=may_start,
+            find_volume=view.volumes.find,
+            node_wait_ms=node_wait_of(view, service),
         )
 
 

@@ -9,10 +9,11 @@ from swarmpy.core.model.labels import first_label
 from swarmpy.core.model.service import rules_of
 from swarmpy.core.network.balancer import has_labels
 from swarmpy.core.network.reserved_ports import ReservedPorts
+from swarmpy.core.orchestrator.node_wait import node_wait_ms
 from swarmpy.core.routes.own_proxy import proxy_kind
 from swarmpy.core.scheduler.context import SchedulingContext, StackLookup
 from swarmpy.manager.queries.volumes import volume_finder
-from swarmpy.pb.objects_pb2 import Cluster, LoadBalancer, Route, Stack, Task
+from swarmpy.pb.objects_pb2 import Cluster, LoadBalancer, Route, Service, Stack, Task
 from swarmpy.pb.specs_pb2 import ClusterSpec, StackSpec
 from swarmpy.store.view import View
 
@@ -79,3 +80,13 @@ def reserved_ports(view: View) -> ReservedPorts:
     settings = cluster_settings(view)
     dashboard_port = port_of(settings.dashboard) if settings.dashboard.enabled else 0
     return ReservedPorts(view.nodes, settings.reserved_ports, dashboard_port)
+
+
+def node_wait_of(view: View, service: Service) -> int:
+    """Return for how many milliseconds a service's tasks wait for a node that is down."""
+    return node_wait_ms(
+        service,
+        view.tasks.by("service_id", service.id),
+        view.cron_jobs.find(service.cron_job_id),
+        has_dependents=bool(view.services.among("depends_on", [service.spec.name])),
+    )

@@ -376,7 +376,7 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
         "ServiceSpec": (
             "replicated global replicated_job global_job stateful bare task update rollback "
             "endpoint job revisions_kept autoscale depends_on disruption no_resolve_image "
-            "replace_unhealthy container_dependencies engine_names"
+            "replace_unhealthy container_dependencies engine_names wait_for_node_s"
         ),
         "UnhealthyPolicy": "wait_s never immediately",
         "StackSpec": (

@@ -19,7 +19,7 @@ from swarmpy.manager.brokers.stats import usage_rates
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.apply_actions import apply_actions
 from swarmpy.manager.leader import LeaderState
-from swarmpy.manager.queries.selectors import stack_lookup
+from swarmpy.manager.queries.selectors import node_wait_of, stack_lookup
 from swarmpy.pb.control_pb2 import (
     ExplainRequest,
     Explanation,
@@ -45,11 +45,13 @@ class Explain:
     async def explain(self, request: ExplainRequest) -> Explanation:
         view = await self._ctx.read()
         target = find_target(view, request.target)
+        service = target if isinstance(target, Service) else view.services.find(target.service_id)
         situation = ExplainInput(
             nodes=list(view.nodes),
             services=list(view.services),
             tasks=list(view.tasks),
             stacks=stack_lookup(view),
+            node_wait_ms=0 if service is None else node_wait_of(view, service),
             now_ms=self._ctx.now_ms,
         )
         if isinstance(target, Service):

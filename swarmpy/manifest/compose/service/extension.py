@@ -190,6 +190,8 @@ def read_extension(
         _read_autoscale(autoscale, spec)
     _read_drain_and_hold(section, spec)
     _read_replace_unhealthy(section, spec)
+    if section.has("wait_for_node"):
+        spec.wait_for_node_s = section.duration_s("wait_for_node")
     if section.has("revisions_kept"):
         spec.revisions_kept = section.integer("revisions_kept")
     read_pod(section, spec, read_container)
