@@ -304,7 +304,7 @@ class Agent:
         VolumeMoveHandlers(
             self.runtime, self.transfers, self.clock, context.images, due, dependencies
         ).register()
-        serve_standbys(self.runtime, self.transfers, due)
+        serve_standbys(self.runtime, self.transfers, due, leases)
         volumes = VolumeSync(context.dependencies, self.runtime, self.clock, due)
         self._worker = worker = Worker(context, routes, volumes, self.task_added)
         components = SessionComponents(

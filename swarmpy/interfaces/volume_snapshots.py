@@ -34,6 +34,12 @@ class VolumeSnapshots(Protocol):
             NotFound: there is no live subvolume.
         """
 
+    async def create_without_engine(self, volume: Volume, snapshot_id: str) -> None:
+        """As `create`, but find the subvolume by `volume.identity`.
+
+        Like `snapshots`, `send` and `remove`, it works after the engine has stopped responding.
+        """
+
     async def snapshots(self, volume_id: str) -> list[str]:
         """Return the sorted ids of the complete snapshots; none if there is no pool."""
 

@@ -25,7 +25,7 @@ _sym_db = _symbol_database.Default()
 from swarmpy.pb import standby_pb2 as swarmpy_dot_pb_dot_standby__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x17swarmpy/pb/leases.proto\x12\nswarmpy.v1\x1a\x18swarmpy/pb/standby.proto\"\xa1\x01\n\x11SyncLeasesRequest\x12#\n\x04held\x18\x01 \x03(\x0b\x32\x15.swarmpy.v1.HeldLease\x12-\n\twitnessed\x18\x02 \x03(\x0b\x32\x1a.swarmpy.v1.WitnessedLease\x12&\n\x04stop\x18\xb4\x06 \x01(\x0b\x32\x17.swarmpy.v1.PlannedStop\x12\x10\n\x07\x61\x64\x64ress\x18\xb6\x07 \x01(\t\"e\n\x0bPlannedStop\x12\x12\n\nvolume_ids\x18\x01 \x03(\t\x12\x18\n\x10\x62\x65gin_volume_ids\x18\x02 \x03(\t\x12\x10\n\x08releases\x18\x03 \x01(\x08\x12\x16\n\x0estops_renewing\x18\x04 \x01(\x08\"y\n\x08Handover\x12\x11\n\tvolume_id\x18\x01 \x01(\t\x12\x13\n\x0bvolume_name\x18\x02 \x01(\t\x12\x11\n\tis_moving\x18\x03 \x01(\x08\x12\x10\n\x08new_node\x18\x04 \x01(\t\x12\r\n\x05\x65rror\x18\x05 \x01(\t\x12\x11\n\tmay_retry\x18\x06 \x01(\x08\"\xcb\x01\n\x12SyncLeasesResponse\x12&\n\x06grants\x18\x01 \x03(\x0b\x32\x16.swarmpy.v1.LeaseGrant\x12\x1b\n\x13released_volume_ids\x18\x02 \x03(\t\x12\x17\n\x0flost_volume_ids\x18\x03 \x03(\t\x12-\n\twitnessed\x18\x04 \x03(\x0b\x32\x1a.swarmpy.v1.WitnessedLease\x12(\n\thandovers\x18\xb4\x06 \x03(\x0b\x32\x14.swarmpy.v1.Handover\"_\n\tHeldLease\x12\x11\n\tvolume_id\x18\x01 \x01(\t\x12\x10\n\x08lease_id\x18\x02 \x01(\t\x12\x0e\n\x06\x66\x65nced\x18\x03 \x01(\x08\x12\r\n\x05\x65rror\x18\x04 \x01(\t\x12\x0e\n\x06remedy\x18\x05 \x01(\t\"_\n\nLeaseGrant\x12\x11\n\tvolume_id\x18\x01 \x01(\t\x12%\n\x05terms\x18\x02 \x01(\x0b\x32\x16.swarmpy.v1.LeaseTerms\x12\x17\n\x0fstandby_address\x18\x03 \x01(\t\"q\n\x0eWitnessedLease\x12%\n\x05terms\x18\x01 \x01(\x0b\x32\x16.swarmpy.v1.LeaseTerms\x12\x12\n\nrevoked_by\x18\x02 \x01(\t\x12\x10\n\x08silent_s\x18\x03 \x01(\x01\x12\x12\n\tsuspended\x18\xb4\x06 \x01(\x08\"7\n\x0cLeaseRenewal\x12\x11\n\tlease_ids\x18\x01 \x03(\t\x12\x14\n\x0bis_stopping\x18\xb4\x06 \x01(\x08\"\x84\x01\n\x0cStoredLeases\x12\x0e\n\x06\x66ormat\x18\x01 \x01(\r\x12$\n\x04held\x18\x02 \x03(\x0b\x32\x16.swarmpy.v1.LeaseGrant\x12-\n\twitnessed\x18\x03 \x03(\x0b\x32\x1a.swarmpy.v1.WitnessedLease\x12\x0f\n\x06sha256\x18\xd6\x08 \x01(\x0c\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x17swarmpy/pb/leases.proto\x12\nswarmpy.v1\x1a\x18swarmpy/pb/standby.proto\"\xa1\x01\n\x11SyncLeasesRequest\x12#\n\x04held\x18\x01 \x03(\x0b\x32\x15.swarmpy.v1.HeldLease\x12-\n\twitnessed\x18\x02 \x03(\x0b\x32\x1a.swarmpy.v1.WitnessedLease\x12&\n\x04stop\x18\xb4\x06 \x01(\x0b\x32\x17.swarmpy.v1.PlannedStop\x12\x10\n\x07\x61\x64\x64ress\x18\xb6\x07 \x01(\t\"e\n\x0bPlannedStop\x12\x12\n\nvolume_ids\x18\x01 \x03(\t\x12\x18\n\x10\x62\x65gin_volume_ids\x18\x02 \x03(\t\x12\x10\n\x08releases\x18\x03 \x01(\x08\x12\x16\n\x0estops_renewing\x18\x04 \x01(\x08\"y\n\x08Handover\x12\x11\n\tvolume_id\x18\x01 \x01(\t\x12\x13\n\x0bvolume_name\x18\x02 \x01(\t\x12\x11\n\tis_moving\x18\x03 \x01(\x08\x12\x10\n\x08new_node\x18\x04 \x01(\t\x12\r\n\x05\x65rror\x18\x05 \x01(\t\x12\x11\n\tmay_retry\x18\x06 \x01(\x08\"\xe6\x01\n\x12SyncLeasesResponse\x12&\n\x06grants\x18\x01 \x03(\x0b\x32\x16.swarmpy.v1.LeaseGrant\x12\x1b\n\x13released_volume_ids\x18\x02 \x03(\t\x12\x17\n\x0flost_volume_ids\x18\x03 \x03(\t\x12-\n\twitnessed\x18\x04 \x03(\x0b\x32\x1a.swarmpy.v1.WitnessedLease\x12(\n\thandovers\x18\xb4\x06 \x03(\x0b\x32\x14.swarmpy.v1.Handover\x12\x19\n\x10is_engine_silent\x18\xf4\r \x01(\x08\"r\n\tHeldLease\x12\x11\n\tvolume_id\x18\x01 \x01(\t\x12\x10\n\x08lease_id\x18\x02 \x01(\t\x12\x0e\n\x06\x66\x65nced\x18\x03 \x01(\x08\x12\r\n\x05\x65rror\x18\x04 \x01(\t\x12\x0e\n\x06remedy\x18\x05 \x01(\t\x12\x11\n\x08unused_s\x18\xf4\r \x01(\x01\"_\n\nLeaseGrant\x12\x11\n\tvolume_id\x18\x01 \x01(\t\x12%\n\x05terms\x18\x02 \x01(\x0b\x32\x16.swarmpy.v1.LeaseTerms\x12\x17\n\x0fstandby_address\x18\x03 \x01(\t\"q\n\x0eWitnessedLease\x12%\n\x05terms\x18\x01 \x01(\x0b\x32\x16.swarmpy.v1.LeaseTerms\x12\x12\n\nrevoked_by\x18\x02 \x01(\t\x12\x10\n\x08silent_s\x18\x03 \x01(\x01\x12\x12\n\tsuspended\x18\xb4\x06 \x01(\x08\"7\n\x0cLeaseRenewal\x12\x11\n\tlease_ids\x18\x01 \x03(\t\x12\x14\n\x0bis_stopping\x18\xb4\x06 \x01(\x08\"\x84\x01\n\x0cStoredLeases\x12\x0e\n\x06\x66ormat\x18\x01 \x01(\r\x12$\n\x04held\x18\x02 \x03(\x0b\x32\x16.swarmpy.v1.LeaseGrant\x12-\n\twitnessed\x18\x03 \x03(\x0b\x32\x1a.swarmpy.v1.WitnessedLease\x12\x0f\n\x06sha256\x18\xd6\x08 \x01(\x0c\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -39,15 +39,15 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_HANDOVER']._serialized_start=332
   _globals['_HANDOVER']._serialized_end=453
   _globals['_SYNCLEASESRESPONSE']._serialized_start=456
-  _globals['_SYNCLEASESRESPONSE']._serialized_end=659
-  _globals['_HELDLEASE']._serialized_start=661
-  _globals['_HELDLEASE']._serialized_end=756
-  _globals['_LEASEGRANT']._serialized_start=758
-  _globals['_LEASEGRANT']._serialized_end=853
-  _globals['_WITNESSEDLEASE']._serialized_start=855
-  _globals['_WITNESSEDLEASE']._serialized_end=968
-  _globals['_LEASERENEWAL']._serialized_start=970
-  _globals['_LEASERENEWAL']._serialized_end=1025
-  _globals['_STOREDLEASES']._serialized_start=1028
-  _globals['_STOREDLEASES']._serialized_end=1160
+  _globals['_SYNCLEASESRESPONSE']._serialized_end=686
+  _globals['_HELDLEASE']._serialized_start=688
+  _globals['_HELDLEASE']._serialized_end=802
+  _globals['_LEASEGRANT']._serialized_start=804
+  _globals['_LEASEGRANT']._serialized_end=899
+  _globals['_WITNESSEDLEASE']._serialized_start=901
+  _globals['_WITNESSEDLEASE']._serialized_end=1014
+  _globals['_LEASERENEWAL']._serialized_start=1016
+  _globals['_LEASERENEWAL']._serialized_end=1071
+  _globals['_STOREDLEASES']._serialized_start=1074
+  _globals['_STOREDLEASES']._serialized_end=1206
 # @@protoc_insertion_point(module_scope)

@@ -139,6 +139,9 @@ class SyncLeasesResponse(_message.Message):
     LOST_VOLUME_IDS_FIELD_NUMBER: _builtins.int
     WITNESSED_FIELD_NUMBER: _builtins.int
     HANDOVERS_FIELD_NUMBER: _builtins.int
+    IS_ENGINE_SILENT_FIELD_NUMBER: _builtins.int
+    is_engine_silent: _builtins.bool
+    """the node is to report HeldLease.unused_s"""
     @_builtins.property
     def grants(self) -> _containers.RepeatedCompositeFieldContainer[Global___LeaseGrant]: ...
     @_builtins.property
@@ -163,10 +166,11 @@ class SyncLeasesResponse(_message.Message):
         lost_volume_ids: _abc.Iterable[_builtins.str] | None = ...,
         witnessed: _abc.Iterable[Global___WitnessedLease] | None = ...,
         handovers: _abc.Iterable[Global___Handover] | None = ...,
+        is_engine_silent: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["grants", b"grants", "handovers", b"handovers", "lost_volume_ids", b"lost_volume_ids", "released_volume_ids", b"released_volume_ids", "witnessed", b"witnessed"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["grants", b"grants", "handovers", b"handovers", "is_engine_silent", b"is_engine_silent", "lost_volume_ids", b"lost_volume_ids", "released_volume_ids", b"released_volume_ids", "witnessed", b"witnessed"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -181,6 +185,7 @@ class HeldLease(_message.Message):
     FENCED_FIELD_NUMBER: _builtins.int
     ERROR_FIELD_NUMBER: _builtins.int
     REMEDY_FIELD_NUMBER: _builtins.int
+    UNUSED_S_FIELD_NUMBER: _builtins.int
     volume_id: _builtins.str
     lease_id: _builtins.str
     fenced: _builtins.bool
@@ -188,6 +193,8 @@ class HeldLease(_message.Message):
     error: _builtins.str
     """why they are not, or why the standby does not renew it"""
     remedy: _builtins.str
+    unused_s: _builtins.float
+    """how long none of its containers has had a process; 0: one may run"""
     def __init__(
         self,
         *,
@@ -196,10 +203,11 @@ class HeldLease(_message.Message):
         fenced: _builtins.bool = ...,
         error: _builtins.str = ...,
         remedy: _builtins.str = ...,
+        unused_s: _builtins.float = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["error", b"error", "fenced", b"fenced", "lease_id", b"lease_id", "remedy", b"remedy", "volume_id", b"volume_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["error", b"error", "fenced", b"fenced", "lease_id", b"lease_id", "remedy", b"remedy", "unused_s", b"unused_s", "volume_id", b"volume_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -26,17 +26,17 @@ from swarmpy.pb import objects_pb2 as swarmpy_dot_pb_dot_objects__pb2
 from swarmpy.pb import standby_pb2 as swarmpy_dot_pb_dot_standby__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1eswarmpy/pb/standby_steps.proto\x12\nswarmpy.v1\x1a\x18swarmpy/pb/objects.proto\x1a\x18swarmpy/pb/standby.proto\"|\n\x0bStandbyStep\x12)\n\x06\x61\x63tion\x18\x01 \x01(\x0e\x32\x19.swarmpy.v1.StandbyAction\x12#\n\x07volumes\x18\x02 \x03(\x0b\x32\x12.swarmpy.v1.Volume\x12\n\n\x02id\x18\x03 \x01(\t\x12\x11\n\tparent_id\x18\x04 \x01(\t\"p\n\x11StandbyStepResult\x12#\n\x04pool\x18\x01 \x01(\x0b\x32\x15.swarmpy.v1.PoolUsage\x12\x14\n\x0csnapshot_ids\x18\x02 \x03(\t\x12\x12\n\nsent_bytes\x18\x03 \x01(\x04\x12\x0c\n\x04path\x18\x04 \x01(\t*\xae\x02\n\rStandbyAction\x12\x1e\n\x1aSTANDBY_ACTION_UNSPECIFIED\x10\x00\x12!\n\x1dSTANDBY_ACTION_PREPARE_SOURCE\x10\x01\x12\"\n\x1eSTANDBY_ACTION_PREPARE_STANDBY\x10\x02\x12\x1b\n\x17STANDBY_ACTION_SNAPSHOT\x10\x03\x12\x1a\n\x16STANDBY_ACTION_RECEIVE\x10\x04\x12\"\n\x1eSTANDBY_ACTION_REMOVE_SNAPSHOT\x10\x05\x12\x19\n\x15STANDBY_ACTION_DEMOTE\x10\x06\x12\"\n\x1eSTANDBY_ACTION_REMOVE_DIVERGED\x10\x07\x12\x1a\n\x16STANDBY_ACTION_RELEASE\x10\x08\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1eswarmpy/pb/standby_steps.proto\x12\nswarmpy.v1\x1a\x18swarmpy/pb/objects.proto\x1a\x18swarmpy/pb/standby.proto\"\x95\x01\n\x0bStandbyStep\x12)\n\x06\x61\x63tion\x18\x01 \x01(\x0e\x32\x19.swarmpy.v1.StandbyAction\x12#\n\x07volumes\x18\x02 \x03(\x0b\x32\x12.swarmpy.v1.Volume\x12\n\n\x02id\x18\x03 \x01(\t\x12\x11\n\tparent_id\x18\x04 \x01(\t\x12\x17\n\x0ewithout_engine\x18\xf4\r \x01(\x08\"p\n\x11StandbyStepResult\x12#\n\x04pool\x18\x01 \x01(\x0b\x32\x15.swarmpy.v1.PoolUsage\x12\x14\n\x0csnapshot_ids\x18\x02 \x03(\t\x12\x12\n\nsent_bytes\x18\x03 \x01(\x04\x12\x0c\n\x04path\x18\x04 \x01(\t*\xae\x02\n\rStandbyAction\x12\x1e\n\x1aSTANDBY_ACTION_UNSPECIFIED\x10\x00\x12!\n\x1dSTANDBY_ACTION_PREPARE_SOURCE\x10\x01\x12\"\n\x1eSTANDBY_ACTION_PREPARE_STANDBY\x10\x02\x12\x1b\n\x17STANDBY_ACTION_SNAPSHOT\x10\x03\x12\x1a\n\x16STANDBY_ACTION_RECEIVE\x10\x04\x12\"\n\x1eSTANDBY_ACTION_REMOVE_SNAPSHOT\x10\x05\x12\x19\n\x15STANDBY_ACTION_DEMOTE\x10\x06\x12\"\n\x1eSTANDBY_ACTION_REMOVE_DIVERGED\x10\x07\x12\x1a\n\x16STANDBY_ACTION_RELEASE\x10\x08\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'swarmpy.pb.standby_steps_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
-  _globals['_STANDBYACTION']._serialized_start=339
-  _globals['_STANDBYACTION']._serialized_end=641
-  _globals['_STANDBYSTEP']._serialized_start=98
-  _globals['_STANDBYSTEP']._serialized_end=222
-  _globals['_STANDBYSTEPRESULT']._serialized_start=224
-  _globals['_STANDBYSTEPRESULT']._serialized_end=336
+  _globals['_STANDBYACTION']._serialized_start=365
+  _globals['_STANDBYACTION']._serialized_end=667
+  _globals['_STANDBYSTEP']._serialized_start=99
+  _globals['_STANDBYSTEP']._serialized_end=248
+  _globals['_STANDBYSTEPRESULT']._serialized_start=250
+  _globals['_STANDBYSTEPRESULT']._serialized_end=362
 # @@protoc_insertion_point(module_scope)

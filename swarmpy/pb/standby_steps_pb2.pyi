@@ -62,11 +62,14 @@ class StandbyStep(_message.Message):
     VOLUMES_FIELD_NUMBER: _builtins.int
     ID_FIELD_NUMBER: _builtins.int
     PARENT_ID_FIELD_NUMBER: _builtins.int
+    WITHOUT_ENGINE_FIELD_NUMBER: _builtins.int
     action: Global___StandbyAction.ValueType
     id: _builtins.str
     """of the snapshot or the diverged copy"""
     parent_id: _builtins.str
     """receive only: a snapshot that both nodes have; empty: there is none"""
+    without_engine: _builtins.bool
+    """the source's engine does not respond, so the step must not ask it"""
     @_builtins.property
     def volumes(self) -> _containers.RepeatedCompositeFieldContainer[_objects_pb2.Volume]:
         """several only for a snapshot"""
@@ -78,10 +81,11 @@ class StandbyStep(_message.Message):
         volumes: _abc.Iterable[_objects_pb2.Volume] | None = ...,
         id: _builtins.str = ...,
         parent_id: _builtins.str = ...,
+        without_engine: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["action", b"action", "id", b"id", "parent_id", b"parent_id", "volumes", b"volumes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["action", b"action", "id", b"id", "parent_id", b"parent_id", "volumes", b"volumes", "without_engine", b"without_engine"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -43,6 +43,11 @@ def is_down(node: Node | None) -> bool:
     return node is not None and node.status.state == NODE_STATE_DOWN
 
 
+def has_lost_engine(node: Node) -> bool:
+    """Return whether the node is down with a silent engine. Its agent may still be connected."""
+    return is_down(node) and bool(node.status.engine_silence)
+
+
 def as_recovered(node: Node) -> Node:
     """Return a node without the conditions that end by themselves."""
     recovered = Node()

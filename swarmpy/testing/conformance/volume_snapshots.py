@@ -139,6 +139,11 @@ async def a_snapshot_never_changes_and_outlives_its_parent(bench: SnapshotBench)
     received = await replicate(source, standby, volume, "s1")
     bench.write(source, volume, {"b": b"2"})
     assert await replicate(source, standby, volume, "s1") == received
+    volume.identity = f"{volume.id}:other"
+    await refuses(NotFound, source.volume_snapshots.create_without_engine(volume, "s2"))
+    volume.identity = await source.volume_identity(engine_name(volume))
+    await source.volume_snapshots.create_without_engine(volume, "s2")
+    assert await source.volume_snapshots.snapshots(volume.id) == ["s1", "s2"]
     await replicate(source, standby, volume, "s2", "s1")
     for runtime in (source, standby):
         assert await bench.snapshot(runtime, volume, "s1") == {"a": b"1"}

@@ -143,13 +143,24 @@ class FakeVolumeSnapshots:
 
     async def create(self, volume: Volume, snapshot_id: str) -> None:
         async with self._change("create", volume.id, snapshot_id):
-            pool = self._pool(volume.id)
-            if snapshot_id in pool.snapshots:
-                return
-            if self.live_name(volume.id) != engine_name(volume):
+            self._create(volume, snapshot_id)
+
+    async def create_without_engine(self, volume: Volume, snapshot_id: str) -> None:
+        async with self._change("create", volume.id, snapshot_id, needs_engine=False):
+            data = self._runtime.volume_data
+            found = data.stored().get(data.key_of(engine_name(volume)))
+            if found is None or found.identity != volume.identity:
                 raise NotFound(f"volume {volume.spec.name!r} has no subvolume on this node")
-            self._check_space(volume, {})
-            pool.snapshots[snapshot_id] = dict(self._live_files(volume.id))
+            self._create(volume, snapshot_id)
+
+    def _create(self, volume: Volume, snapshot_id: str) -> None:
+        pool = self._pool(volume.id)
+        if snapshot_id in pool.snapshots:
+            return
+        if self.live_name(volume.id) != engine_name(volume):
+            raise NotFound(f"volume {volume.spec.name!r} has no subvolume on this node")
+        self._check_space(volume, {})
+        pool.snapshots[snapshot_id] = dict(self._live_files(volume.id))
 
     async def snapshots(self, volume_id: str) -> list[str]:
         return sorted(self._pool(volume_id).snapshots)
@@ -198,7 +209,7 @@ class FakeVolumeSnapshots:
         return _stream_bytes(files, changed)
 
     async def remove(self, volume_id: str, snapshot_id: str) -> None:
-        async with self._change("remove", volume_id, snapshot_id):
+        async with self._change("remove", volume_id, snapshot_id, needs_engine=False):
             self._pool(volume_id).snapshots.pop(snapshot_id, None)
 
     async def promote(self, volume: Volume, snapshot_id: str, failover_id: str) -> None:
@@ -264,13 +275,16 @@ class FakeVolumeSnapshots:
     # --- internals
 
     @asynccontextmanager
-    async def _change(self, method: str, *ids: str) -> AsyncIterator[None]:
+    async def _change(
+        self, method: str, *ids: str, needs_engine: bool = True
+    ) -> AsyncIterator[None]:
         for text in ids:
             check_snapshot_id(text)
         self.on_change(method, False)
         if self.delay_s:
             await self._clock.sleep(self.delay_s)
-        self._check_available()
+        if needs_engine:
+            self._check_available()
         yield
         self.on_change(method, True)
         if self.delay_s:
@@ -278,7 +292,6 @@ class FakeVolumeSnapshots:
 
     def _pool(self, volume_id: str) -> FakePool:
         """Return a volume's pool, or an empty one that is not stored."""
-        self._check_available()
         if volume_id in self.damaged:
             raise WrongState(f"cannot mount the pool of volume {volume_id}: it is damaged")
         return self.pools.get(volume_id) or FakePool()

@@ -223,6 +223,25 @@ def test_a_partitioned_host_acknowledges_nothing_after_the_standby_takes_over(si
     source.plug()
 
 
+def test_a_dead_engine_loses_no_write_and_stops_no_container(site: Site):
+    source, standby = site.pair()
+    (container,) = containers(source)
+    pid = int(source.docker("inspect", "--format", "{{.State.Pid}}", container))
+
+    def obstacle() -> str:
+        return site.volume()["standby"]["lease"].get("error", "")
+
+    with site.writing(standby) as writes:
+        source.stop_engine()  # with live-restore
+        until(lambda: "may still run" in obstacle(), DELAY_S + 60, "the container is left alone")
+        os.kill(pid, signal.SIGKILL)
+        until(lambda: writes[-1].server != writes[0].server, DELAY_S + 90, "the standby serves")
+    assert {one.key for one in writes} <= set(site.sql(standby, "select key from log").split())
+    source.start_engine()
+    assert site.pair()[0] == standby
+    assert not containers(source)
+
+
 def test_the_site_returns_after_a_power_loss(site: Site):
     source, standby = site.pair()
     with site.writing(standby) as writes:

@@ -47,6 +47,8 @@ class Lease:
     """The standby has renewed it at least once."""
     is_suspended: bool = False
     """The standby knows that this daemon stops, and prevents an automatic failover."""
+    unused_since_s: float | None = None
+    """Since when none of its containers has had a process. Set only while the engine is silent."""
 
 
 class Guards:
@@ -126,6 +128,24 @@ class Guards:
                 except SwarmPyError as error:
                     self._record_failure(leases, error)
 
+    async def find_unused(self, *, is_engine_silent: bool) -> None:
+        """Update `Lease.unused_since_s` from the kernel: containers can outlive their engine."""
+        async with self._lock:
+            for volume_id, lease in list(self._leases.items()):
+                if not (is_engine_silent and lease.is_complete) or await self._may_run(volume_id):
+                    lease.unused_since_s = None
+                elif lease.unused_since_s is None:
+                    lease.unused_since_s = self._parts.clock.monotonic()
+
+    async def _may_run(self, volume_id: str) -> bool:
+        try:
+            for container_id, guarded in self._guarded.items():
+                if volume_id in guarded.volume_ids and await self._fence.is_running(container_id):
+                    return True
+        except SwarmPyError:
+            return True
+        return False
+
     async def _load(self) -> None:
         if not self._is_loaded:
             self._guarded = {one.container_id: one for one in await self._fence.guarded()}
@@ -144,6 +164,8 @@ class Guards:
         leases = self._enforced(task.volumes.values())
         if not leases:
             return
+        for lease in leases:
+            lease.unused_since_s = None
         volume_ids = tuple(sorted(set(task.volumes.values())))
         try:
             await self._load()

@@ -56,6 +56,11 @@ class Leases(LeaseParts):
         if self._node is not None:
             await self._node.source.guards.observed(task, containers)
 
+    def unused_since_s(self, volume_id: str) -> float | None:
+        """Return `Lease.unused_since_s`, or None for a volume without a lease."""
+        lease = None if self._node is None else self._node.source.leases.get(volume_id)
+        return None if lease is None else lease.unused_since_s
+
     async def before_restart(self) -> None:
         """Release the node's leases, so that the next daemon may take any time to start."""
         if self._node is not None:

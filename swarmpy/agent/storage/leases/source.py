@@ -38,6 +38,7 @@ class Source:
         self.guards = Guards(parts, self.leases)
         self.is_stopping = False
         """The daemon stops or restarts: no fence is confirmed, and no new lease is enforced."""
+        self._is_engine_silent = False
         self._renewed = asyncio.Event()
         self._added = asyncio.Event()
         self._enforce_due = asyncio.Event()
@@ -56,6 +57,7 @@ class Source:
                 await self._renewed.wait()
                 self._renewed.clear()
                 await self.guards.update()
+                await self.guards.find_unused(is_engine_silent=self._is_engine_silent)
 
     def to_store(self) -> list[LeaseGrant]:
         return [lease.grant for _, lease in sorted(self.leases.items()) if lease.is_complete]
@@ -72,6 +74,8 @@ class Source:
             lease_id = lease.grant.terms.id
             is_fenced = lease.is_complete and lease.fence_failure is None and lease_id in durable
             held = HeldLease(volume_id=volume_id, lease_id=lease_id, fenced=is_fenced)
+            if is_fenced and lease.unused_since_s is not None:
+                held.unused_s = self._parts.clock.monotonic() - lease.unused_since_s
             if failure := lease.fence_failure or lease.standby_failure:
                 held.error, held.remedy = failure
             report.append(held)
@@ -79,6 +83,7 @@ class Source:
 
     def apply(self, response: SyncLeasesResponse, asked_s: float) -> None:
         """Act on the leader's response to a request that was sent at `asked_s`."""
+        self._is_engine_silent = response.is_engine_silent
         for grant in response.grants:
             lease = self.leases.get(grant.volume_id)
             if lease is None or lease.grant.terms != grant.terms:

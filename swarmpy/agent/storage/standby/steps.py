@@ -10,6 +10,8 @@ from weakref import WeakValueDictionary
 
 import structlog
 
+from swarmpy.agent.storage.leases.lazy import Leases
+from swarmpy.core.model.node import ENGINE_REMEDY
 from swarmpy.core.model.volumes import engine_name
 from swarmpy.core.storage.standby.transfers import SEND, parse_steps_subject, send_subject
 from swarmpy.core.storage.volumes.identity import mismatch
@@ -41,11 +43,16 @@ class StandbySteps:
     """The handlers of the streams. They keep nothing on disk: the leader repeats a lost step."""
 
     def __init__(
-        self, runtime: Runtime, transfers: Transfers, inventory_due: asyncio.Event
+        self,
+        runtime: Runtime,
+        transfers: Transfers,
+        inventory_due: asyncio.Event,
+        leases: Leases | None,
     ) -> None:
         self._runtime = runtime
         self._transfers = transfers
         self._inventory_due = inventory_due
+        self._leases = leases
         self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
         """By volume id. A stream that the leader has abandoned ends before the next one begins."""
         self._offered: dict[str, tuple[Volume, str]] = {}
@@ -93,13 +100,13 @@ class StandbySteps:
         snapshots, volume = self._runtime.volume_snapshots, step.volumes[0]
         match step.action:
             case pb.STANDBY_ACTION_PREPARE_SOURCE:
-                await self._require_identity(volume)
-                return await self._prepare(volume)
+                return await self._prepare_source(volume, without_engine=step.without_engine)
             case pb.STANDBY_ACTION_PREPARE_STANDBY:
                 await self._require_no_volume(volume)
                 return await self._prepare(volume)
             case pb.STANDBY_ACTION_SNAPSHOT:
-                await self._snapshot(step.volumes, step.id)
+                snapshot = self._snapshot_without_engine if step.without_engine else self._snapshot
+                await snapshot(step.volumes, step.id)
             case pb.STANDBY_ACTION_RECEIVE:
                 sent_bytes = await self._receive_any(volume, step.id, step.parent_id)
                 return StandbyStepResult(sent_bytes=sent_bytes)
@@ -118,6 +125,13 @@ class StandbySteps:
                     remedy="upgrade it (docs/operations/upgrades.md)",
                 )
         return StandbyStepResult()
+
+    async def _prepare_source(self, volume: Volume, *, without_engine: bool) -> StandbyStepResult:
+        if without_engine:  # the snapshot verifies the identity
+            snapshot_ids = await self._runtime.volume_snapshots.snapshots(volume.id)
+            return StandbyStepResult(pool=volume.standby.source_pool, snapshot_ids=snapshot_ids)
+        await self._require_identity(volume)
+        return await self._prepare(volume)
 
     async def _prepare(self, volume: Volume) -> StandbyStepResult:
         snapshots = self._runtime.volume_snapshots
@@ -151,6 +165,25 @@ class StandbySteps:
         for volume in volumes:
             await self._require_identity(volume)
             self._offered[volume.id] = volume, snapshot_id
+
+    async def _snapshot_without_engine(self, volumes: Sequence[Volume], snapshot_id: str) -> None:
+        """Nothing can pause the containers, so several volumes must be unused throughout."""
+        unused_since_s = self._unused_since_s(volumes)
+        if len(volumes) > 1 and None in unused_since_s:
+            raise Unavailable(
+                "its engine does not respond, so it cannot pause the containers of several volumes",
+                remedy=ENGINE_REMEDY,
+            )
+        for volume in volumes:
+            await self._runtime.volume_snapshots.create_without_engine(volume, snapshot_id)
+        if len(volumes) > 1 and self._unused_since_s(volumes) != unused_since_s:
+            raise Unavailable("a container may have started between the snapshots")
+        for volume in volumes:
+            self._offered[volume.id] = volume, snapshot_id
+
+    def _unused_since_s(self, volumes: Sequence[Volume]) -> list[float | None]:
+        leases = self._leases
+        return [None if leases is None else leases.unused_since_s(one.id) for one in volumes]
 
     async def _receive_any(self, volume: Volume, snapshot_id: str, parent_id: str) -> int:
         """Receive the changes since a parent or, if they cannot be applied, the whole snapshot."""

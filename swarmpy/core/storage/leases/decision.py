@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
 from swarmpy.core.model.events import format_utc_time, node_name
-from swarmpy.core.model.node import is_ready
+from swarmpy.core.model.node import has_lost_engine, is_ready
 from swarmpy.core.model.standby import is_fenced, max_age_s
 from swarmpy.core.storage.leases.terms import Obstacle, is_held_elsewhere, revoked_by
 from swarmpy.core.storage.volumes.reattach import owner_id
@@ -44,6 +44,35 @@ def is_overdue(volume: Volume, silence: Silence, nodes: Mapping[str, Node]) -> b
     is_lost = source is None or not is_ready(source) or is_held_elsewhere(volume, source)
     is_lost |= source is not None and source.status.address in source.description.missing_addresses
     return is_lost and bool(terms.id) and silence.leader_s >= terms.failover_after_s
+
+
+def is_engine_overdue(volume: Volume, nodes: Mapping[str, Node], now_ms: int) -> bool:
+    """Return whether the leader has waited long enough for the source's engine."""
+    source = nodes.get(owner_id(volume))
+    if source is None or not has_lost_engine(source):
+        return False
+    silent_s = (now_ms - source.status.engine_silent_since_ms) / 1000
+    return silent_s >= volume.standby.lease.terms.failover_after_s
+
+
+def handover_obstacle(
+    volume: Volume, unused_s: float, nodes: Mapping[str, Node], now_ms: int
+) -> Obstacle | None:
+    """Return why a volume whose engine is overdue stays. It has had no writer for `unused_s`."""
+    source = node_name(nodes.get(owner_id(volume)), owner_id(volume))
+    command = f"swarmpy volume failover {volume.spec.name}"
+    if not unused_s:
+        return Obstacle(
+            f"the engine of node {source} does not respond, but its containers may still run",
+            f"start that engine, or have them killed and lose their last writes: {command}",
+        )
+    age_s = (now_ms - volume.standby.snapshot.taken_at_ms) / 1000
+    if not 0 <= age_s < unused_s:
+        return Obstacle(
+            f"the engine of node {source} does not respond, and its last writes are not copied yet",
+            f"start that engine, or lose those writes: {command}",
+        )
+    return None
 
 
 def stop_obstacle(volume: Volume, nodes: Mapping[str, Node]) -> Obstacle:

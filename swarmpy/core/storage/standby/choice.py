@@ -10,7 +10,7 @@ from typing import Final
 
 from swarmpy.core.model.clock_steps import is_in_future
 from swarmpy.core.model.events import lost_node_hint
-from swarmpy.core.model.node import is_down, is_drained, is_ready, reboot_phase
+from swarmpy.core.model.node import has_lost_engine, is_down, is_drained, is_ready, reboot_phase
 from swarmpy.core.model.standby import interval_s, snapshots_error
 from swarmpy.core.model.volumes import data_kind, describe
 from swarmpy.core.storage.standby.leftovers import is_former_source
@@ -33,6 +33,8 @@ UNFIT_GRACE_MS: Final = 30_000
 """The same for one that cannot run the tasks, as happens briefly during an update of others."""
 FORMER_SOURCE_WAIT_MS: Final = 60_000
 """How long after a failover a connected former source may take to give up its copy."""
+LOST_ENGINE_INTERVAL_S: Final = 15.0
+"""The longest time between rounds while the source has no engine, and a failover is likely."""
 
 
 @dataclass(slots=True)
@@ -62,7 +64,7 @@ def choose(volume: Volume, state: ClusterState, history: NodeHistory) -> Choice:
     """Return the standby for a volume that `wants_standby`.
 
     Nothing is chosen while the source is not ready or has lost one of the volumes, so a good copy
-    is never replaced.
+    is never replaced. A source that has only lost its engine goes on sending to its standby.
     """
     for closed in map(deepcopy, filter(reboot_phase, state.nodes.values())):
         closed.reboot.phase = REBOOT_PHASE_RETURNING  # it will soon take tasks again
@@ -76,20 +78,31 @@ def choose(volume: Volume, state: ClusterState, history: NodeHistory) -> Choice:
     )
     volumes = tuple(sorted(members, key=lambda row: row.id))
     source = state.nodes.get(owner_id(volume))
-    if source is None or not is_ready(source) or not all(map(has_settled_data, volumes)):
+    if source is None or not _can_send(source) or not all(map(has_settled_data, volumes)):
         return Choice(volumes, problem=_source_problem(volumes, state), is_source_usable=False)
+    if has_lost_engine(source):
+        standby = state.nodes.get(volume.standby.node_id)
+        is_common = all(receiver_id(row) == volume.standby.node_id for row in volumes)
+        return Choice(volumes, standby if is_common else None, _source_problem(volumes, state))
     nodes = _Nodes(volumes, placement, state, history)
     node, problem = nodes.choose()
     problem = _group_problem(placement) if problem == NO_PROBLEM else problem
     return Choice(volumes, node, problem, unfit_since_ms=nodes.unfit_since_ms())
 
 
-def due_at_ms(volumes: Sequence[Volume], now_ms: int) -> int:
+def _can_send(source: Node) -> bool:
+    """Return whether a node can be the source of a round, which needs no engine."""
+    return is_ready(source) or has_lost_engine(source)
+
+
+def due_at_ms(volumes: Sequence[Volume], now_ms: int, *, is_engine_lost: bool = False) -> int:
     """Return when the next round of a group is to start; 0 if it has no common snapshot."""
     ids = {volume.standby.snapshot.id for volume in volumes}
     if "" in ids or len(ids) > 1 or any(volume.standby.next_node_id for volume in volumes):
         return 0
     shortest_s = min(interval_s(volume.spec.standby) for volume in volumes)
+    if is_engine_lost:
+        shortest_s = min(shortest_s, LOST_ENGINE_INTERVAL_S)
     taken_at_ms = volumes[0].standby.snapshot.taken_at_ms
     if is_in_future(taken_at_ms, now_ms, tolerance_ms=0):
         return 0  # an extra round is harmless, and a late one risks data

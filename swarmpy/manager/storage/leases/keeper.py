@@ -17,7 +17,9 @@ from swarmpy.core.model.standby import fails_over_automatically
 from swarmpy.core.storage.leases import terms as rules
 from swarmpy.core.storage.leases.decision import (
     failover_obstacle,
+    handover_obstacle,
     has_ended,
+    is_engine_overdue,
     is_overdue,
     stop_obstacle,
 )
@@ -113,13 +115,26 @@ class LeaseKeeper:
             lease.released = volume.standby.lease.released
             if lease.released and (source is None or is_down(source)):
                 obstacle = stop_obstacle(volume, view.nodes.by_id())
-            elif lease.terms.id and is_overdue(volume, silence, view.nodes.by_id()):
+            elif lease.terms.id and self._is_due(view, volume):
                 obstacle, actions = self._fail_over(view, volume)
             else:
                 obstacle = self._foreseen_obstacle(view, volume)
         if obstacle is not None or lease.error:
             lease.error, lease.remedy = obstacle or ("", "")
         return lease, actions
+
+    def _is_due(self, view: View, volume: Volume) -> bool:
+        nodes = view.nodes.by_id()
+        is_silent = is_overdue(volume, self._renewals.silence(volume), nodes)
+        return is_silent or is_engine_overdue(volume, nodes, self._ctx.now_ms)
+
+    def _obstacle(self, view: View, volume: Volume) -> Obstacle | None:
+        """Return what prevents a failover that is due."""
+        nodes = view.nodes.by_id()
+        silence = self._renewals.silence(volume)
+        if is_overdue(volume, silence, nodes):
+            return failover_obstacle(volume, silence, nodes, self._ctx.now_ms)
+        return handover_obstacle(volume, self._renewals.unused_s(volume), nodes, self._ctx.now_ms)
 
     def _fail_over(self, view: View, volume: Volume) -> tuple[Obstacle | None, list[Action]]:
         """Return the actions that begin a failover, or else why there is none."""
@@ -128,8 +143,9 @@ class LeaseKeeper:
             error = f"{volume.move.error}; it is tried again within {RETRY_S:g} s"
             return Obstacle(error, volume.move.remedy) if volume.move.error else None, []
         silence = self._renewals.silence(volume)
-        if obstacle := failover_obstacle(volume, silence, nodes, ctx.now_ms):
-            is_settled = silence.leader_s > terms.failover_after_s + URGENT_S
+        is_silent = is_overdue(volume, silence, nodes)
+        if obstacle := self._obstacle(view, volume):
+            is_settled = not is_silent or silence.leader_s > terms.failover_after_s + URGENT_S
             return obstacle if is_settled else None, []
         try:
             move, actions = begin_failover(
@@ -138,10 +154,13 @@ class LeaseKeeper:
         except SwarmPyError as failure:
             return Obstacle(failure.message, failure.remedy), []
         for row in map(view.volumes.get, move.volume_ids):
-            own = self._renewals.silence(row)
-            if not is_overdue(row, own, nodes) or failover_obstacle(row, own, nodes, ctx.now_ms):
+            if not self._is_due(view, row) or self._obstacle(view, row):
                 return None, []  # that volume reports it
-        message = f"{move.source_hostname} has not renewed its lease for {silence.leader_s:.0f} s"
+        source = move.source_hostname
+        if is_silent:
+            message = f"{source} has not renewed its lease for {silence.leader_s:.0f} s"
+        else:
+            message = f"the engine of {source} does not respond; the standby has all writes"
         return None, [volume_event(volume, "AutomaticFailover", message, warning=True), *actions]
 
     def _foreseen_obstacle(self, view: View, volume: Volume) -> Obstacle | None:

@@ -73,6 +73,16 @@ class Renewals:
             next((one for one in witnessed if one.terms.id == terms.id), None),
         )
 
+    def unused_s(self, volume: Volume) -> float:
+        """Return how long the source has had no writer of the volume; 0 if that is not known."""
+        report = self.report_of(owner_id(volume))
+        if report is None:
+            return 0
+        for held in report.request.held:
+            if held.lease_id == volume.standby.lease.terms.id and held.unused_s:
+                return held.unused_s + self._ctx.clock.monotonic() - report.at_s
+        return 0
+
     def wanted_terms(self, view: View, volume: Volume) -> LeaseTerms | None:
         """A standby that has announced its stop could not renew a lease."""
         report = self.report_of(volume.standby.node_id)
@@ -102,6 +112,7 @@ class Renewals:
     def respond(self, view: View, node_id: str, request: SyncLeasesRequest) -> SyncLeasesResponse:
         """Renew a node's leases. `view` must follow a read barrier that began after the request."""
         response, node = SyncLeasesResponse(), view.nodes.get(node_id)
+        response.is_engine_silent = bool(node.status.engine_silence)
         for volume in view.volumes:
             terms, revoked_by = volume.standby.lease.terms, rules.revoked_by(volume)
             if not terms.id or terms.source_node_id != owner_id(volume):

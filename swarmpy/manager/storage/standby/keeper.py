@@ -17,7 +17,7 @@ import structlog
 
 from swarmpy.core.model.actions import Action
 from swarmpy.core.model.events import node_display_name, task_name
-from swarmpy.core.model.node import is_ready, reboot_phase
+from swarmpy.core.model.node import has_lost_engine, is_ready, reboot_phase
 from swarmpy.core.model.task import is_running
 from swarmpy.core.storage.standby.choice import Choice, NodeHistory, choose, due_at_ms
 from swarmpy.core.storage.standby.status import (
@@ -203,7 +203,9 @@ class StandbyKeeper:
 
     def _next_round_in_s(self, volumes: Sequence[Volume], histories: Sequence[_History]) -> float:
         now_ms, is_outdated = self._ctx.now_ms, any(member.is_outdated for member in histories)
-        due_in_s = 0 if is_outdated else (due_at_ms(volumes, now_ms) - now_ms) / 1000
+        source = self._ctx.store.view.nodes.get(owner_id(volumes[0]))
+        due_ms = due_at_ms(volumes, now_ms, is_engine_lost=has_lost_engine(source))
+        due_in_s = 0 if is_outdated else (due_ms - now_ms) / 1000
         return max(due_in_s, histories[0].retry_at_s - self._ctx.clock.monotonic())
 
     async def _round(
@@ -212,6 +214,7 @@ class StandbyKeeper:
         """Run a round until it ends or can no longer be stored, and remember its outcome."""
         history, keys = histories[0], {volume.id: round_key(volume) for volume in volumes}
         stored_id = volumes[0].standby.snapshot.id
+        source_state = self._ctx.store.view.nodes.get(owner_id(volumes[0])).status.state
 
         async def run() -> None:
             try:
@@ -231,10 +234,13 @@ class StandbyKeeper:
             rows = [view.volumes.find(volume_id) for volume_id in keys]
             if rows[0] is not None and rows[0].standby.snapshot.id not in {"", stored_id}:
                 return False  # it is stored, which may have begun a new epoch
-            ends = map(view.nodes.find, (node.id, owner_id(volumes[0])))
-            return not all(end is not None and is_ready(end) for end in ends) or any(
-                row is None or round_key(row) != keys[row.id] for row in rows
-            )
+            source = view.nodes.find(owner_id(volumes[0]))
+            standby = view.nodes.find(node.id)
+            if source is None or standby is None or not is_ready(standby):
+                return True
+            if source.status.state != source_state:  # a step may hang in an engine that is lost
+                return True
+            return any(row is None or round_key(row) != keys[row.id] for row in rows)
 
         await wait_for_either(run(), self._ctx.store.until(is_pointless, ("volumes", "nodes")))
 

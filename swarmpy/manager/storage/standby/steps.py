@@ -47,6 +47,7 @@ class NodeSteps:
     ) -> StandbyStepResult:
         """Have the node do one step. Raises its error, after which no step can follow."""
         step = StandbyStep(action=action, volumes=volumes, id=id_, parent_id=parent_id)
+        step.without_engine = bool(self.node.status.engine_silence)
         try:
             await self.stream.send(step.SerializeToString())
             limit_s = None if action == STANDBY_ACTION_RECEIVE else STEP_LIMIT_S

@@ -40,24 +40,38 @@ class PoolSnapshots:
                 is_directory = " (its data is in a directory)" if item is not None else ""
                 raise NotFound(f"volume {name!r} has no subvolume on this node{is_directory}")
             pool = await self._volumes.ensure(volume)
-            is_receiving = self._volumes.receiving(volume.id).locked()
+            await self._snapshot(volume, pool, live, snapshot_id)
 
-            def work() -> None:
-                if pool.has_snapshot(snapshot_id):
-                    return
-                if not live.parent.samefile(pool.live):
-                    raise NotFound(f"the subvolume of volume {name!r} belongs to another node")
-                if subvolumes.has_nested(live):
-                    raise WrongState(
-                        f"volume {name!r} contains btrfs subvolumes, which a snapshot would omit",
-                        remedy="make its tasks use directories, or remove its standby",
-                    )
-                if not is_receiving:
-                    pool.remove_incomplete()
-                subvolumes.snapshot(live, pool.snapshots / snapshot_id, read_only=True)
-                pool.mark_complete(snapshot_id)
+    async def create_without_engine(self, volume: Volume, snapshot_id: str) -> None:
+        check_snapshot_id(snapshot_id)
+        name = volume.spec.name
+        subvolume = volume.identity.partition(":")[2]
+        async with self._volumes.changing(volume.id):
+            pool = await self._volumes.open(volume.id)
+            if pool is None or not await in_pool(name, lambda: _has_live(pool, subvolume)):
+                raise NotFound(f"volume {name!r} has no subvolume on this node")
+            await self._snapshot(volume, pool, pool.live / subvolume, snapshot_id)
 
-            await in_pool(name, work)
+    async def _snapshot(self, volume: Volume, pool: Pool, live: Path, snapshot_id: str) -> None:
+        name = volume.spec.name
+        is_receiving = self._volumes.receiving(volume.id).locked()
+
+        def work() -> None:
+            if pool.has_snapshot(snapshot_id):
+                return
+            if not live.parent.samefile(pool.live):
+                raise NotFound(f"the subvolume of volume {name!r} belongs to another node")
+            if subvolumes.has_nested(live):
+                raise WrongState(
+                    f"volume {name!r} contains btrfs subvolumes, which a snapshot would omit",
+                    remedy="make its tasks use directories, or remove its standby",
+                )
+            if not is_receiving:
+                pool.remove_incomplete()
+            subvolumes.snapshot(live, pool.snapshots / snapshot_id, read_only=True)
+            pool.mark_complete(snapshot_id)
+
+        await in_pool(name, work)
 
     async def snapshots(self, volume_id: str) -> list[str]:
         async with self._volumes.changing(volume_id):
@@ -194,6 +208,10 @@ class PoolSnapshots:
             if pool is None or not await in_pool(volume_id, lambda: pool.has_snapshot(snapshot_id)):
                 raise _no_snapshot(volume_id, snapshot_id)
             return pool
+
+
+def _has_live(pool: Pool, subvolume: str) -> bool:
+    return any(path.name == subvolume for path in pool.live.iterdir())
 
 
 def _rename_within(pool: Pool, live: Path, copy: Path) -> None:

@@ -33,6 +33,9 @@ class NoSnapshots:
     async def create(self, volume: Volume, snapshot_id: str) -> None:
         raise unsupported(self._reason)
 
+    async def create_without_engine(self, volume: Volume, snapshot_id: str) -> None:
+        raise unsupported(self._reason)
+
     async def snapshots(self, volume_id: str) -> list[str]:
         return []
 
