@@ -9,8 +9,8 @@ HEALTH = "/.well-known/swarmpy/health"
 STACK = """
 services:
   web:
-    image: busybox
-    init: true
+    image: swarmpy/hello:1
+    stop_grace_period: 1s
     command: sh -c 'echo hello >/tmp/index.html; exec httpd -f -p 8000 -h /tmp'
     deploy: {placement: {constraints: [node.role == manager]}}
     x-swarmpy:
