@@ -17,7 +17,7 @@ if [ "$STATUS" ]; then
   printf '#!/bin/sh\nprintf "HTTP/1.0 %s Error\r\n\r\n"\n' "$STATUS" >/tmp/cgi-bin/index.cgi
   chmod +x /tmp/cgi-bin/index.cgi
 fi
-(sleep "${START_S:-0}"; exec httpd -f -p "${PORT:-80}" -h /tmp) &
+(sleep "${START_S:-0}"; [ "$NO_PORT" ] || exec httpd -f -p "${PORT:-80}" -h /tmp) &
 echo $! >/tmp/server.pid
 while sleep 1; do write; done &
 sleep "${EXIT_AFTER_S:-1d}" & wait $!

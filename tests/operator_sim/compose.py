@@ -105,9 +105,14 @@ def _service(service: Service, migrations: list[str]) -> dict:
         "profiles": [service.profile] if service.profile else None,
         "mem_reservation": "640g" if service.flaw == "too-big" else None,
         "deploy": _deploy(service),
-        "x-cron": "* * * * *" if service.role == "cron" else None,
+        "x-cron": _cron(service) if service.role == "cron" else None,
         "x-swarmpy": {"ingress": _route(service)} if service.host else None,
     } | ({"restart": "no"} if service.role == "migration" else {})
+
+
+def _cron(service: Service) -> str | dict:
+    schedule = "* * * * *"
+    return {"schedule": schedule, "concurrency": "forbid"} if service.forbids_overlap else schedule
 
 
 def _route(service: Service) -> dict:
@@ -129,6 +134,8 @@ def _environment(service: Service) -> dict:
     if service.flaw in CRASH_AFTER_S:
         variables |= {"EXIT_AFTER_S": CRASH_AFTER_S[service.flaw], "EXIT_CODE": 1}
     variables |= FLAW_VARIABLES.get(service.flaw, {})
+    if not service.listens:
+        variables["NO_PORT"] = 1
     if service.only_reads:
         variables["ONLY_READS"] = 1
     if service.strips_prefix:

@@ -27,6 +27,7 @@ from tests.operator_sim.scenario import (
     is_volume,
     with_versions,
 )
+from tests.operator_sim.short_cuts import short_cuts
 
 SIZES = {(1, 0): 20, (1, 1): 28, (2, 0): 3, (1, 2): 14, (3, 0): 25, (3, 2): 10}
 """(managers, workers) -> weight. So are the other tables."""
@@ -75,6 +76,8 @@ DIRECTORIES_SHARE = 0.12
 """Of all seeds, those that end with edits to a project directory and a backup of the stack."""
 HEALTH_SHARE = 0.2
 """Of all seeds, those that end with a slow start, a failing check or a server that hangs."""
+SHORT_CUTS_SHARE = 0.2
+"""Of the seeds with several nodes, those that end with short network cuts."""
 SLIP_SHARE = 0.1
 """Of all seeds, those that end with a risky file for a stack that has `fail_on`."""
 IMAGES_SHARE = 0.4
@@ -130,17 +133,23 @@ def without_commits(seed: int) -> Scenario:
     steps = [_with_variants(seed, step) for step in history]
     steps = list(with_next_commands(random.Random(f"probation {seed}"), steps))
     if (health_rng := random.Random(f"health {seed}")).random() < HEALTH_SHARE:
-        last = [step for step in steps if (step.action, step.stack) == ("deploy", STACK)][-1]
+        last = _last_deployment(steps)
         steps += HealthIncident(health_rng, last).steps()
+    cuts_rng = random.Random(f"cuts {seed}")
+    if len(scenario.nodes) > 1 and cuts_rng.random() < SHORT_CUTS_SHARE:
+        steps += short_cuts(cuts_rng, _last_deployment(steps))
     if (slip_rng := random.Random(f"slips {seed}")).random() < SLIP_SHARE:
-        last = [step for step in steps if (step.action, step.stack) == ("deploy", STACK)][-1]
-        steps += slip_after(slip_rng, last)
+        steps += slip_after(slip_rng, _last_deployment(steps))
     return with_versions(replace(scenario, steps=tuple(with_secret(steps))))
+
+
+def _last_deployment(steps: list[Step]) -> Step:
+    return [step for step in steps if (step.action, step.stack) == ("deploy", STACK)][-1]
 
 
 def _routed_failure(rng: random.Random, steps: list[Step]) -> list[Step]:
     """Return a good release in which a server has a route, and then a bad one with an edit."""
-    last = [step for step in steps if (step.action, step.stack) == ("deploy", STACK)][-1]
+    last = _last_deployment(steps)
     servers = [one for one in last.file.active if one.role == "server" and not one.is_host_port]
     if rng.random() >= ROUTED_FAILURE_SHARE or not servers:
         return []
@@ -192,7 +201,7 @@ def _use_directories(rng: random.Random, steps: list[Step]):
     """Add a server whose code is in the project, and a service with data beside that."""
     if rng.random() >= DIRECTORIES_SHARE:
         return
-    last = [step for step in steps if (step.action, step.stack) == ("deploy", STACK)][-1]
+    last = _last_deployment(steps)
     others = [replace(one, flaw="") for one in last.file.services]
     others.append(Service("store", mounts=(Mount("/mnt/store", "./store"),)))
     code = (Mount("/mnt/code", CODE_PATH),)

@@ -83,6 +83,10 @@ class Service:
     start_s: int = 0
     """How long a server takes to listen, or a job to complete."""
     stop_s: int = 0
+    listens: bool = True
+    """False for a scheduler, which opens no port."""
+    forbids_overlap: bool = False
+    """It is a cron job with `concurrency: forbid`."""
     has_health_check: bool = False
     has_short_check: bool = False
     """Its health check gives up after `UNHEALTHY_AFTER_S`."""

@@ -161,6 +161,8 @@ class SimulatedSwarm:
             "stop_s": given.get("STOP_S", "0"),
             "exit_code": given.get("EXIT_CODE", "0"),
         }
+        if "NO_PORT" in given:
+            settings["listens_after_s"] = "inf"
         if "EXIT_AFTER_S" in given:
             settings["exit_after_s"] = str(float(given["EXIT_AFTER_S"]) + _App.STARTUP_S / 2)
         if "NEEDS" in given and not self._is_provided:

@@ -23,6 +23,7 @@ from swarmpy.manager.health import summary
 from swarmpy.manager.storage import preview
 from swarmpy.manager.storage.backups import retention
 from swarmpy.pb.objects_pb2 import VOLUME_BINDING_PER_NODE
+from tests.operator_sim import short_cuts
 from tests.operator_sim.generate import generate, without_commits
 from tests.operator_sim.known_failures import name_of
 from tests.operator_sim.oracle import check
@@ -139,6 +140,20 @@ def test_a_release_with_a_failing_worker_needs_its_safeguards(safeguard, kind, m
     assert check(simulate(scenario)) == []
     monkeypatch.setattr(f"swarmpy.{safeguard}", lambda *_: False)
     assert kind in {violation.kind for violation in check(simulate(scenario))}
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("name", ["beat", "digest"])
+def test_a_short_cut_causes_a_double_run_without_the_wait(name, monkeypatch):
+    beat, digest, _ = short_cuts.SERVICES
+    file = File((beat, replace(digest, start_s=150)))  # the run outlasts the cut
+    deployment = Step("deploy", file=file, wait_s=65)
+    cut = Step("unplug", node=f"@{name}", number=30, wait_s=30)
+    scenario = with_versions(Scenario((deployment, cut), managers=3))
+    assert check(simulate(scenario)) == []
+    monkeypatch.setattr("swarmpy.core.orchestrator.node_wait.DEFAULT_WAIT_MS", 0)
+    found = check(simulate(scenario))
+    assert any(one.kind == "double-run" and name in one.message for one in found)
 
 
 @pytest.mark.long

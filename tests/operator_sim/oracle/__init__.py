@@ -21,6 +21,7 @@ from tests.operator_sim.oracle import (
     protection,
     rollbacks,
     serving,
+    short_cuts,
     status,
     stops,
     what_if,
@@ -41,7 +42,7 @@ def check(run: Run, cases: Counter[str] | None = None) -> list[Violation]:
     history = History(run)
     promises = (
         data, deployments, protection, migrations, what_if, status, plans, stops, commits, serving,
-        fallback, health, access, rollbacks,
+        fallback, health, access, rollbacks, short_cuts,
     )  # fmt: skip
     found = (violation for promise in promises for violation in promise.violations(history))
     judged = [(one, history.excusing_code(one.excuse, one.at_s)) for one in found]
