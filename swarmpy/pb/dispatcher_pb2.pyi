@@ -2478,6 +2478,7 @@ class AnonymousVolumeReport(_message.Message):
     TASK_ID_FIELD_NUMBER: _builtins.int
     EMPTY_FIELD_NUMBER: _builtins.int
     MOUNTED_FIELD_NUMBER: _builtins.int
+    ONLY_DIRECTORIES_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """in the engine"""
     service_id: _builtins.str
@@ -2488,6 +2489,8 @@ class AnonymousVolumeReport(_message.Message):
     task_id: _builtins.str
     empty: _builtins.bool
     mounted: _builtins.bool
+    only_directories: _builtins.bool
+    """as in DataFacts"""
     def __init__(
         self,
         *,
@@ -2498,10 +2501,11 @@ class AnonymousVolumeReport(_message.Message):
         task_id: _builtins.str = ...,
         empty: _builtins.bool = ...,
         mounted: _builtins.bool = ...,
+        only_directories: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["empty", b"empty", "mounted", b"mounted", "name", b"name", "service_id", b"service_id", "slot", b"slot", "target", b"target", "task_id", b"task_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["empty", b"empty", "mounted", b"mounted", "name", b"name", "only_directories", b"only_directories", "service_id", b"service_id", "slot", b"slot", "target", b"target", "task_id", b"task_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -4592,6 +4592,7 @@ class AnonymousVolume(_message.Message):
     DISPOSABLE_FIELD_NUMBER: _builtins.int
     EMPTY_FIELD_NUMBER: _builtins.int
     MOUNTED_FIELD_NUMBER: _builtins.int
+    ONLY_DIRECTORIES_FIELD_NUMBER: _builtins.int
     stack: _builtins.str
     """the stack's name"""
     workload: _builtins.str
@@ -4615,6 +4616,8 @@ class AnonymousVolume(_message.Message):
     empty: _builtins.bool
     mounted: _builtins.bool
     """a container could still write to it when its node last reported"""
+    only_directories: _builtins.bool
+    """it is kept like any data, but no plan recommends it"""
     def __init__(
         self,
         *,
@@ -4630,10 +4633,11 @@ class AnonymousVolume(_message.Message):
         disposable: _builtins.bool = ...,
         empty: _builtins.bool = ...,
         mounted: _builtins.bool = ...,
+        only_directories: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["disposable", b"disposable", "empty", b"empty", "mounted", b"mounted", "optional", b"optional", "slot", b"slot", "stack", b"stack", "stranded", b"stranded", "superseded", b"superseded", "target", b"target", "task_id", b"task_id", "task_sequence", b"task_sequence", "workload", b"workload"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["disposable", b"disposable", "empty", b"empty", "mounted", b"mounted", "only_directories", b"only_directories", "optional", b"optional", "slot", b"slot", "stack", b"stack", "stranded", b"stranded", "superseded", b"superseded", "target", b"target", "task_id", b"task_id", "task_sequence", b"task_sequence", "workload", b"workload"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -351,6 +351,7 @@ class DataFacts(_message.Message):
     IDENTITY_FIELD_NUMBER: _builtins.int
     WRITERS_FIELD_NUMBER: _builtins.int
     COMPOSE_VOLUMES_FIELD_NUMBER: _builtins.int
+    ONLY_DIRECTORIES_FIELD_NUMBER: _builtins.int
     state: _binds_pb2.PathState.ValueType
     shared: _builtins.bool
     """it is, or would be created, on a network file system or by a volume driver"""
@@ -360,6 +361,8 @@ class DataFacts(_message.Message):
     """equal on two nodes only if they see the same files; may be empty"""
     identity: _builtins.str
     """of a volume"""
+    only_directories: _builtins.bool
+    """An anonymous volume has directories, but no file. They may be data, or just mount points."""
     @_builtins.property
     def writers(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
         """Name -> Compose project, of the running containers outside the swarm that write to it."""
@@ -378,10 +381,11 @@ class DataFacts(_message.Message):
         identity: _builtins.str = ...,
         writers: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         compose_volumes: _abc.Iterable[Global___ComposeVolume] | None = ...,
+        only_directories: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["compose_volumes", b"compose_volumes", "fingerprint", b"fingerprint", "identity", b"identity", "shared", b"shared", "special", b"special", "state", b"state", "writers", b"writers"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["compose_volumes", b"compose_volumes", "fingerprint", b"fingerprint", "identity", b"identity", "only_directories", b"only_directories", "shared", b"shared", "special", b"special", "state", b"state", "writers", b"writers"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

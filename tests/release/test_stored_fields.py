@@ -58,6 +58,7 @@ SAFE_TO_IGNORE: dict[str, str] = {
     "StackRollback.excluded": "it restores only the removed services that it has recorded",
     "Retirement.successor_is_unplaceable": "it reads the text of the obstacle",
     "Volume.last_images": "a service that returns follows its tag, as in that release",
+    "AnonymousVolume.only_directories": "a plan recommends the volume, as in that release",
     "Volume.task_hostnames": "an update changes the hostname, as in that release",
     "TaskStatus.sandbox_id": "it passes on no hostname",
     "Dependency.optional": "the dependency is required, as in that release",

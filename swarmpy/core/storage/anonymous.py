@@ -191,12 +191,19 @@ def observe(
     if task is not None and is_new_user:
         give_to(changed, task)
     one = changed.anonymous
-    # A volume in use could change with every report, so it only stops being empty.
-    one.empty = report.empty and (one.empty or row is None or not report.mounted)
+    # A volume in use could change with every report, so it only gains content.
+    may_lose_content = row is None or not report.mounted
+    one.only_directories = report.only_directories and (may_lose_content or not has_files(changed))
+    one.empty = report.empty and (may_lose_content or one.empty)
     one.mounted = report.mounted
     if changed != row:
         users = (task.id,) if task is not None and is_new_user and is_live(task) else ()
         yield BindVolume(changed, users)
+
+
+def has_files(row: Volume) -> bool:
+    """Return whether an anonymous volume has more than directories, such as mount points."""
+    return not (row.anonymous.empty or row.anonymous.only_directories)
 
 
 def _new_row(report: AnonymousVolumeReport, identity: str, node_id: str, owner: Task) -> Volume:

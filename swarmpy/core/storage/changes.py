@@ -13,7 +13,7 @@ from swarmpy.core.model.file_versions import secret_references
 from swarmpy.core.model.pod import all_containers, mount_path
 from swarmpy.core.model.service import phase, rules_of
 from swarmpy.core.model.volumes import VolumeLookup, data_kind, is_derived, is_dispensable, path_key
-from swarmpy.core.storage.anonymous import is_disposable, may_mount, path_of
+from swarmpy.core.storage.anonymous import has_files, is_disposable, may_mount, path_of
 from swarmpy.core.storage.directories import changed_paths, names_data
 from swarmpy.core.storage.model import Data, Location, data_of, overlaps
 from swarmpy.core.storage.volumes.binding import concurrency
@@ -91,7 +91,10 @@ def data_warnings(change: DataChange) -> Iterator[Finding]:
     for row in change.kept:
         if data_kind(row).is_anonymous:
             found = _anonymous_left(change, row, new, after)
-            yield from map(_without_recommendation, found) if row.anonymous.empty else found
+            if has_files(row):
+                yield from found
+            elif row.anonymous.mounted:
+                yield from map(_without_recommendation, found)
         elif (row.host_path.path or row.spec.name) not in reported:
             yield from _unused(change, row, after)
     for service in change.after.values():
@@ -367,7 +370,7 @@ def _anonymous_limits(change: DataChange, service: Service) -> Iterator[Finding]
         if may_mount(spec.task, row.anonymous.target)
         and not is_disposable(spec.task, row.anonymous.target)
     ]
-    known = {path_of(row.anonymous.target) for row in rows if not row.anonymous.empty}
+    known = {path_of(row.anonymous.target) for row in rows if has_files(row)}
     if rules_of(spec).is_kubernetes or not (rows or _declared(service)):
         return
     if rows and name in change.updated and _overlaps_in_updates(service):

@@ -42,8 +42,8 @@ IDENTITY_LABEL = "swarmpy.identity"
 STAGING_LABEL = "swarmpy.staging"
 """The id of the node that owns a staging copy."""
 LOCAL = "local"
-EMPTY_DIRECTORIES_MAX = 100
-"""In an anonymous volume that counts as empty. The engine creates mount points in it."""
+SEARCHED_DIRECTORIES_MAX = 100
+"""An anonymous volume with more directories counts as having files."""
 _IN_POOL = re.compile(rf"(/.*/{POOLS_DIRECTORY}/\w[\w.-]*/mnt/live/([\w-]+))/data")
 
 IsPresent = Callable[[Json], Awaitable[bool]]
@@ -144,20 +144,24 @@ async def survey_volumes(engine: Engine, names: Collection[str]) -> dict[str, Da
 def volume_facts(item: Json) -> DataFacts:
     """A volume whose directory cannot be read counts as having data. This blocks."""
     spec = VolumeSpec(driver=item["Driver"], options=item["Options"])
-    identity, is_empty = _identity(item), False
+    identity = _identity(item)
+    is_empty = False
+    only_directories = False
     if not nonlocal_data_reason(spec):
-        is_anonymous = GENERATED_NAME.fullmatch(item["Name"])
         with suppress(OSError):
-            is_empty = _is_empty(item["Mountpoint"], EMPTY_DIRECTORIES_MAX if is_anonymous else 0)
+            is_empty = _has_no_files(item["Mountpoint"], directories_max=0)
+            if not is_empty and GENERATED_NAME.fullmatch(item["Name"]):
+                only_directories = _has_no_files(item["Mountpoint"], SEARCHED_DIRECTORIES_MAX)
     return DataFacts(
         state=PATH_STATE_EMPTY if is_empty else PATH_STATE_PRESENT,
+        only_directories=only_directories,
         shared=is_network_volume(spec),
         fingerprint="" if identity == f"{EXTERNAL_IDENTITY}0" else identity,
         identity=identity,
     )
 
 
-def _is_empty(root: str, directories_max: int) -> bool:
+def _has_no_files(root: str, directories_max: int) -> bool:
     """Return whether a directory contains no file, and at most this many directories."""
     directories = [root]
     for directory in directories:

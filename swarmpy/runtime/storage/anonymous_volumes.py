@@ -155,6 +155,7 @@ class AnonymousVolumes:
             for name in (name for name in wanted if name not in gone):
                 is_empty = facts[name].state == PATH_STATE_EMPTY
                 report = AnonymousVolumeReport(name=name, empty=is_empty, mounted=name in mounted)
+                report.only_directories = facts[name].only_directories
                 if (record := self._records.get(name)) is not None:
                     report.service_id, report.slot = record.service_id, record.slot
                     report.target, report.task_id = record.place, record.task_id
@@ -262,7 +263,8 @@ class AnonymousVolumes:
         return warnings
 
     async def _has_files(self, name: str) -> bool:
-        return (await self._engine.survey([name]))[name].state == PATH_STATE_PRESENT
+        facts = (await self._engine.survey([name]))[name]
+        return facts.state == PATH_STATE_PRESENT and not facts.only_directories
 
     async def _release(self, container: ContainerVolumes) -> bool:
         """Note that a container is about to be removed. Return whether its volumes must stay."""

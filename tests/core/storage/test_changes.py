@@ -1,5 +1,7 @@
 """Warnings about mounts that start empty."""
 
+import pytest
+
 from swarmpy.core.storage.changes import DataChange, data_warnings
 from swarmpy.pb.objects_pb2 import Volume
 from swarmpy.pb.types_pb2 import MOUNT_TYPE_VOLUME
@@ -14,3 +16,31 @@ def test_the_second_attempt_of_a_rename_also_warns_of_the_anonymous_volume():
     kept = [Volume(anonymous={"workload": x, "target": "/data", "slot": 1}) for x in rows]
     change = DataChange(rows, {"new": rows["new"]}, {}.get, {}.get, kept, {}, ())
     assert [one.code for one in data_warnings(change)] == ["SuccessorStartsEmpty"]
+
+
+def services(sources):
+    """Return services that each mount a volume at /data, or nothing if its source is None."""
+    rows = {}
+    for name, source in sources.items():
+        task = builders.task_spec()
+        if source is not None:
+            task.containers[0].mounts.add(type=MOUNT_TYPE_VOLUME, source=source, target="/data")
+        rows[name] = builders.service(name, builders.service_spec(name, task=task))
+    return rows
+
+
+def findings(before, after, *kept):
+    change = DataChange(services(before), services(after), {}.get, {}.get, kept, {}, ())
+    return list(data_warnings(change))
+
+
+def anonymous_volume(**state):
+    return Volume(anonymous={"workload": "db", "target": "/data", "slot": 1, **state})
+
+
+@pytest.mark.parametrize(
+    ("mounted", "remedies"), [(False, []), (True, ["it had no files when its node last reported"])]
+)
+def test_a_volume_with_only_directories_is_not_recommended(mounted, remedies):
+    volume = anonymous_volume(only_directories=True, mounted=mounted)
+    assert [one.remedy for one in findings({"db": ""}, {"db": "data"}, volume)] == remedies

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import shutil
+import time
 
 import pytest
 
@@ -198,3 +199,12 @@ def test_a_failed_versions_volume_without_files_is_not_recommended(install, regi
     _, plan = stack_command(swarm, "plan")
     assert "MountMoved" in plan
     assert "AnonymousDataLeft" not in plan
+
+
+def test_an_anonymous_volume_with_only_directories_outlasts_its_stack(install, registry):
+    swarm, _ = install(store_project(registry, "/other"))
+    swarm.exec("app", "mkdir", "/store/data/bucket")
+    assert swarm.swarmpy("stack", "rm", "shop").returncode == 0
+    time.sleep(20)  # an empty volume is deleted in this time
+    deploy_successfully(swarm)
+    assert swarm.exec("app", "ls", "/store/data").split() == ["bucket"]
