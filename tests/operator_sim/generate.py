@@ -80,6 +80,8 @@ SHORT_CUTS_SHARE = 0.2
 """Of the seeds with several nodes, those that end with short network cuts."""
 SLIP_SHARE = 0.1
 """Of all seeds, those that end with a risky file for a stack that has `fail_on`."""
+MERGE_SHARE = 0.05
+"""Of all seeds, those in which a service gets a new name and the volume of another one."""
 IMAGES_SHARE = 0.4
 """Of all seeds, those in which each release has a new image."""
 FOLLOWING_SHARE = 0.25
@@ -138,6 +140,8 @@ def without_commits(seed: int) -> Scenario:
     cuts_rng = random.Random(f"cuts {seed}")
     if len(scenario.nodes) > 1 and cuts_rng.random() < SHORT_CUTS_SHARE:
         steps += short_cuts(cuts_rng, _last_deployment(steps))
+    if (merge_rng := random.Random(f"merges {seed}")).random() < MERGE_SHARE:
+        steps += _rename_onto_other_volume(merge_rng, _last_deployment(steps))
     if (slip_rng := random.Random(f"slips {seed}")).random() < SLIP_SHARE:
         steps += slip_after(slip_rng, _last_deployment(steps))
     return with_versions(replace(scenario, steps=tuple(with_secret(steps))))
@@ -163,6 +167,16 @@ def _routed_failure(rng: random.Random, steps: list[Step]) -> list[Step]:
         return Step("deploy", file=file, client=last.client, wait_s=wait_s)
 
     return [deploy(good, rng.choice((20, 45))), deploy(bad, 130 + bad.replicas * bad.start_s)]
+
+
+def _rename_onto_other_volume(rng: random.Random, last: Step) -> list[Step]:
+    """Add two services with data. Then rename one, and give it the volume of the other."""
+    others = [replace(one, flaw="") for one in last.file.services]
+    archive = Service("archive", mounts=(Mount("/mnt/mail", "archive"),))
+    inbox = Service("inbox", mounts=(Mount("/mnt/mail", rng.choice(("inbox", "./inbox"))),))
+    renamed = replace(inbox, name="mailbox", renamed_from=inbox.key, mounts=archive.mounts)
+    files = (replace(last.file, services=(*others, archive, one)) for one in (inbox, renamed))
+    return [Step("deploy", file=file, client=last.client, wait_s=30) for file in files]
 
 
 def slip_after(rng: random.Random, last: Step) -> list[Step]:

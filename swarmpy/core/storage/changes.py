@@ -165,14 +165,25 @@ def _travels(change: DataChange, name: str, target: str) -> bool:
 def _heirs(
     change: DataChange, target: str, old: _Mounted, before: _MountsByName, after: _MountsByName
 ) -> list[str]:
-    """Return the new workloads that may replace a removed one, and have new data at its path."""
+    """Return the new workloads that may replace a removed one, with other data at its path."""
     new = {name: mounts for name, mounts in after.items() if name not in before}
     if any(_is_same(old, one) for mounts in new.values() for one in mounts.values()):
         return []
-    earlier = [one for mounts in before.values() for one in mounts.values()]
+    removed = {name: mounts for name, mounts in before.items() if name not in after}
+
+    def replaces_another(mount: _Mounted) -> bool:
+        """Each new workload with this data can be a removed one that had it too."""
+        return _count_users(mount, new) <= _count_users(mount, removed)
+
     found = (name for name, mounts in new.items() if target in mounts)
-    heirs = [name for name in found if not any(_is_same(one, new[name][target]) for one in earlier)]
+    heirs = [name for name in found if not replaces_another(new[name][target])]
     return heirs + [name for name in new if target in _declared(change.after[name])]
+
+
+def _count_users(mount: _Mounted, workloads: _MountsByName) -> int:
+    return sum(
+        any(_is_same(mount, one) for one in mounts.values()) for mounts in workloads.values()
+    )
 
 
 def _parent(target: str, mounts: Mapping[str, _Mounted]) -> _Mounted | None:
@@ -274,11 +285,14 @@ def _anonymous_left(
         is_dropped = old is not None and path in _declared(old) - _declared(service)
         is_other_mode = (concurrency(service) is None) == bool(one.slot)
         is_other_mode &= old is None or (concurrency(old) is None) != bool(one.slot)
-        if was_used and (
-            is_dropped or is_other_mode or not may_mount(service.spec.task, one.target)
-        ):
+        is_certain = is_other_mode or not may_mount(service.spec.task, one.target)
+        if was_used and (is_dropped or is_certain):
             yield storage.ANONYMOUS_DATA_LEFT(
-                one.workload, path=path, volume=row.spec.name, nodes_text=where
+                one.workload,
+                path=path,
+                condition_text="" if is_certain else ", unless its image has that VOLUME",
+                volume=row.spec.name,
+                nodes_text=where,
             )
         return
     heirs = [name for name in new if old is not None or path in _targets(change.after[name])]

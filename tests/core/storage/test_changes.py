@@ -44,3 +44,24 @@ def anonymous_volume(**state):
 def test_a_volume_with_only_directories_is_not_recommended(mounted, remedies):
     volume = anonymous_volume(only_directories=True, mounted=mounted)
     assert [one.remedy for one in findings({"db": ""}, {"db": "data"}, volume)] == remedies
+
+
+@pytest.mark.parametrize(
+    ("after", "left"),
+    [
+        ({"db2": "two", "cache": "two"}, {"one"}),
+        ({"db2": "two", "cache2": "two"}, {"one"}),
+        ({"db2": "one", "cache2": "two"}, set()),
+        ({"cache2": "two"}, set()),
+    ],
+)
+def test_a_renamed_service_that_switches_to_the_volume_of_another_leaves_its_data(after, left):
+    found = findings({"db": "one", "cache": "two"}, after)
+    assert {one.facts["previous"] for one in found if one.code == "StartsEmpty"} == left
+
+
+@pytest.mark.parametrize(("source", "depends_on_image"), [(None, True), ("data", False)])
+def test_a_path_without_a_mount_may_keep_its_anonymous_volume(source, depends_on_image):
+    risk = findings({"db": ""}, {"db": source}, anonymous_volume())[0]
+    assert risk.code == "AnonymousDataLeft"
+    assert ("unless its image has that VOLUME" in risk.message) == depends_on_image

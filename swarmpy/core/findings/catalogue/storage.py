@@ -41,9 +41,10 @@ CONCURRENT_WRITERS = risk(
 )
 ANONYMOUS_DATA_LEFT = risk(
     "AnonymousDataLeft",
-    "{path} of {object} starts empty, or on other data; the data of its anonymous volume stays in "
-    "volume {volume}{nodes_text}",
+    "{path} of {object} starts empty, or on other data{condition_text}; the data of its anonymous "
+    "volume stays in volume {volume}{nodes_text}",
     "to keep using that, mount a volume with `external: true` and `name: {volume}`",
+    meaning="A path may no longer have its anonymous volume. That volume is kept.",
 )
 SUCCESSOR_STARTS_EMPTY = risk(
     "SuccessorStartsEmpty",
