@@ -16,8 +16,8 @@ from tests.simulation.test_data import ANONYMOUS, PATH, ROW, for_each, simulated
 pytestmark = pytest.mark.slow
 
 
-def hostnames(scene):
-    return {task.slot: default_hostname(task) for task in scene.tasks()}
+def hostnames(scene, name="db"):
+    return {task.slot: default_hostname(task) for task in scene.tasks(name)}
 
 
 async def start_with_engine_hostnames(scene, spec):
@@ -42,6 +42,22 @@ async def test_a_hostname_outlasts_updates_and_the_removal_of_the_stack(scene, s
     await scene.remove_stack()
     await scene.apply(user(source))
     assert (hostnames(scene), scene.files()) == (first, ROW)
+
+
+@pytest.mark.sample(1)
+@for_each("s_data", PATH)
+async def test_a_renamed_service_keeps_the_hostnames_of_its_data(scene, source):
+    first = await start_with_engine_hostnames(scene, user(source, replicas=2))
+    for name, version in (("broker", 1), ("broker", 2), ("queue", 2)):
+        await scene.apply(user(source, name, replicas=2, version=version), wait_s=60)
+        assert hostnames(scene, name) == first
+
+
+@simulated
+async def test_two_services_that_replace_one_have_distinct_hostnames(scene):
+    await scene.apply(user("s_data"))
+    await scene.apply(user("s_data", "left"), user("s_data", "right"), wait_s=60)
+    assert hostnames(scene, "left")[1] != hostnames(scene, "right")[1]
 
 
 @simulated
@@ -81,7 +97,11 @@ async def test_a_snapshot_brings_its_hostname_to_another_volume(scene):
 
 
 def test_a_snapshot_of_another_stack_names_the_same_services_and_only_valid_hostnames():
-    tags = {"namespace": "prod", "hostname.prod_mq.1": "0123456789ab", "hostname.prod_db.1": "{{"}
+    tags = {
+        "namespace": "prod",
+        "hostname.v1.prod_mq.1": "0123456789ab",
+        "hostname.v1.prod_db.1": "{{",
+    }
     assert restored_hostnames(tags, "test") == {"test_mq.1": "0123456789ab"}
 
 

@@ -5,7 +5,8 @@ The first of these applies:
 1. The name that one of its volumes records for its slot. A volume gets that record when a task is
    deleted, and from a restored snapshot.
 2. The name of its predecessor in the slot.
-3. A hash of its service and slot, so that data which returns in an archive meets the same name.
+3. If its service is being renamed, the name of the same slot in the old service.
+4. A hash of its service and slot, so that data which returns in an archive meets the same name.
 
 Only the node knows an image's VOLUME. If that is all the data, the first task therefore has the
 engine's default hostname, and passes it on.
@@ -49,8 +50,14 @@ def slot_key(task: Task) -> str:
     return f"{task.service_name}.{task.slot or task.node_id}"
 
 
-def choose_hostname(task: Task, volumes: Iterable[Volume], in_slot: Iterable[Task]) -> str:
-    """Return the hostname that goes with a task's data. `in_slot` may include the task."""
+def choose_hostname(
+    task: Task, volumes: Iterable[Volume], in_slot: Iterable[Task], before_rename: Iterable[str]
+) -> str:
+    """Return the hostname that goes with a task's data.
+
+    `in_slot` may include the task. `before_rename` has the slot's hostnames in the services that
+    its service replaces.
+    """
     key = slot_key(task)
     if recorded := [row for row in volumes if key in row.task_hostnames]:
         return max(recorded, key=lambda row: row.last_restore.finished_at_ms).task_hostnames[key]
@@ -62,6 +69,8 @@ def choose_hostname(task: Task, volumes: Iterable[Volume], in_slot: Iterable[Tas
 
     if predecessors := list(filter(_has_named_data, in_slot)):
         return default_hostname(max(predecessors, key=rank))
+    if len(inherited := set(before_rename)) == 1:
+        return inherited.pop()
     return hashlib.sha256(key.encode()).hexdigest()[:SHORT_ID_LENGTH]
 
 

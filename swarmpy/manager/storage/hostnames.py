@@ -6,10 +6,13 @@ The rules are in core/storage/hostnames.py.
 from __future__ import annotations
 
 from collections import defaultdict
+from collections.abc import Iterator
 
 from swarmpy.core.model.volumes import is_single
+from swarmpy.core.stack.retirement import renamed_to
 from swarmpy.core.storage.hostnames import choose_hostname, keeps_hostname, slot_key
-from swarmpy.pb.objects_pb2 import Task, Volume
+from swarmpy.manager.queries.volumes import volume_finder
+from swarmpy.pb.objects_pb2 import Service, Task, Volume
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
 
@@ -27,7 +30,8 @@ class Hostnames:
         if service is None or not keeps_hostname(task, service):
             return ""
         volumes = filter(None, map(self._view.volumes.find, sorted(task.volumes.values())))
-        return choose_hostname(task, volumes, self._tasks_in_slot(task))
+        before_rename = self._before_rename(task, service)
+        return choose_hostname(task, volumes, self._tasks_in_slot(task), before_rename)
 
     def of_volume(self, volume: Volume) -> dict[str, str]:
         """Return `Volume.task_hostnames`, completed from the tasks on the volume's node."""
@@ -45,6 +49,27 @@ class Hostnames:
             if is_missing and (hostname := self.of_task(task)):
                 with tx.volumes.edit(row.id) as volume:
                     volume.task_hostnames[slot_key(task)] = hostname
+
+    def _before_rename(self, task: Task, service: Service) -> Iterator[str]:
+        """Yield the slot's hostnames in the retiring services that only this one replaces."""
+        if not service.stack_id or service.HasField("retirement"):
+            return
+        stack = self._view.services.by("stack_id", service.stack_id)
+        for old in (row for row in stack if service.id in row.retirement.successors):
+            successor = renamed_to(old, stack, volume_finder(self._view))
+            if successor is None or successor.id != service.id:
+                continue
+            # The old service's tasks may be deleted already. Its volumes then have the name.
+            predecessor = Task(
+                service_id=old.id,
+                service_name=old.spec.name,
+                spec=old.spec.task,
+                slot=task.slot,
+                node_id=task.node_id,
+                volumes=task.volumes,
+            )
+            if hostname := self.of_task(predecessor):
+                yield hostname
 
     def _tasks_in_slot(self, task: Task) -> list[Task]:
         if task.service_id not in self._slots:
