@@ -91,10 +91,7 @@ def data_warnings(change: DataChange) -> Iterator[Finding]:
     for row in change.kept:
         if data_kind(row).is_anonymous:
             found = _anonymous_left(change, row, new, after)
-            if has_files(row):
-                yield from found
-            elif row.anonymous.mounted:
-                yield from map(_without_recommendation, found)
+            yield from found if has_files(row) else _without_recommendation(row, found)
         elif (row.host_path.path or row.spec.name) not in reported:
             yield from _unused(change, row, after)
     for service in change.after.values():
@@ -114,10 +111,13 @@ def kept_data_paths(change: DataChange, name: str) -> Iterator[str]:
             yield path_of(row.anonymous.target)
 
 
-def _without_recommendation(finding: Finding) -> Finding:
+def _without_recommendation(row: Volume, findings: Iterable[Finding]) -> Iterator[Finding]:
     """A volume without files is a risk only because a running task can still write to it."""
-    finding.remedy = "it had no files when its node last reported"
-    return finding
+    if not row.anonymous.mounted:
+        return
+    for finding in findings:
+        finding.remedy = "it had no files when its node last reported"
+        yield finding
 
 
 def _programs(service: Service) -> set[str]:

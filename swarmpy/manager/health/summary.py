@@ -32,7 +32,7 @@ from swarmpy.core.status.node import node_problems
 from swarmpy.core.status.problem import Problem
 from swarmpy.core.status.service import STARTUP_GRACE_MS, ServiceStatus, slow_start_problems
 from swarmpy.core.status.volume import volume_problems
-from swarmpy.core.storage.anonymous import path_of
+from swarmpy.core.storage.anonymous import has_files, path_of
 from swarmpy.core.storage.protection import (
     ANONYMOUS,
     BACKUP_REMEDY,
@@ -313,7 +313,7 @@ class _Summary:
             obstacle = quorum_obstacle(sources, nodes.values()) if sources else None
             if not ((is_anonymous or obstacle) and self._may_read("persistentvolumeclaims", row)):
                 continue
-            if is_anonymous and not (row.anonymous.empty or is_protected(row)):
+            if is_anonymous and has_files(row) and not is_protected(row):
                 names.add(anonymous_name(row.anonymous.workload, path_of(row.anonymous.target)))
             if obstacle:
                 name, namespace = row.spec.name, namespace_of(view, row)
