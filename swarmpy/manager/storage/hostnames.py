@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterator
 
+from swarmpy.core.model.service import phase
 from swarmpy.core.model.volumes import is_single
 from swarmpy.core.stack.retirement import renamed_to
 from swarmpy.core.storage.hostnames import choose_hostname, keeps_hostname, slot_key
@@ -52,7 +53,7 @@ class Hostnames:
 
     def _before_rename(self, task: Task, service: Service) -> Iterator[str]:
         """Yield the slot's hostnames in the retiring services that only this one replaces."""
-        if not service.stack_id or service.HasField("retirement"):
+        if not service.stack_id or phase(service).is_retiring:
             return
         stack = self._view.services.by("stack_id", service.stack_id)
         for old in (row for row in stack if service.id in row.retirement.successors):
