@@ -611,6 +611,7 @@ async def test_a_changed_source_is_announced_with_the_place_of_the_old_data(scen
     old, new = sources
     await scene.apply(user(old))
     node = scene.fill()
+    await scene.swarm.run_for(90)  # until the node has reported the files
     for dry_run in (True, False):
         await scene.apply(user(new), dry_run=dry_run)
         [text] = (one for one in scene.warnings if one.startswith("/data of s_db starts"))
