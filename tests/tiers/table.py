@@ -45,7 +45,7 @@ UNIT_SHARDS = 6
 END_TO_END_SHARDS = {
     "backups": 2,
     "control_plane": 2,
-    "data": 2,
+    "data": 3,
     "deployments": 2,
     "networking": 4,
     "standby": 3,

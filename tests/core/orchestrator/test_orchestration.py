@@ -92,9 +92,13 @@ def test_tasks_of_a_dead_node_run_elsewhere_at_once() -> None:
     assert cluster.event_reasons() == ["TasksMoved"]
 
     cluster.revive("n1")
-    cluster.settle()
+    cluster.settle(60_000)
     assert_converged(cluster, 6)
     assert not [task for task in cluster.view.tasks.by("node_id", "n1") if is_live(task)]
+
+    cluster.settle()
+    assert_converged(cluster, 6)
+    assert sum(task.node_id == "n1" for task in cluster.running()) == 2
 
 
 def test_tasks_of_a_down_node_are_orphaned_after_a_day() -> None:

@@ -9,9 +9,7 @@ import pytest
 
 from swarmpy.core.orchestrator.rebalance import STABLE_AFTER_MS
 from tests.e2e.cluster import until
-from tests.e2e.data.site import IMAGE, WAIT_S, Site, at, service
-from tests.e2e.postgres_image import import_postgres
-from tests.e2e.short_faults.shop import (
+from tests.e2e.data.balanced_shop import (
     HEALTH_PATH,
     Visitors,
     container_runs,
@@ -20,6 +18,8 @@ from tests.e2e.short_faults.shop import (
     http_status,
     shop_services,
 )
+from tests.e2e.data.site import IMAGE, WAIT_S, Site, at, service
+from tests.e2e.postgres_image import import_postgres
 
 pytestmark = [pytest.mark.hosts, pytest.mark.timeout(1200)]
 
