@@ -33,7 +33,7 @@ from swarmpy.security.node_identity import StoredIdentity
 from swarmpy.security.node_key import find_seal
 
 
-async def wipe(state_dir: Path, *, quiet: bool = False) -> None:
+async def wipe(state_dir: Path, *, quiet: bool = False, is_leaving: bool = True) -> None:
     """Raises SwarmPyError if the engine is unreachable or the kernel rules cannot be removed."""
     await asyncio.to_thread(stop_traffic, state_dir)
     disk = LocalDisk()
@@ -46,7 +46,8 @@ async def wipe(state_dir: Path, *, quiet: bool = False) -> None:
         await _stop_tasks(runtime, settings, identity, quiet=quiet)
         await runtime.remove_all()
         await _remove_backup_copies(runtime)
-        await _mention_pools(runtime)
+        if is_leaving:
+            await _mention_pools(runtime)
         shutil.rmtree(support.ROOT / identity.node_id, ignore_errors=True)  # ends the watchdog
         clock = SystemClock()
         overlay = await asyncio.to_thread(create_overlay, settings, identity.node_id, clock)

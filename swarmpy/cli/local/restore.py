@@ -4,6 +4,7 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Iterable
 from dataclasses import asdict
 from pathlib import Path
@@ -274,9 +275,11 @@ def _open_node(flags: NodeFlags) -> tuple[Survivor | None, KeyOptions]:
     from swarmpy.cli.local.unlock import prompt_for_key
     from swarmpy.daemon.bootstrap import stored_settings
     from swarmpy.daemon.restore.survivor import Survivor
+    from swarmpy.observe.logging import LEVEL_VARIABLE, configure
 
     if not is_member(flags.settings().state_dir):
         return None, flags.key_options()
+    configure(sys.stderr, {LEVEL_VARIABLE: "warning"})  # the runtime logs each step
     entered: dict[LockKind.ValueType, str] = {}
 
     def prompt(kind: LockKind.ValueType) -> str:

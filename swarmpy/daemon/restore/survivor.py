@@ -188,7 +188,7 @@ class Survivor:
 
     def _remove_tasks(self) -> None:
         """A task that the saved state does not know could write beside its replacement."""
-        asyncio.run(wipe(self.settings.state_dir))
+        asyncio.run(wipe(self.settings.state_dir, is_leaving=False))
         directory = self.settings.state_dir / "agent"
         with suppress(FileNotFoundError):
             shutil.rmtree(directory / "tasks")

@@ -27,7 +27,7 @@ AUTHORITY = Authority.create("swarm", time.time())
 
 @pytest.fixture
 def settings(tmp_path, monkeypatch):
-    async def keep_kernel_rules(_state_dir):
+    async def keep_kernel_rules(_state_dir, **_options):
         """The real function would change this machine's network."""
 
     monkeypatch.setattr(survivor, "wipe", keep_kernel_rules)

@@ -85,7 +85,7 @@ class Site:
         file = self.laptop.host.root / name / "compose.yaml"
         file.parent.mkdir()
         file.write_text(text)
-        self.swarmpy("stack", "deploy", "-c", str(file), name)
+        self.laptop.swarmpy("stack", "deploy", "-c", str(file), name, SWARMPY_HOST="ssh://root@h1")
 
     def shell(self, service, script, code=0):
         argv = ("task", "exec", f"{service}.1", "--", "/bin/busybox", "sh", "-c", script)
