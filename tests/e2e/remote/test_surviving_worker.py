@@ -82,10 +82,12 @@ class Site:
         return result.stdout + result.stderr
 
     def deploy(self, name, text):
-        file = self.laptop.host.root / name / "compose.yaml"
+        """Only the laptop sees its home directory, so the hosts use the stack's own directory."""
+        file = self.laptop.ssh_dir.parent / name / "compose.yaml"
         file.parent.mkdir()
         file.write_text(text)
-        self.laptop.swarmpy("stack", "deploy", "-c", str(file), name, SWARMPY_HOST="ssh://root@h1")
+        path = f"/mnt/root/{name}/compose.yaml"
+        self.laptop.swarmpy("stack", "deploy", "-c", path, name, SWARMPY_HOST="ssh://root@h1")
 
     def shell(self, service, script, code=0):
         argv = ("task", "exec", f"{service}.1", "--", "/bin/busybox", "sh", "-c", script)
