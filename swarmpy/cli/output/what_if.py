@@ -43,7 +43,7 @@ def recovery_lines(client: SyncClient, node_ids: Sequence[str]) -> list[str]:
         with suppress(SwarmPyError):
             loss = client.node_what_if(node_id)
             if loss.keeps_quorum:  # otherwise its manager still votes, so the host is not lost
-                lines += ["", f"Start {loss.node} if you can. If it does not return:"]
+                lines += ["", f"If {loss.node} does not return:"]
                 lines += (f"  {line}" for line in _loss_lines(loss) if line)
     return lines
 

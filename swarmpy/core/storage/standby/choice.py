@@ -121,7 +121,8 @@ def _source_problem(volumes: Sequence[Volume], state: ClusterState) -> Problem |
     if not first.standby.HasField("snapshot"):
         return Problem(f"{error}, and there is no standby copy", "see swarmpy status")
     if missing is None:
-        return Problem(error, f"start that host; {lost_node_hint(source, source_id)}")
+        first_step = "start that host" if source else "join its host again"
+        return Problem(error, f"{first_step}; {lost_node_hint(source, source_id)}")
     standby = state.name_of(first.standby.node_id)
     return Problem(
         error, f"to continue with the copy on {standby}: swarmpy volume failover {first.spec.name}"
