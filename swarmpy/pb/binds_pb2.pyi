@@ -28,11 +28,15 @@ class _FileKindEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_FileKind.Val
     FILE_KIND_UNKNOWN: _FileKind.ValueType  # 0
     """Git has failed, or 0.5 has sent or recorded the file"""
     FILE_KIND_UNTRACKED: _FileKind.ValueType  # 1
-    """also every file outside a repository"""
+    """outside a repository"""
     FILE_KIND_TRACKED_TEXT: _FileKind.ValueType  # 2
     FILE_KIND_TRACKED_BINARY: _FileKind.ValueType  # 3
     """it contains a NUL byte"""
     FILE_KIND_IGNORED: _FileKind.ValueType  # 4
+    FILE_KIND_UNCOMMITTED: _FileKind.ValueType  # 5
+    """In a repository, but neither tracked nor ignored. A node records it as UNKNOWN if the directory
+    was created with it, and otherwise as UNTRACKED.
+    """
 
 class FileKind(_FileKind, metaclass=_FileKindEnumTypeWrapper):
     """What Git says about a path of the project. A node remembers the highest value that it has seen.
@@ -42,11 +46,15 @@ class FileKind(_FileKind, metaclass=_FileKindEnumTypeWrapper):
 FILE_KIND_UNKNOWN: FileKind.ValueType  # 0
 """Git has failed, or 0.5 has sent or recorded the file"""
 FILE_KIND_UNTRACKED: FileKind.ValueType  # 1
-"""also every file outside a repository"""
+"""outside a repository"""
 FILE_KIND_TRACKED_TEXT: FileKind.ValueType  # 2
 FILE_KIND_TRACKED_BINARY: FileKind.ValueType  # 3
 """it contains a NUL byte"""
 FILE_KIND_IGNORED: FileKind.ValueType  # 4
+FILE_KIND_UNCOMMITTED: FileKind.ValueType  # 5
+"""In a repository, but neither tracked nor ignored. A node records it as UNKNOWN if the directory
+was created with it, and otherwise as UNTRACKED.
+"""
 Global___FileKind: _TypeAlias = FileKind  # noqa: Y015
 
 class _PathState:

@@ -108,7 +108,7 @@ class HostPaths:
         self._runtime.directories[path], self._runtime.paths[path] = files, PATH_STATE_EMPTY
         self._created.add(path)
         self._assumed.discard(path)
-        self._delivered[path] = Record(listing(entries), dict(new.content.kinds))
+        self._delivered[path] = Record.of_seed(new.content)
         self._originals[path] = FileTree(entries=entries)
         for entry in entries[1:]:
             if entry.directory and not any(_is_within(name, entry.path) for name in files):

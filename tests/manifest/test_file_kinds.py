@@ -46,7 +46,7 @@ def test_each_path_has_its_kind(tmp_path, monkeypatch, is_in_hook):
         "d/a b\nç": "TRACKED_TEXT",
         "d/db": "TRACKED_BINARY",
         "logo.jpg": "TRACKED_TEXT",
-        "new": "UNTRACKED",
+        "new": "UNCOMMITTED",
         "up": "IGNORED",
         "up/1.jpg": "IGNORED",
     }

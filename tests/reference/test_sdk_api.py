@@ -25,7 +25,7 @@ ARGUMENTS = {
     "no_build": "build", "to": "revision", "since": "since_ms", "every": "interval_s",
     "pre_releases": "skip_pre_releases", "env_rm": "unset_variables", "env_files": "variables",
     "token_file": "token", "host_key": "host_keys", "unset": "secrets", "at": "not_after_ms",
-    **dict.fromkeys(("now", "pause", "resume", "stop"), "action"),
+    **dict.fromkeys(("now", "pause", "resume", "stop", "rebuild"), "action"),
 }  # fmt: skip
 
 

@@ -73,6 +73,24 @@ def test_a_clean_clone_deletes_ignored_files_only_in_a_project_directory(simulat
     simulate(scenario)
 
 
+def test_a_clean_clone_keeps_the_uncommitted_files_of_the_first_deployment(simulate, tmp_path):
+    async def scenario(shop):
+        track_files(tmp_path)
+        write(tmp_path, {"conf/invoice.csv": "real"})
+        await deploy(shop)
+        write(tmp_path, {"conf/draft": "1"})
+        assert await deploy(shop) == UPDATED
+        for name in ("invoice.csv", "draft"):
+            (tmp_path / "conf" / name).unlink()
+        assert await planned_files(shop) == {"deletes": "draft", "keeps": "invoice.csv"}
+        assert await deploy(shop) == UPDATED
+        assert files(shop).keys() == {"site", "invoice.csv"}
+        write(tmp_path, {"conf/invoice.csv": "real"})
+        assert await deploy(shop) == UNCHANGED
+
+    simulate(scenario)
+
+
 def test_a_verbose_plan_names_the_first_files_and_the_rest_of_a_long_list(simulate, tmp_path):
     async def scenario(shop):
         assert await planned_files(shop, verbose=True) == {"adds": "site"}

@@ -14,6 +14,7 @@ from swarmpy.pb.binds_pb2 import (
     FILE_KIND_IGNORED,
     FILE_KIND_TRACKED_BINARY,
     FILE_KIND_TRACKED_TEXT,
+    FILE_KIND_UNCOMMITTED,
     FILE_KIND_UNTRACKED,
     FileKind,
     FileTree,
@@ -54,7 +55,7 @@ def _classify(
         if entry.directory or entry.path not in is_tracked:
             continue
         if not is_tracked[entry.path]:
-            kind = FILE_KIND_UNTRACKED
+            kind = FILE_KIND_UNCOMMITTED
         elif b"\0" in entry.data:
             kind = FILE_KIND_TRACKED_BINARY
         else:

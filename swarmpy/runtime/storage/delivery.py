@@ -70,7 +70,7 @@ def seed(new: NewPath, mapping: IdMapping = UNMAPPED) -> None:
     """Like `create_path`. In a stack's own directory, also record the files."""
     if binds.stack_of(new.path) and not os.path.lexists(new.path):
         with _locked(new.path) as directory:
-            directory.save(Record(listing(new.content.entries), dict(new.content.kinds)))
+            directory.save(Record.of_seed(new.content))
             directory.archive_original()
     create_path(new, mapping)
 

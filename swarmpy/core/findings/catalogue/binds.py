@@ -30,7 +30,7 @@ FILES_DELIVERED = note(
 )
 IGNORED_FILES_KEPT = note(
     "IgnoredFilesKept",
-    "{object}: the node keeps {files}, which this deployment lacks and Git may have ignored",
+    "{object}: the node keeps {files}, which this deployment lacks and Git may not have",
     "to delete such files, add x-swarmpy: {{data: {{{target}: project}}}} to the service",
 )
 READ_ONLY_SOURCE_EMPTY = warning(

@@ -6,7 +6,8 @@ the content tells whether something else has written to a path.
 
 - A path that something else has written is never changed.
 - Once anything in the directory has been written, only the text files that Git tracks are changed.
-- A file that Git may have ignored is not deleted, because other clones lack it.
+- A file that Git may have ignored is not deleted, because other clones lack it. Neither is an
+  uncommitted file that the directory was created with. A rollback has to delete later ones.
 
 The last two rules do not apply to a directory that is marked as `project`.
 """
@@ -22,10 +23,13 @@ from typing import Final, TypeAlias
 from swarmpy.pb.binds_pb2 import (
     FILE_KIND_IGNORED,
     FILE_KIND_TRACKED_TEXT,
+    FILE_KIND_UNCOMMITTED,
     FILE_KIND_UNKNOWN,
+    FILE_KIND_UNTRACKED,
     Delivery,
     DeliveryReport,
     FileKind,
+    FileTree,
     FileTreeEntry,
 )
 
@@ -67,9 +71,18 @@ class Record:
     kinds: dict[str, FileKind.ValueType] = field(default_factory=dict)
     """Also of the paths that the latest delivery has deleted, which a rollback may bring back."""
 
+    @classmethod
+    def of_seed(cls, tree: FileTree) -> Record:
+        """Return the record of a directory that has just been created with these files."""
+        kinds = {name: kind for name, kind in tree.kinds.items() if kind != FILE_KIND_UNCOMMITTED}
+        return cls(listing(tree.entries), kinds)
+
     def kind(self, name: str, request: Delivery) -> FileKind.ValueType:
         recorded = self.kinds.get(name, FILE_KIND_UNKNOWN)
-        return max(recorded, request.kinds.get(name, FILE_KIND_UNKNOWN))
+        stated = request.kinds.get(name, FILE_KIND_UNKNOWN)
+        if stated == FILE_KIND_UNCOMMITTED:
+            stated = FILE_KIND_UNKNOWN if name in self.files else FILE_KIND_UNTRACKED
+        return max(recorded, stated)
 
     def update_kinds(self, request: Delivery) -> bool:
         """Take the kinds of the files that the project has too. Return whether one has changed.

@@ -20,7 +20,13 @@ from swarmpy.core.storage.binds.plan import BindPlan
 from swarmpy.core.storage.binds.sources import Source
 from swarmpy.core.storage.binds.state import BindState
 from swarmpy.core.storage.binds.tree import is_directory, parse_directory
-from swarmpy.pb.binds_pb2 import FILE_KIND_IGNORED, Delivery, DeliveryReport, FileTree
+from swarmpy.pb.binds_pb2 import (
+    FILE_KIND_IGNORED,
+    FILE_KIND_UNCOMMITTED,
+    Delivery,
+    DeliveryReport,
+    FileTree,
+)
 from swarmpy.pb.findings_pb2 import Finding
 from swarmpy.pb.objects_pb2 import Secret
 from swarmpy.pb.specs_pb2 import DATA_POLICY_LOCAL, DATA_POLICY_PROJECT, DATA_POLICY_SHARED
@@ -117,7 +123,8 @@ class Follower:
         differing -= differing.intersection(*(one.skipped for one in reports))
         if not (self._is_project or any(one.has_changes for one in reports)):
             # The nodes have kept these since a deployment from another clone.
-            differing -= {x for x in new if x not in old and new_kinds.get(x) == FILE_KIND_IGNORED}
+            local_kinds = {FILE_KIND_IGNORED, FILE_KIND_UNCOMMITTED}
+            differing -= {x for x in new if x not in old and new_kinds.get(x) in local_kinds}
         return bool(differing)
 
     def _awaits_update(self, reports: Sequence[DeliveryReport]) -> bool:
@@ -264,7 +271,7 @@ def _why_blocked(report: DeliveryReport) -> str:
         return f"something else has written to {', '.join(report.written)} on the node"
     if report.is_data:
         return "it was created empty"
-    return "they would delete a file that Git may have ignored"
+    return "they would delete a file that Git may not have"
 
 
 def _notes(note: Callable[..., Finding], files: Iterable[str]) -> Iterator[Finding]:
