@@ -162,6 +162,12 @@ def _other_shards() -> Iterator[Stage]:
         "the pinned dependencies have wheels for every platform",
         ((".venv/bin/python", "scripts/update-constraints", "--check"),),
     )
+    yield Stage(
+        "packages", "the wheel and the sdist install and deploy", (("scripts/build-release",),)
+    )
+    yield Stage("site", "the manual builds without a broken link", (("scripts/build-docs",),))
+    actionlint = ".tools/actionlint/bin/actionlint"
+    yield Stage("workflow", "the GitHub Actions workflow", ((actionlint,),), needs=(actionlint,))
     for version in NEWER_PYTHONS:
         python = f".tools/python{version}/bin/python"
         yield Stage(f"python-{version}", "fast unit tests", (_fast_tests(python),), needs=(python,))
