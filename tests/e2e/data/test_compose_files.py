@@ -111,6 +111,9 @@ def test_a_changed_source_is_announced_with_a_remedy_that_works(site):
     site.write("src", {"db": service("", "/data")})
     site.deploy("src")
     [old] = site.anonymous_volumes("src_db")
+    site.shell("src_db", "touch /data/rows")
+    site.write("src", {"db": service("", "data:/data")}, {"data": None})
+    until(lambda: f"`name: {old}`" in site.plan("src"), 180, "the node has reported the file")
     earlier = []
     for source in ("data", "dbdata"):
         site.shell("src_db", f"echo {old} >/data/rows")
