@@ -387,11 +387,8 @@ def test_points_outlast_their_stack_and_expire_when_it_is_deployed_again(simulat
         [point] = site.points()
         await site.shop.remove()
         await site.swarm.run_for(30)
-        # Each volume now has its own schedule, and retention follows a backup with a delay.
-        expected = {"shop_media": 2, "shop_rows": 2}
-        await site.swarm.until(lambda: site.counts() == expected, 5, "retention has run")
         listed = await site.call("ListRestorePoints", pb.ListRestorePointsRequest(stack="shop"))
-        assert listed.points == [point]
+        assert (listed.points, site.counts()) == ([point], {"shop_media": 2, "shop_rows": 2})
         await site.shop.deploy(text)
         await site.swarm.run_for(15)
         [later] = site.points()

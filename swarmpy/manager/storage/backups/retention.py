@@ -4,7 +4,7 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from typing import Final
@@ -43,11 +43,14 @@ class Retention:
         self._id = repository_id
         self._lock = lock
         self._listing_s = 0.0
+        self._seen_ends_ms = Counter[int]()
 
     async def run(self) -> None:
         ctx = self._ctx
         while True:
             await ctx.store.until(self._is_due, ("volumes", "repositories"))
+            if row := ctx.store.view.repositories.find(self._id):
+                self._seen_ends_ms = Counter(_backup_ends_ms(ctx.store.view, row))
             outcome, has_pruned = RepositoryOutcome(at_ms=ctx.now_ms), False
             try:
                 has_pruned = await self._remove_expired()
@@ -65,6 +68,8 @@ class Retention:
         if is_in_future(row.retention.at_ms, self._ctx.now_ms):
             return True
         ends_ms = _backup_ends_ms(view, row)
+        if self._seen_ends_ms and Counter(filter(None, ends_ms)) - self._seen_ends_ms:
+            return True  # a backup ended before the last run began, but was recorded after that
         # Without such backups, a run only clears the error of an earlier one.
         return max(ends_ms) > row.retention.at_ms if ends_ms else bool(row.retention.error)
 
