@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import socket
 
 import pytest
 from typer.core import TyperGroup
@@ -94,6 +95,14 @@ def test_the_name_of_a_service_works_or_gets_a_hint(run_with_web: Run) -> None:
     assert (logs.exit_code, logs.output) == (0, run_with_web("service", "logs", "web").output)
     assert "use: -n default deployment/web" in run_with_web("attach", "web").stderr
     assert 'pods "other" not found' in run_with_web("logs", "other").stderr
+
+
+def test_port_forward_finds_a_service_and_reports_a_local_port_in_use(run_with_web: Run) -> None:
+    with socket.create_server(("127.0.0.1", 0)) as taken:
+        port = taken.getsockname()[1]
+        result = run_with_web("port-forward", "web", f"{port}:80")
+    assert f"error: cannot listen on 127.0.0.1:{port}" in result.stderr
+    assert "0:80 takes a free port" in result.stderr
 
 
 def test_delete_waits_until_the_object_is_gone(run: Run, swarm: ServedSwarm) -> None:

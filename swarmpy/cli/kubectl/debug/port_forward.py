@@ -11,7 +11,7 @@ import typer
 
 from swarmpy import SyncClient
 from swarmpy.cli.kubectl.flags import DEFAULT_NAMESPACE, NamespaceOption
-from swarmpy.cli.kubectl.objects import find_pods
+from swarmpy.cli.kubectl.objects import find_task_id
 from swarmpy.cli.kubectl.verb import Verb, verb
 from swarmpy.cli.output import render
 from swarmpy.cli.output.table import write_lines
@@ -32,10 +32,12 @@ def port_forward(
     address: Annotated[str, typer.Option(help="Local address to listen on.")] = "127.0.0.1",
     namespace: NamespaceOption = DEFAULT_NAMESPACE,
 ) -> None:
-    """Forward local ports to a pod until interrupted."""
+    """Forward local ports to a pod until interrupted.
+
+    The name of a service or task, such as shop_db, also works. A service uses a ready task.
+    """
     with SyncClient.connect() as client:
-        found = find_pods(client, pod, Selection(namespace))[0]
-        task = client.task(found["metadata"]["uid"])
+        task = client.task(find_task_id(client, pod, Selection(namespace)))
         mappings = [_parse_port_mapping(text) for text in ports]
         client.run(_forward(address, pod_ports(client.client, task), mappings))
 
@@ -73,7 +75,13 @@ async def _serve(address: str, local_port: int, ports: PodPorts, pod_port: int) 
             pod_writer.close()
             writer.close()
 
-    server = await asyncio.start_server(relay, address, local_port)
+    try:
+        server = await asyncio.start_server(relay, address, local_port)
+    except OSError as error:
+        raise InvalidInput(
+            f"cannot listen on {address}:{local_port}: {error.strerror}",
+            remedy=f"choose another local port or --address; 0:{pod_port} takes a free port",
+        ) from error
     with closing(server):
         port = server.sockets[0].getsockname()[1]
         write_lines([f"Forwarding from {address}:{port} -> {pod_port}"])
