@@ -59,6 +59,18 @@ async def test_a_member_restores_neither_another_stacks_data_nor_a_host_path(tea
 
 @pytest.mark.long
 @simulated()
+async def test_the_remedy_for_a_source_without_backups_makes_the_copy_possible(team):
+    await team.client().add_repository("main", "/backups", "hush")
+    for stack in ("shop", "staging"):
+        await deploy(team, stack, "services:" + (SHOP % 1).partition("services:")[2])
+    copy = "stack restore staging --from shop --force"
+    remedy = (await team.run(copy, 1)).rpartition("swarmpy ")[2]
+    await team.run(remedy)
+    assert "staging_data from shop_data" in await team.run(copy)
+
+
+@pytest.mark.long
+@simulated()
 async def test_the_plan_shows_each_finding_once_and_none_that_the_restore_resolves(team):
     await team.client().add_repository("main", "/backups", "hush")
     assert "deployed first" in await team.run("stack restore shop", 1)

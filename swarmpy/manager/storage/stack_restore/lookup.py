@@ -31,10 +31,10 @@ async def find_point(
         wanted = f" {request.point_id}" if request.point_id else ""
         if request.not_after_ms:
             wanted = f" up to {format_utc_time(request.not_after_ms)}"
-        raise NotFound(
-            f"stack {source!r} has no restore point or snapshot{wanted}",
-            remedy=f"swarmpy stack backup {source} --list",
-        )
+        remedy = f"swarmpy stack backup {source} --list"
+        if request.source and not wanted:
+            remedy = f"to copy its current data, first run: swarmpy stack backup {source}"
+        raise NotFound(f"stack {source!r} has no restore point or snapshot{wanted}", remedy=remedy)
     point.stack = source
     return point
 
