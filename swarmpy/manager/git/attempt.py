@@ -174,6 +174,7 @@ def _add_commit(source: GitSource, commit: GitCommit) -> None:
     for other in commits:
         if other.state in pending:
             other.state, other.pending_build = COMMIT_STATE_SUPERSEDED, ""
+            other.ClearField("remedy")
     _set_commits(source, commits, [commit, *later])
 
 

@@ -90,6 +90,7 @@ async def test_a_build_outlasts_a_new_token_but_not_a_pause_or_a_newer_commit(te
     team.push("Release 3", app__Dockerfile="3")
     await team.sleep(50)
     assert (builders.running, await team.states()) == ([], ["succeeded", "superseded", "succeeded"])
+    assert "when the build has ended" not in str(await team.json("stack follow shop"))
 
 
 @simulated(workers=1)
