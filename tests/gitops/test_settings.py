@@ -227,7 +227,7 @@ async def test_a_receiver_can_ask_for_one_message_for_each_successful_deployment
     await team.sleep(90)
     first, second = re.findall("Deployed stack shop: (.*)", "".join(x.body for x in messages))
     assert (first, second[:10]) == (f"commit {good} (Release 2) by Ada", "revision 3")
-    [source], revisions = team.view.git_sources, list(team.view.stack_revisions)
+    [source], revisions = team.view.git_sources, await team.client().stack_revisions("shop")
     assert live_commit(source, revisions).subject == "Before the receiver"
 
 

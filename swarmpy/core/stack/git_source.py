@@ -10,11 +10,13 @@ from typing import Final, NamedTuple
 
 from google.protobuf.message import Message
 
+from swarmpy.core.stack.history import after_rollback, is_same_deployment
 from swarmpy.errors import InvalidInput
 from swarmpy.pb.git_pb2 import (
     COMMIT_STATE_FAILED,
     COMMIT_STATE_HELD,
     COMMIT_STATE_SUCCEEDED,
+    COMMIT_STATE_SUPERSEDED,
     COMMIT_STATE_WAITING,
     CommitState,
     GitCommit,
@@ -192,17 +194,28 @@ def all_commits(source: GitSource) -> list[GitCommit]:
     return [*source.commits, source.rebuild] if source.HasField("rebuild") else [*source.commits]
 
 
+def live_revision(revisions: Sequence[StackRevision]) -> StackRevision | None:
+    """Return the last successful deployment or rollback. `revisions` are oldest first."""
+    for row in reversed(revisions):
+        if row.outcome == REVISION_OUTCOME_SUCCEEDED:
+            return row
+        # A restore supersedes earlier revisions, even the one that a rollback has returned to.
+        if row.has_restored_data and row.rollback.restored:
+            return after_rollback(row, revisions)
+    return None
+
+
 def live_commit(source: GitSource, revisions: Sequence[StackRevision]) -> GitCommit | None:
-    """Return the newest commit with the content of the last successful deployment or rollback."""
-    good = {
-        row.number: (row.spec, row.config_ids, row.secret_ids, row.image_digests)
-        for row in revisions
-        if row.outcome == REVISION_OUTCOME_SUCCEEDED
-    }
-    # Kubernetes manifests have the revision 0.
-    live = {0, *(number for number, content in good.items() if content == good[max(good)])}
-    succeeded = (x for x in reversed(source.commits) if x.state == COMMIT_STATE_SUCCEEDED)
-    return next((one for one in succeeded if one.revision in live), None)
+    """Return the newest commit with the content of the live revision."""
+    live = live_revision(revisions)
+    numbers = {row.number for row in revisions if live and is_same_deployment(row, live)}
+    for commit in reversed(source.commits):
+        if commit.revision in numbers:
+            if commit.state in {COMMIT_STATE_SUCCEEDED, COMMIT_STATE_SUPERSEDED}:
+                return commit
+        elif not commit.revision and commit.state == COMMIT_STATE_SUCCEEDED:
+            return commit  # Kubernetes manifests have no revision
+    return None
 
 
 def freshest_release(source: GitSource) -> GitCommit:

@@ -108,6 +108,15 @@ def rollback_target(revisions: Sequence[StackRevision]) -> StackRevision | None:
     return None
 
 
+def after_rollback(revision: StackRevision, revisions: Sequence[StackRevision]) -> StackRevision:
+    """An automatic rollback adds no revision. A service that it kept may have converted data."""
+    restored = revision.rollback.restored
+    is_partial = any(entry.name not in restored for entry in revision.rollback.services)
+    if is_good(revision) or is_partial or not restored:
+        return revision
+    return next((row for row in revisions if row.number == max(restored.values())), revision)
+
+
 def mark_rolled_back(revisions: Sequence[StackRevision], number: int) -> None:
     """Mark what a rollback to `number` rejects. Undoing an earlier rollback rejects nothing."""
     target = next((row for row in revisions if row.number == number), None)

@@ -8,14 +8,13 @@ from __future__ import annotations
 
 from swarmpy.core.container.images import images_of
 from swarmpy.core.model.service import is_restored
-from swarmpy.core.stack.git_source import live_commit, title
+from swarmpy.core.stack.git_source import live_commit, live_revision, title
 from swarmpy.errors import Conflict, InvalidInput, StateConflict
 from swarmpy.manager.git.rollbacks import runs_version
 from swarmpy.manager.history.stack_revisions import revisions_of
 from swarmpy.pb.git_pb2 import GitCommit, GitSource
 from swarmpy.pb.objects_pb2 import (
     REVISION_OUTCOME_IN_PROGRESS,
-    REVISION_OUTCOME_SUCCEEDED,
     Service,
     StackRevision,
 )
@@ -48,7 +47,8 @@ def rebuild_target(view: View, source: GitSource) -> GitCommit:
             f"{name} has Kubernetes manifests, which build no image",
             remedy="commit a new image tag instead",
         )
-    good = next(row for row in reversed(revisions) if row.outcome == REVISION_OUTCOME_SUCCEEDED)
+    good = live_revision(revisions)
+    assert good is not None
     services = {row.spec.name: row for row in view.services.by("stack_id", source.stack_id)}
     for service in sorted(good.spec_versions):
         if not _runs_revision(view, services.get(service), good):

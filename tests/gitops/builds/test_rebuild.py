@@ -9,6 +9,12 @@ from tests.gitops.test_settings import remedy as printed_remedy
 
 REBUILD = "stack follow shop --rebuild"
 NOW = "stack follow shop --now"
+WITH_DATABASE = """
+services:
+  web: {build: app}
+  db: {image: "db:%s", volumes: ["data:/data"]}
+volumes: {data: }
+"""
 
 
 def with_user(name):
@@ -91,6 +97,41 @@ async def test_the_live_commit_is_rebuilt_and_newer_ones_stay_rolled_back_or_rej
     assert team.images() == [image("1")]
     team.push("Revert to what was rebuilt", WEB, app__Dockerfile="1")
     assert "rollback of shop_web" in await team.run(NOW, 6)
+
+
+@pytest.mark.long
+@simulated()
+async def test_the_commit_that_a_restore_has_returned_to_is_rebuilt(team):
+    builders = await follow(team)
+    await team.client().add_repository("main", "/backups", "hush")
+    team.push("Add a database", WITH_DATABASE % 1)
+    await team.run(NOW)
+    point = await team.client().backup_stack("shop")
+    team.push("Upgrade", WITH_DATABASE % 2, app__Dockerfile="2")
+    await team.run(NOW)
+    await team.run(f"stack restore shop {point.id} --force")
+    builders.new_base = "+fix"
+    assert "(Add a database): succeeded" in await team.run(REBUILD)
+    team.push("Edit the README", README_md="text")
+    await team.sleep(60)
+    assert team.images() == ["db:1", image("1+fix")]
+
+
+@pytest.mark.long
+@simulated()
+async def test_a_restore_of_only_the_data_after_a_failed_commit_keeps_the_live_one(team):
+    builders = await follow(team)
+    await team.client().add_repository("main", "/backups", "hush")
+    team.push("Add a database", WITH_DATABASE % 1)
+    await team.run(NOW)
+    await team.run("stack backup shop")
+    crash_if(team, lambda container: container.image == image("2"))
+    team.push("Crash", app__Dockerfile="2")
+    await team.run(NOW, 4)
+    await team.run("stack restore shop --data-only --force")
+    builders.new_base = "+fix"
+    assert "(Add a database): succeeded" in await team.run(REBUILD)
+    assert team.images() == ["db:1", image("1+fix")]
 
 
 @pytest.mark.long

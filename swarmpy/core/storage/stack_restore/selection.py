@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from typing import NamedTuple
 
-from swarmpy.core.stack.history import is_good
+from swarmpy.core.stack.history import after_rollback
 from swarmpy.errors import Ambiguous, NotFound
 from swarmpy.pb.backups_pb2 import VolumeSnapshot
 from swarmpy.pb.objects_pb2 import StackRevision
@@ -112,13 +112,4 @@ def _revision_during(
         return None
     later = revisions[len(earlier) :]
     has_gap = bool(later) and later[0].number != earlier[-1].number + 1
-    return None if has_gap else _after_rollback(earlier[-1], revisions)
-
-
-def _after_rollback(revision: StackRevision, revisions: Sequence[StackRevision]) -> StackRevision:
-    """An automatic rollback adds no revision. A service that it kept may have converted data."""
-    restored = revision.rollback.restored
-    is_partial = any(entry.name not in restored for entry in revision.rollback.services)
-    if is_good(revision) or is_partial or not restored:
-        return revision
-    return next((row for row in revisions if row.number == max(restored.values())), revision)
+    return None if has_gap else after_rollback(earlier[-1], revisions)
