@@ -219,7 +219,13 @@ def check_swarm(site, roles):
     status = site.run("swarmpy status", codes=(0, 4))
     for command in set(re.findall(r"swarmpy volume prune-diverged \w+", status)):
         site.run(command)
-    site.status_with("Swarm:  healthy")
+
+    def is_settled():
+        """The directory has no standby, which is reported even before a host is lost."""
+        problems = site.json("status")["swarm"]["problems"]
+        return all("its tasks also use host path" in one["cause"] for one in problems)
+
+    until(is_settled, WAIT_S, "the recovery has left no problem")
 
 
 @pytest.mark.parametrize("roles", SWARMS.values(), ids=SWARMS)

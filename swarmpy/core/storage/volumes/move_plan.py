@@ -73,9 +73,12 @@ class ClusterState:
     find_volume: VolumeLookup
     context: SchedulingContext
     now_ms: int
+    former_nodes: Sequence[Node] = ()
 
     def name_of(self, node_id: str) -> str:
-        return node_name(self.nodes.get(node_id), node_id)
+        """A removed node keeps its name, by which its host is recognized when it joins again."""
+        former = (node for node in self.former_nodes if node.id == node_id)
+        return node_name(self.nodes.get(node_id) or next(former, None), node_id)
 
 
 @dataclass(frozen=True, slots=True)

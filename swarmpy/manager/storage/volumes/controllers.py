@@ -175,4 +175,5 @@ def cluster_state(view: View, now_ms: int) -> ClusterState:
         find_volume=volume_finder(view),
         context=scheduling_context(view),
         now_ms=now_ms,
+        former_nodes=[node for cluster in view.clusters for node in cluster.former_nodes],
     )

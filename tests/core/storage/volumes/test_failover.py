@@ -1,5 +1,7 @@
 """When a failover without its source is refused, and when a standby has the last copy."""
 
+from dataclasses import replace
+
 import pytest
 
 from swarmpy.core.storage.volumes.failover import begin_failover, check_not_last_copy
@@ -58,3 +60,13 @@ def test_the_node_with_the_last_copy_cannot_be_removed(loss):
     loss(made)
     with pytest.raises(InUse, match="standby copy"):
         check_not_last_copy(made.nodes["b"], made.volumes, made.nodes)
+
+
+def test_a_failover_from_a_removed_node_records_its_hostname():
+    """Without it, the host's outdated copy is not set aside when it joins again."""
+    made = cluster()
+    former = made.nodes.pop("a")
+    former.description.hostname = "host-a"
+    state = replace(made.state(), former_nodes=[former])
+    move, _ = begin_failover(made.volume, state, "move1", force=True)
+    assert move.source_hostname == "host-a"
