@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from swarmpy.core.model.task import is_live
+from swarmpy.core.storage.recovery.standby_copies import StandbyCopy
 from swarmpy.daemon.restore.disaster_recovery import initial_snapshot, open_state
 from swarmpy.daemon.restore.repository_restore import RepositoryRestore
 from swarmpy.daemon.settings import Settings
@@ -20,7 +21,7 @@ from tests.simulation.test_drill import Saved, simulated_repository
 class FakeSurvivor:
     node_id: str
     copies: dict[str, str]
-    running: tuple[str, ...] = ()
+    peers: tuple[str, ...] = ()
 
     def assigned_volumes(self):
         return {}
@@ -28,8 +29,8 @@ class FakeSurvivor:
     async def find_copies(self, _volumes):
         return self.copies
 
-    async def running_peers(self, nodes):
-        return [node for node in nodes if node.id in self.running]
+    async def surviving_peers(self, nodes):
+        return [node for node in nodes if node.id in self.peers]
 
 
 def repository_and_holder():
@@ -38,10 +39,11 @@ def repository_and_holder():
     return saved, FakeSurvivor(tags["node"], {tags["volume-id"]: tags["identity"]})
 
 
-def restore(saved, survivor, **source):
+def restore(saved, survivor, standby_copies=(), **source):
     async def choose(swarm):
         content, job = await swarm.read_state(), RepositoryRestore(swarm)
         await job.choose_surviving_data(survivor)
+        await job.choose_copies(standby_copies)
         return content, job
 
     content, job = saved.run(choose, **source)
@@ -77,13 +79,22 @@ def test_a_restore_to_a_time_sets_the_current_data_aside():
     assert [row.id for row in job.outdated_copies()] == [volume.id]
 
 
-def test_no_backup_replaces_the_data_of_another_worker_that_still_runs():
+def test_no_backup_replaces_the_data_of_another_surviving_node():
     saved, holder = repository_and_holder()
     job, _, volume = restore(saved, FakeSurvivor("joined-later", {}, (holder.node_id,)))
     assert (volume.node_ids, volume.restore.id) == ([holder.node_id], "")
     assert "machine add --replace" in job.awaited[volume.id]
     _, _, volume = restore(saved, FakeSurvivor("joined-later", {}))
     assert volume.restore.id
+
+
+def test_the_standby_copy_of_another_workers_volume_is_offered_and_not_used():
+    saved, holder = repository_and_holder()
+    snapshot_id = f"round-{saved.snapshot.at_ms + 5000:013d}-x"
+    standby = StandbyCopy(saved.snapshot.tags["volume-id"], "w9", snapshot_id, "/p", "/p/data")
+    job, _, volume = restore(saved, FakeSurvivor("w9", {}, (holder.node_id,)), [standby])
+    assert (volume.node_ids, job.results) == ([holder.node_id], [])
+    assert any("cd /p/data && tar" in warning for warning in job.warnings)
 
 
 def test_a_move_makes_a_backup_of_the_state_due():

@@ -19,7 +19,7 @@ from pathlib import Path
 from swarmpy.agent.images.exchange import disk_errors
 from swarmpy.agent.images.layers import LayerDirectory
 from swarmpy.core.container.pushed_images import subject_of
-from swarmpy.core.model.events import format_utc_time, node_display_name
+from swarmpy.core.model.events import format_utc_time, lost_node_hint, node_display_name
 from swarmpy.core.model.volumes import ANY_IDENTITY, data_kind, describe
 from swarmpy.core.storage.backups.repositories import find_repository, shown_location
 from swarmpy.core.storage.backups.snapshots import (
@@ -343,7 +343,7 @@ class RepositoryRestore:
         self._unverified: set[str] = set()
         """The ids of the volumes whose copy on the surviving node is not known to be current."""
         self.awaited: dict[str, str] = {}
-        """By volume id: which running host has its current data, and how that host joins."""
+        """By volume id: which other host has its current data, and how that host joins."""
         self.results: list[str] = []
         self.warnings: list[str] = []
         self.volumes: list[Volume] = []
@@ -363,13 +363,13 @@ class RepositoryRestore:
         view = self._saved.view
         survivor.require_member_of(view.cluster)
         asyncio.run(self.choose_surviving_data(survivor))
-        lost = (row for row in view.volumes if row.id not in {*self._kept, *self.awaited})
+        lost = (row for row in view.volumes if row.id not in self._kept)
         copies = standby_copies.find(survivor.settings, lost, self.warnings.append)
         asyncio.run(self.choose_copies(copies))
         return survivor.take_over(content, self)
 
     async def choose_surviving_data(self, survivor: Survivor) -> None:
-        """Decide which data on this node, and on the others that still run, is current."""
+        """Decide which data on this node, and on the other surviving ones, is current."""
         view, assigned = self._saved.view, survivor.assigned_volumes()
         # A conversion may have changed the name in the engine since the state was saved.
         newest = [
@@ -377,7 +377,7 @@ class RepositoryRestore:
             for row in filter(has_one_copy, view.volumes)
         ]
         identities = await survivor.find_copies(newest)
-        peers = {node.id: node for node in await survivor.running_peers(view.nodes)}
+        peers = {node.id: node for node in await survivor.surviving_peers(view.nodes)}
         for row in newest:
             try:
                 if row.id in identities:
@@ -406,8 +406,9 @@ class RepositoryRestore:
         copy = HostCopy(peer.id, name, row.identity or ANY_IDENTITY)
         if not row.anonymous.optional and self._is_wanted(copy, row, await self._backup_of(row)):
             self.awaited[row.id] = (
-                f"the current data of {describe(row)} is on {name}, which still runs; add that "
-                f"host again: swarmpy machine add --replace {name} root@{peer.status.address}"
+                f"the current data of {describe(row)} is on {name}; add that host again: "
+                f"swarmpy machine add --replace {name} root@{peer.status.address}; "
+                f"{lost_node_hint(None, peer.id)}"
             )
 
     def _is_wanted(self, copy: HostCopy, newest: Volume, backup: Snapshot | None) -> bool:
@@ -447,6 +448,8 @@ class RepositoryRestore:
                 has_time_limit=bool(saved.source.not_after_ms),
                 may_be_foreign=saved.has_rivals and copy.node_id not in saved.view.nodes,
             )
+            if row.id in self.awaited:
+                doubt = "the volume's own host may return with newer data"
             if doubt:
                 self.warnings.append(offer(copy, row, backup_ms, doubt, now_ms))
             else:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+import socket
 import time
 from contextlib import ExitStack
 
@@ -102,3 +104,20 @@ def test_the_backup_of_a_swarm_without_this_node_changes_nothing(settings, field
     with pytest.raises(WrongState, match="backup"):
         Survivor(settings, pytest.fail).take_over(backup(**fields))
     assert files() == before
+
+
+def test_a_silent_manager_counts_as_lost_and_a_silent_worker_does_not(settings):
+    def node(name, role, gossip):
+        address = f"127.0.0.1:{gossip.getsockname()[1]}"
+        return Node(id=name, spec={"role": role}, status={"gossip_address": address})
+
+    with socket.create_server(("127.0.0.1", 0)) as listening, socket.socket() as silent:
+        silent.bind(("127.0.0.1", 0))
+        nodes = [
+            node("lost", NODE_ROLE_MANAGER, silent),
+            node("damaged", NODE_ROLE_MANAGER, listening),
+            node("rebooting", NODE_ROLE_WORKER, silent),
+            node("b", NODE_ROLE_WORKER, listening),
+        ]
+        peers = asyncio.run(Survivor(settings, pytest.fail).surviving_peers(nodes))
+    assert [peer.id for peer in peers] == ["damaged", "rebooting"]
