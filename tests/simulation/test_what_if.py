@@ -306,6 +306,44 @@ def test_a_standby_without_quorum_is_a_warning(simulate, managers, location, com
     simulate(scenario, managers, workers=2 - managers)
 
 
+@pytest.mark.long
+def test_a_restore_runs_where_the_data_is_and_names_the_services_that_it_stops(simulate):
+    async def scenario(site):
+        await site.add_repository()
+        await site.label("w2")
+        await site.deploy({"db": service("db")}, db=BACKUP)
+        await asyncio.sleep(60)
+        answer = await site.what_if("m1")
+        assert answer["commands_host"] == "w2"
+        assert "add it again: swarmpy machine add --replace w1 " in answer["notes"][-1]
+
+        on_w1 = {"placement": {"constraints": ["node.hostname == w1"]}}
+        services = {"db": service("db"), "web": service("files", deploy=on_w1)}
+        await site.deploy(services, db=BACKUP, files=BACKUP)
+        answer = await site.what_if("m1")
+        assert answer["commands_host"] == "w1"
+        outage = "shop_db will be down until you run: swarmpy machine add --replace w2 "
+        assert outage in answer["notes"][-1]
+
+    simulate(scenario)
+
+
+@pytest.mark.long
+def test_status_offers_a_removed_hosts_data_before_its_backup(simulate):
+    async def scenario(site):
+        await site.add_repository()
+        await site.label("w1")
+        await site.deploy({"db": service("db")}, db=BACKUP)
+        await asyncio.sleep(45)
+        await site.run("node", "rm", "--force", "w1")
+        await asyncio.sleep(30)
+        status = await site.run("status", exit_code=4)
+        status = status[status.index("VolumeUnreachable") :]
+        assert status.index("machine add --replace w1") < status.index("volume restore")
+
+    simulate(scenario)
+
+
 @pytest.mark.parametrize("is_shared", [False, True])
 def test_a_directory_repository_is_lost_with_the_node_whose_disk_has_it(simulate, is_shared):
     async def scenario(site):

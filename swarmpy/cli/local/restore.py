@@ -56,6 +56,10 @@ REAL_RESTORE = (
     "this is a real restore: the swarm will run its services and cron jobs, send its "
     "notifications, and write to its repositories"
 )
+OTHER_WORKERS_STOP = (
+    "if workers remain, run this on the one that has your database or its standby copy: the others "
+    "stop their tasks until you add them again with swarmpy machine add --replace"
+)
 FAILURES_AWAITED = 3
 """The command stops waiting for a volume after this many attempts. The leader goes on."""
 
@@ -154,6 +158,7 @@ def restore(  # noqa: PLR0913, PLR0917
 
     if not drill:
         render.note(f"{REAL_RESTORE}; to only test the backup, use --drill")
+        render.note(OTHER_WORKERS_STOP)
     source = RestoreSource(access, prompt_secret("recovery key"), snapshot, not_after_ms)
     if drill:
         _drill(source, scratch, output)

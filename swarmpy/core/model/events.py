@@ -123,6 +123,12 @@ def lost_node_hint(node: Node | None, node_id: str) -> str:
     return f"if it is permanently lost, follow the steps of: {command}"
 
 
+def removed_node_hint(node_id: str) -> str:
+    """Return the remedy for data on a removed node. The step that loses nothing comes first."""
+    command = f"swarmpy machine add --replace {node_id} USER@HOST"
+    return f"add its host again, which keeps the data: {command}; {lost_node_hint(None, node_id)}"
+
+
 def port_name(protocol: int, number: int) -> str:
     """Format a port: "8080/tcp"."""
     return f"{number}/{format_protocol(protocol)}"

@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import TypeAlias
 
 from swarmpy.core.model.actions import Action, SetPendingReason
-from swarmpy.core.model.events import RecordEvent, lost_node_hint, task_event
+from swarmpy.core.model.events import RecordEvent, lost_node_hint, removed_node_hint, task_event
 from swarmpy.core.model.node import is_down, needs_repair
 from swarmpy.core.scheduler.filters.base import Filter, TaskRequirements
 from swarmpy.core.scheduler.filters.node import Ready
@@ -57,9 +57,8 @@ def volume_bound_reason(requirements: TaskRequirements, task: Task, info: NodeIn
     reattach = f"{commands} (`swarmpy volume ls` shows which nodes hold the data)"
     if info is None:
         return (
-            f"{volumes} on node {task.node_id}, which is no longer in the swarm; join the "
-            "host that has the data and stop its old containers; if this task stays pending, run "
-            f"{reattach}; {lost_node_hint(None, task.node_id)}"
+            f"{volumes} on node {task.node_id}, which is no longer in the swarm; "
+            f"{removed_node_hint(task.node_id)}; if it rejoined as a new node, run {reattach}"
         )
     where = f"{volumes} on node {info.name}"
     if not _READY.passes(requirements, info):

@@ -5,7 +5,7 @@ from __future__ import annotations
 import shlex
 from collections.abc import Iterator, Mapping, Sequence
 
-from swarmpy.core.model.events import format_utc_time, lost_node_hint, node_name
+from swarmpy.core.model.events import format_utc_time, lost_node_hint, node_name, removed_node_hint
 from swarmpy.core.model.node import has_duplicate, is_down
 from swarmpy.core.model.standby import is_subvolume
 from swarmpy.core.model.volumes import (
@@ -71,12 +71,11 @@ def _path_problems(
     name, owner_id = shlex.quote(volume.spec.name), next(iter(volume.node_ids), "")
     owner, waiting = nodes.get(owner_id), f"; waiting for it: {', '.join(users)}"
     where = node_name(owner, owner_id)
-    if_lost = lost_node_hint(owner, owner_id)
     if owner is not None and is_down(owner):
         cause = f"its data is on {where}, which is down"
-        remedy = f"start {where} and wait; {if_lost}"
+        remedy = f"start {where} and wait; {lost_node_hint(owner, owner_id)}"
     elif owner is None and owner_id:
-        cause, remedy = "its node was removed", f"join its host again; {if_lost}"
+        cause, remedy = "its node was removed", removed_node_hint(owner_id)
     elif owner is None and volume.candidate_node_ids:
         copies = ", ".join(node_name(nodes.get(key), key) for key in volume.candidate_node_ids)
         cause = f"{copies} each have data at that path"
@@ -122,7 +121,7 @@ def _data_problems(
         yield Problem(SEVERITY_CRITICAL, "VolumeUnreachable", cause, remedy)
     elif owner is None and owner_id:
         cause = volume.missing or "its node was removed"
-        remedy = f"{reattach or 'join its host again; '}{lost_node_hint(owner, owner_id)}"
+        remedy = reattach + removed_node_hint(owner_id)
         yield Problem(SEVERITY_CRITICAL, "VolumeUnreachable", cause + waiting, remedy)
     elif owner is None and (volume.candidate_node_ids or volume.missing):
         cause = volume.missing or "it is not known which copy is current"

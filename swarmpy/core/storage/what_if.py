@@ -139,8 +139,7 @@ class _Recovery:
         if loss.keeps_quorum and self._node.id in self._after.nodes:
             self._add_removal()
         if self._regains_leader and self._host.id:
-            name = self._reference(self._node)
-            loss.replace_command = _command("machine", "add", "--replace", name, "USER@HOST")
+            loss.replace_command = self._replace_command(self._node)
         loss.only_copies.extend(self._only_copies())
         loss.unplaceable.extend(
             _unplaceable([self._node.id], self._recovered, self._remaining.values(), self._state)
@@ -159,7 +158,10 @@ class _Recovery:
         return [key for key, one in found.items() if not one.shared] != [self._node.id]
 
     def _choose_host(self) -> Node:
-        """Return where a swarm without quorum is recovered: where most standby copies are."""
+        """Return where a swarm without quorum is recovered.
+
+        That is where most standby copies are, and then where most services have their data.
+        """
         state, lost_id = self._state, self._node.id
         standbys = Counter(one.row.standby.node_id for one in self._data if one.row)
         ids = state.managers if self._has_manager else state.cluster.nodes
@@ -170,9 +172,20 @@ class _Recovery:
                 for node in nodes
                 if node.id != lost_id and (self._has_manager or not is_down(node))
             ),
-            key=lambda node: (is_down(node), -standbys[node.id], node_display_name(node)),
+            key=lambda node: (
+                is_down(node),
+                -standbys[node.id],
+                -len(self._services_with_data_on(node)),
+                node_display_name(node),
+            ),
             default=Node(),
         )
+
+    def _services_with_data_on(self, node: Node) -> set[str]:
+        state = self._state
+        rows = (row for row in state.cluster.volumes if node.id in row.node_ids and is_bound(row))
+        awaited = (row for row in rows if not _starts_without(row))
+        return {user.spec.name for row in awaited for user in state.users_of(row)}
 
     def _state_backup(self) -> Repository | None:
         saved = (row for row in self._repositories.values() if row.state_backup.snapshot_id)
@@ -218,11 +231,20 @@ class _Recovery:
         saved = format_utc_time(repository.state_backup.snapshot_at_ms)
         yield f"stacks and secrets return to their backup of {saved}; repeat any later deployment"
         yield "the restore asks for the recovery key, and exits with 1 if a volume is not back"
-        if self._after.nodes.keys() - {self._node.id, self._host.id}:
-            yield (
-                "the restore removes the other nodes too; add each one again with swarmpy machine "
-                "add --replace"
-            )
+        for node in sorted(self._remaining.values(), key=node_display_name):
+            if node.id != self._host.id:
+                yield self._removed_worker_note(node)
+
+    def _removed_worker_note(self, node: Node) -> str:
+        removal = f"the restore also removes {node_display_name(node)}, which stops its tasks"
+        command = self._replace_command(node)
+        services = ", ".join(sorted(self._services_with_data_on(node)))
+        if services and self._host.id:
+            return f"{removal}; {services} will be down until you run: {command}"
+        return f"{removal}; add it again: {command}"
+
+    def _replace_command(self, node: Node) -> str:
+        return _command("machine", "add", "--replace", self._reference(node), "USER@HOST")
 
     # --- data
 

@@ -30,7 +30,8 @@ def returned_and_stopped(peer: RecoveryPeer) -> NodeFault:
         reason="SupersededManagerReturned",
         cause=f"{peer.hostname}, a node from before the recovery, has returned; it stops its tasks "
         "and keeps its data, which may have writes that this swarm lacks",
-        remedy=f"turn it off, or add it again: {_add_command(peer.hostname, peer.host or 'HOST')}",
+        remedy=f"add it again: {_add_command(peer.hostname, peer.host or 'HOST')}; or, if you need "
+        "none of its data, turn it off",
     )
 
 

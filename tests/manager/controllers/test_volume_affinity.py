@@ -69,10 +69,10 @@ async def test_a_task_is_scheduled_on_a_node_with_its_volume_driver(manager: Man
         ("maintained", "volume data-db-0 is on node b, which is in maintenance: it is drained "
          "until the window ends; swarmpy node maintenance --clear b"),
         ("gone", "volume data-db-0 is on node b, which is no longer in the swarm; "
-         "join the host that has the data and stop its old containers; if this task stays "
-         "pending, run `swarmpy volume reattach data-db-0 NODE` (`swarmpy volume ls` shows which "
-         "nodes hold the data); if it is permanently lost, follow the steps of: "
-         "swarmpy node what-if b"),
+         "add its host again, which keeps the data: swarmpy machine add --replace b USER@HOST; "
+         "if it is permanently lost, follow the steps of: swarmpy node what-if b; "
+         "if it rejoined as a new node, run `swarmpy volume reattach data-db-0 NODE` "
+         "(`swarmpy volume ls` shows which nodes hold the data)"),
     ],
 )  # fmt: skip
 async def test_a_task_that_waits_for_its_volumes_node_reports_a_remedy(
