@@ -152,19 +152,26 @@ async def test_a_rebuild_and_later_builds_use_the_newest_base_image(node, engine
             assert not result.error, result.log
             return output_of(engine, result.offers[0].engine_tag, "cat", "/version", "/id")
 
+    async def tag_base(version):
+        async with node.build({"Dockerfile": f"{BASE}RUN echo {version} > /version"}) as result:
+            engine.tag(result.offers[0].engine_tag, base)
+
+    async def publish_base(version):
+        await tag_base(version)
+        assert "error" not in engine.push(base, "latest")
+
     with docker_registry(tmp_path) as (address, _):
         base = f"{address}/base"
-        for version in ("new", "old"):  # the registry has the new one, and the engine the old one
-            async with node.build({"Dockerfile": f"{BASE}RUN echo {version} > /version"}) as result:
-                engine.tag(result.offers[0].engine_tag, base)
-            if version == "new":
-                assert "error" not in engine.push(base, "latest")
+        await publish_base("old")
         try:
             first = await build("one", GitCommit())
+            await publish_base("new")
+            await tag_base("old")  # as if another machine had pushed
             rebuilt = await build("one", GitCommit(is_rebuild=True, rebuilt_at_ms=1))
             again = await build("one", GitCommit(is_rebuild=True, rebuilt_at_ms=2))
             later = await build("two", GitCommit(rebuilt_at_ms=2))
         finally:
             engine.remove_image(base, force=True)
-    assert (first[0], rebuilt[0]) == (b"old", b"new")
-    assert rebuilt != again == later
+    assert (first[0], rebuilt[0], again[0], later[0]) == (b"old", b"new", b"new", b"new")
+    # No layer is from before the last rebuild. Without BuildKit, the later build repeats the step.
+    assert rebuilt not in (again, later)
