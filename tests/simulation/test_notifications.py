@@ -111,7 +111,7 @@ def test_a_dead_node_is_one_message_and_one_write_and_stops_the_heartbeat():
         index = site.view.index
         await site.swarm.run_for(60)
         assert titles(ops) == ["Critical: NodeDown node w1"]
-        assert "Remedy: run swarmpy status on that host" in ops.messages[0].body
+        assert "Remedy: start that host" in ops.messages[0].body
         assert (beat.pings, site.view.index) == (2, index + 1)
 
         site.swarm.restart("w1")

@@ -111,7 +111,7 @@ def lost_address(cluster):
     restore = "ip addr add {h2}/24 dev eth0; ip route replace default via {gateway}"
     with commands("ip addr del {h2}/24 dev eth0", restore, cluster):
         yield
-        remedy = f"swarmpy status on that host, and check that {second.address} is reachable"
+        remedy = f"check that {second.address} is reachable"
         assert remedy in cluster.swarmpy(first, "status", check=False).stdout
         local = cluster.swarmpy(second, "status", check=False).stdout
         assert f"{second.address} is no longer on this host" in local

@@ -77,7 +77,12 @@ def test_no_field_that_changes_the_engines_host_config_counts_as_plain():
 def test_no_port_device_path_or_address_counts_as_plain():
     fields = {name: DESCRIPTOR.pool.FindFieldByName(f"swarmpy.v1.{name}") for name in listed(PLAIN)}
     found = {name for name, one in fields.items() if is_value(one) and HOST_WORD.search(one.name)}
-    assert found - {"VolumeSpec.per_node", "Placement.max_replicas_per_node"} == NOT_ON_THE_HOST
+    scheduling = {
+        "VolumeSpec.per_node",
+        "Placement.max_replicas_per_node",
+        "ServiceSpec.wait_for_node_s",
+    }
+    assert found - scheduling == NOT_ON_THE_HOST
 
 
 def bind(**options):
