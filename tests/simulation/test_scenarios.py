@@ -247,7 +247,8 @@ def test_a_leader_whose_disk_fails_is_replaced_and_recovers(seed: int) -> None:
             OutcomeUnknown,
             Unavailable,
         }
-        await swarm.run_for(5)
+        # Simulated managers tick together every 0.25 s, so a vote can split several times.
+        await swarm.until(lambda: swarm.leader() is not None, 15, "a new leader")
         assert leader_of(swarm) != old
         swarm.fail_disk(old, fails=False)
 
