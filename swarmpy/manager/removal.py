@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from swarmpy.core.cluster.keyring import distrust_keys
+from swarmpy.core.model.node import role_when_lost
 from swarmpy.pb.objects_pb2 import Cluster, Node
 
 REMOVED_MAX: Final = 128
@@ -18,6 +19,7 @@ def remember_node(cluster: Cluster, node: Node) -> Node:
     """Keep what `machine add --replace` needs of a removed node, and return that record."""
     del cluster.former_nodes[: -(FORMER_NODES_MAX - 1)]
     former = cluster.former_nodes.add(id=node.id, spec=node.spec)
+    former.spec.role = role_when_lost(node)
     former.description.hostname = node.description.hostname
     former.status.address = node.status.address
     return former

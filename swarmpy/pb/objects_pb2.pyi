@@ -941,6 +941,7 @@ class Node(_message.Message):
     IN_MAINTENANCE_FIELD_NUMBER: _builtins.int
     BIND_DIRECTORIES_FIELD_NUMBER: _builtins.int
     REBOOT_FIELD_NUMBER: _builtins.int
+    DEMOTED_AT_MS_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     version: _builtins.int
     created_at_ms: _builtins.int
@@ -949,6 +950,8 @@ class Node(_message.Message):
     """the role in its certificate; worker once a demoted node has left the quorum"""
     in_maintenance: _builtins.bool
     """it is drained because its maintenance window is open"""
+    demoted_at_ms: _builtins.int
+    """when it last changed from a manager to a worker"""
     @_builtins.property
     def spec(self) -> _specs_pb2.NodeSpec: ...
     @_builtins.property
@@ -980,10 +983,11 @@ class Node(_message.Message):
         in_maintenance: _builtins.bool = ...,
         bind_directories: _abc.Iterable[_binds_pb2.BindDirectory] | None = ...,
         reboot: _reboot_pb2.PlannedReboot | None = ...,
+        demoted_at_ms: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["description", b"description", "manager", b"manager", "reboot", b"reboot", "spec", b"spec", "status", b"status"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["bind_directories", b"bind_directories", "created_at_ms", b"created_at_ms", "description", b"description", "id", b"id", "in_maintenance", b"in_maintenance", "manager", b"manager", "reboot", b"reboot", "role", b"role", "spec", b"spec", "status", b"status", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bind_directories", b"bind_directories", "created_at_ms", b"created_at_ms", "demoted_at_ms", b"demoted_at_ms", "description", b"description", "id", b"id", "in_maintenance", b"in_maintenance", "manager", b"manager", "reboot", b"reboot", "role", b"role", "spec", b"spec", "status", b"status", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -10,6 +10,7 @@ import shlex
 import pytest
 import yaml
 
+from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER
 from swarmpy.pb.what_if_pb2 import NodeWhatIfRequest
 from swarmpy.testing import virtual_loop
 from tests.operator_sim.observations import record_file
@@ -217,6 +218,8 @@ def test_status_and_why_print_the_remaining_steps_of_the_answer(simulate, mounts
             await asyncio.sleep(10)
             if "failover" in command:
                 site.check_copy(by_name(answer)["shop_db"], "db", "/mnt/0")
+        [former] = site.swarm.cluster.leader().daemon.store.view.cluster.former_nodes
+        assert former.spec.role == NODE_ROLE_MANAGER, "its replacement must not be a worker"
 
     simulate(scenario, managers=3, workers=0)
 

@@ -21,7 +21,7 @@ from swarmpy.cli.output.volumes import warn_about_old_hosts
 from swarmpy.client.targets import SshAddress
 from swarmpy.core.findings.catalogue.nodes import HOST_MATCHES_LOST_NODE
 from swarmpy.core.model.events import format_utc_time
-from swarmpy.core.model.node import is_down
+from swarmpy.core.model.node import is_down, role_when_lost
 from swarmpy.core.model.volumes import data_kind, describe
 from swarmpy.core.storage.recovery.surviving_data import has_one_copy, may_set_aside
 from swarmpy.core.storage.volumes.identity import mismatch
@@ -151,12 +151,9 @@ class Replacement:
         self._on_host("set-aside", outdated)
 
     def take_place(self, node_id: str, role: NodeRole.ValueType | None) -> NodeRole.ValueType:
-        """Give the new node the role, labels and taints of the lost one, and remove that.
-
-        The promotion is requested before the demotion, so that a repeated run knows the role.
-        """
+        """Give the new node the role, labels and taints of the lost one, and remove that."""
         client, lost = self._client, self.lost
-        was_manager = NODE_ROLE_MANAGER in {lost.spec.role, client.node(node_id).spec.role}
+        was_manager = NODE_ROLE_MANAGER in {role_when_lost(lost), client.node(node_id).spec.role}
         role = role or (NODE_ROLE_MANAGER if was_manager else NODE_ROLE_WORKER)
         self._host.report(f"Taking the place of {self.name}")
         client.taint_node(node_id, add=lost.spec.taints)

@@ -12,6 +12,7 @@ from swarmpy.pb.types_pb2 import (
     NODE_ROLE_MANAGER,
     NODE_STATE_DOWN,
     NODE_STATE_READY,
+    NodeRole,
     Resources,
 )
 
@@ -41,6 +42,13 @@ def allocatable(node: Node) -> Resources:
 def is_down(node: Node | None) -> bool:
     """Return whether the node has stopped responding. Its tasks may still be running."""
     return node is not None and node.status.state == NODE_STATE_DOWN
+
+
+def role_when_lost(node: Node) -> NodeRole.ValueType:
+    """Return the role that a node had when it went down, although it may be demoted by now."""
+    if is_down(node) and node.demoted_at_ms > node.status.since_ms:
+        return NODE_ROLE_MANAGER
+    return node.spec.role
 
 
 def has_lost_engine(node: Node) -> bool:

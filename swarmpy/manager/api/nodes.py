@@ -173,6 +173,8 @@ class Nodes:
                             node, volumes, tx.view.tasks.by("node_id", node.id), tx.view.services
                         )
                         apply_actions(tx, events, self._ctx.ids, self._ctx.now_ms)
+                if node.spec.role == NODE_ROLE_MANAGER and request.role == NODE_ROLE_WORKER:
+                    node.demoted_at_ms = self._ctx.now_ms
                 node.spec.role = request.role or node.spec.role
                 node.spec.name = request.name if request.HasField("name") else node.spec.name
                 if request.HasField("public_address"):
