@@ -15,7 +15,7 @@ from tests.simulation.test_volume_identity import BOTH_KINDS, simulate, simulate
 
 
 async def restore_state(scene, removed=()):
-    await scene.write(lambda tx: check_volume_copies(tx, tx.view, removed))
+    await scene.write(lambda tx: check_volume_copies(tx, tx.view, tx.view.volumes, removed))
 
 
 @pytest.mark.sample(1)
@@ -82,7 +82,7 @@ async def test_a_standby_on_a_former_manager_may_have_become_the_source(scene):
     def with_standby(tx):
         with tx.volumes.edit(scene.row.id) as volume:
             volume.standby.node_id = scene.other
-        check_volume_copies(tx, tx.view, [scene.other])
+        check_volume_copies(tx, tx.view, tx.view.volumes, [scene.other])
 
     await scene.write(with_standby)
     await scene.swarm.run_for(30)

@@ -5,12 +5,13 @@ from __future__ import annotations
 from dataclasses import dataclass
 from pathlib import Path
 
-from swarmpy.core.model.task import is_live
+from swarmpy.core.model.task import is_live, should_run
 from swarmpy.core.storage.recovery.standby_copies import StandbyCopy
 from swarmpy.daemon.restore.disaster_recovery import initial_snapshot, open_state
 from swarmpy.daemon.restore.repository_restore import RepositoryRestore
 from swarmpy.daemon.settings import Settings
 from swarmpy.manager.storage.recovery.state_backups import state_digest
+from swarmpy.pb.recovery_pb2 import Recovery
 from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER, NODE_ROLE_WORKER
 from swarmpy.pb.volume_move_pb2 import MoveVolumeRequest
 from tests.simulation.test_backups import simulate
@@ -21,7 +22,7 @@ from tests.simulation.test_drill import Saved, simulated_repository
 class FakeSurvivor:
     node_id: str
     copies: dict[str, str]
-    peers: tuple[str, ...] = ()
+    running: tuple[str, ...] = ()
 
     def assigned_volumes(self):
         return {}
@@ -29,8 +30,8 @@ class FakeSurvivor:
     async def find_copies(self, _volumes):
         return self.copies
 
-    async def surviving_peers(self, nodes):
-        return [node for node in nodes if node.id in self.peers]
+    async def running_peers(self, _nodes):
+        return set(self.running)
 
 
 def repository_and_holder():
@@ -74,25 +75,46 @@ def test_a_copy_that_is_older_than_the_backup_is_set_aside_and_not_bound():
 
 
 def test_a_restore_to_a_time_sets_the_current_data_aside():
-    job, _, volume = restore(*repository_and_holder(), not_after_ms=1 << 50)
+    saved, holder = repository_and_holder()
+    job, _, volume = restore(saved, holder, not_after_ms=saved.state.at_ms + 1000)
     assert volume.restore.id
     assert [row.id for row in job.outdated_copies()] == [volume.id]
 
 
-def test_no_backup_replaces_the_data_of_another_surviving_node():
+def test_no_backup_replaces_the_data_of_a_silent_worker():
     saved, holder = repository_and_holder()
-    job, _, volume = restore(saved, FakeSurvivor("joined-later", {}, (holder.node_id,)))
+    job, view, volume = restore(saved, FakeSurvivor("joined-later", {}))
     assert (volume.node_ids, volume.restore.id) == ([holder.node_id], "")
     assert "machine add --replace" in job.awaited[volume.id]
-    _, _, volume = restore(saved, FakeSurvivor("joined-later", {}))
+    assert holder.node_id not in view.nodes
+
+
+def test_a_running_worker_stays_with_its_task_and_data():
+    saved, holder = repository_and_holder()
+    survivor_id = min({"w2", "w3"} - {holder.node_id})
+    job, view, volume = restore(saved, FakeSurvivor(survivor_id, {}, (holder.node_id, "m1")))
+    assert {node.id for node in view.nodes} == {survivor_id, holder.node_id}
+    assert holder.node_id in Recovery.FromString(view.cluster.recoveries[0].recovery).kept_node_ids
+    assert (volume.node_ids, volume.restore.id) == ([holder.node_id], "")
+    assert volume.id not in job.awaited
+    assert any(map(should_run, view.tasks.by("node_id", holder.node_id)))
+    assert volume.copy_check.awaited_node_ids == [survivor_id], "it may have moved since"
+
+
+def test_a_running_worker_whose_copy_is_older_than_the_backup_is_removed():
+    saved, holder = repository_and_holder()
+    saved.add(saved.snapshot, "later", 10, node="m1", identity="moved")
+    job, view, volume = restore(saved, FakeSurvivor("joined-later", {}, (holder.node_id,)))
     assert volume.restore.id
+    assert holder.node_id not in view.nodes
+    assert any(f"machine add --replace {holder.node_id}" in one for one in job.warnings)
 
 
 def test_the_standby_copy_of_another_workers_volume_is_offered_and_not_used():
     saved, holder = repository_and_holder()
     snapshot_id = f"round-{saved.snapshot.at_ms + 5000:013d}-x"
     standby = StandbyCopy(saved.snapshot.tags["volume-id"], "w9", snapshot_id, "/p", "/p/data")
-    job, _, volume = restore(saved, FakeSurvivor("w9", {}, (holder.node_id,)), [standby])
+    job, _, volume = restore(saved, FakeSurvivor("w9", {}), [standby])
     assert (volume.node_ids, job.results) == ([holder.node_id], [])
     assert any("cd /p/data && tar" in warning for warning in job.warnings)
 

@@ -310,7 +310,7 @@ def test_a_standby_without_quorum_is_a_warning(simulate, managers, location, com
 
 
 @pytest.mark.long
-def test_a_restore_runs_where_the_data_is_and_names_the_services_that_it_stops(simulate):
+def test_a_restore_runs_where_the_data_is_and_names_the_workers_that_it_removes(simulate):
     async def scenario(site):
         await site.add_repository()
         await site.label("w2")
@@ -318,15 +318,20 @@ def test_a_restore_runs_where_the_data_is_and_names_the_services_that_it_stops(s
         await asyncio.sleep(60)
         answer = await site.what_if("m1")
         assert answer["commands_host"] == "w2"
-        assert "add it again: swarmpy machine add --replace w1 " in answer["notes"][-1]
+        assert not any("also removes" in note for note in answer["notes"])
 
-        on_w1 = {"placement": {"constraints": ["node.hostname == w1"]}}
-        services = {"db": service("db"), "web": service("files", deploy=on_w1)}
-        await site.deploy(services, db=BACKUP, files=BACKUP)
+        def on(rule):
+            return {"placement": {"constraints": [f"node.labels.{rule} == yes"]}}
+
+        await site.run("node", "update", "--label", "a=yes", "--label", "b=yes", "m1")
+        services = {"db": service("db"), **{x: service(x * 2, deploy=on(x)) for x in "ab"}}
+        await site.deploy(services, db=BACKUP, aa=STANDBY, bb=STANDBY)
+        await site.run("node", "update", "--label", "a=yes", "w1")
+        await site.run("node", "update", "--label", "b=yes", "w2")
+        await asyncio.sleep(60)
         answer = await site.what_if("m1")
-        assert answer["commands_host"] == "w1"
-        outage = "shop_db will be down until you run: swarmpy machine add --replace w2 "
-        assert outage in answer["notes"][-1]
+        assert answer["commands_host"] == "w2"
+        assert "add it again: swarmpy machine add --replace w1 " in answer["notes"][-1]
 
     simulate(scenario)
 

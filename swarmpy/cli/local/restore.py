@@ -6,6 +6,7 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Iterable
+from contextlib import suppress
 from dataclasses import asdict
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
@@ -33,16 +34,19 @@ from swarmpy.cli.output.prompts import prompt_secret
 from swarmpy.cli.output.table import Columns, format_size
 from swarmpy.cli.output.volumes import warn_about_old_hosts, warn_about_old_managers
 from swarmpy.core.findings.causes import cause_of
+from swarmpy.core.model.events import node_display_name
+from swarmpy.core.model.node import is_ready
 from swarmpy.core.model.volumes import missing_reason
 from swarmpy.core.storage.backups.repositories import validate_repository
 from swarmpy.core.storage.backups.snapshots import SHORT_ID_LENGTH
 from swarmpy.core.storage.recovery.standby_copies import offer
 from swarmpy.daemon.keys.key_choice import KeyOptions
 from swarmpy.daemon.settings import Settings, is_member, local_backup_file
-from swarmpy.errors import InvalidInput, NotFound, SwarmPyError, WrongState
+from swarmpy.errors import InvalidInput, NotFound, SwarmPyError, TimedOut, WrongState
 from swarmpy.pb.backups_pb2 import RepositoryAccess
 from swarmpy.pb.local_pb2 import LOCK_KIND_PASSPHRASE, LockKind
-from swarmpy.pb.objects_pb2 import Volume
+from swarmpy.pb.objects_pb2 import Node, Volume
+from swarmpy.pb.types_pb2 import NODE_ROLE_WORKER
 from swarmpy.security.backup_file import EncryptedBackup
 
 if TYPE_CHECKING:
@@ -56,10 +60,11 @@ REAL_RESTORE = (
     "this is a real restore: the swarm will run its services and cron jobs, send its "
     "notifications, and write to its repositories"
 )
-OTHER_WORKERS_STOP = (
-    "if workers remain, run this on the one that has your database or its standby copy: the others "
-    "stop their tasks until you add them again with swarmpy machine add --replace"
+WORKERS_REMAIN = (
+    "if a worker remains, run this there instead, which keeps the workers and their current data"
 )
+RECONNECT_S = 60.0
+"""How long the command waits for the workers that it has kept."""
 FAILURES_AWAITED = 3
 """The command stops waiting for a volume after this many attempts. The leader goes on."""
 
@@ -126,8 +131,9 @@ def restore(  # noqa: PLR0913, PLR0917
     If FILE is state-backup in the state directory of an only manager, it replaces that manager's
     damaged Raft log. The node keeps its ID, settings, volumes and containers.
 
-    With --repository, all other nodes are removed, and tasks wait until their volumes are restored.
-    The exit code is 1 if the swarm runs but a volume is not back.
+    With --repository, tasks wait until their volumes are restored. On a worker, the other running
+    workers stay in the swarm; on a new host, all other nodes are removed. The exit code is 1 if the
+    swarm runs but a volume or such a worker is not back.
 
     A restored swarm runs its cron jobs and writes to the repository. To test a backup, use --drill,
     which starts nothing and writes nothing. Its exit code is 1 if data is damaged or missing.
@@ -157,13 +163,18 @@ def restore(  # noqa: PLR0913, PLR0917
     from swarmpy.daemon.restore.repository_restore import RestoreSource
 
     if not drill:
-        render.note(f"{REAL_RESTORE}; to only test the backup, use --drill")
-        render.note(OTHER_WORKERS_STOP)
+        _announce_real_restore(flags)
     source = RestoreSource(access, prompt_secret("recovery key"), snapshot, not_after_ms)
     if drill:
         _drill(source, scratch, output)
     else:
         _restore_repository(source, flags)
+
+
+def _announce_real_restore(flags: NodeFlags) -> None:
+    render.note(f"{REAL_RESTORE}; to only test the backup, use --drill")
+    if not is_member(flags.settings().state_dir):
+        render.note(WORKERS_REMAIN)
 
 
 def _drill(source: RestoreSource, scratch: Path | None, output: Format) -> None:
@@ -195,6 +206,7 @@ def _drill(source: RestoreSource, scratch: Path | None, output: Format) -> None:
 
 def _restore_file(file: Path, flags: NodeFlags) -> None:
     from swarmpy.daemon.restore.disaster_recovery import open_state, prepare_restored
+    from swarmpy.daemon.restore.survivor import mark_finished
     from swarmpy.daemon.storage import standby_copies
     from swarmpy.raft.storage.file_header import MAGIC
 
@@ -221,7 +233,7 @@ def _restore_file(file: Path, flags: NodeFlags) -> None:
         doubt = "the volume's own host may return with newer data"
         render.warn(offer(copy, volumes.get(copy.volume_id), None, doubt, time.now_ms()))
     _start(prepared, key_options, backup.header.cluster_id, flags)
-    _finish(prepared.settings, (), ())
+    mark_finished(prepared.settings)
 
 
 def _restore_local_backup(file: Path, state_dir: Path | None, flags: NodeFlags) -> None:
@@ -333,17 +345,41 @@ def _resume(flags: NodeFlags) -> bool:
 
 
 def _finish(settings: Settings, volumes: Iterable[Volume], awaited: Iterable[str]) -> None:
-    """Wait for the volumes. `awaited` describes the data that only another host can return."""
+    """Wait for the workers and the volumes. `awaited` describes data on a removed host."""
     from swarmpy.daemon.restore.survivor import mark_finished
 
     with SyncClient.connect(f"unix://{settings.socket_path}") as client:
-        outcomes = [_wait_for_data(client, volume) for volume in volumes]
+        absent = _wait_for_workers(client, settings)
+        in_doubt = (item.volume for item in client.volumes() if item.volume.HasField("copy_check"))
+        rows = {volume.id: volume for volume in (*volumes, *in_doubt)}
+        outcomes = [_wait_for_data(client, volume) for volume in rows.values()]
     mark_finished(settings)
-    if problems := [*filter(None, outcomes), *awaited]:
+    if problems := [*absent, *filter(None, outcomes), *awaited]:
         raise WrongState(
-            "the swarm runs, but tasks wait for data:\n" + "\n".join(problems),
-            remedy="swarmpy status follows these volumes",
+            "the swarm runs, but not everything is back:\n" + "\n".join(problems),
+            remedy="swarmpy status follows these problems",
         )
+
+
+def _wait_for_workers(client: SyncClient, settings: Settings) -> list[str]:
+    """Wait until each worker has connected and reported its volumes. Describe the absent ones."""
+    from swarmpy.cli.machine.inventory import wait_until
+
+    def absent() -> list[Node]:
+        return [node for node in client.nodes().nodes if not is_ready(node)]
+
+    def have_reported() -> bool:
+        is_checking = any(item.volume.copy_check.awaited_node_ids for item in client.volumes())
+        return not (is_checking or absent())
+
+    with suppress(TimedOut):
+        wait_until(have_reported, RECONNECT_S, TimedOut("a worker has not connected"))
+    return [
+        f"{node_display_name(node)} has not connected; run this there: "
+        f"swarmpy start --manager {settings.api_address}"
+        for node in absent()
+        if node.spec.role == NODE_ROLE_WORKER
+    ]
 
 
 def _wait_for_data(client: SyncClient, volume: Volume) -> str:

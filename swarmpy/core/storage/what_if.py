@@ -40,11 +40,17 @@ from swarmpy.core.storage import protection
 from swarmpy.core.storage.backups.repositories import local_path, shown_location
 from swarmpy.core.storage.leases.decision import Silence, failover_obstacle
 from swarmpy.core.storage.protection import ANONYMOUS, HOST_PATH, PER_NODE, NodeData
+from swarmpy.core.storage.recovery.surviving_data import (
+    SurvivingVolume,
+    has_one_copy,
+    removed_workers,
+)
 from swarmpy.core.storage.recovery.volume_restore import choose_node
 from swarmpy.core.storage.survey import Survey
 from swarmpy.core.storage.volumes.archive_node import restore_node
 from swarmpy.core.storage.volumes.failover import begin_failover, plan_unplanned
 from swarmpy.core.storage.volumes.move_plan import ClusterState, plan_move, tasks_with, volumes_with
+from swarmpy.core.storage.volumes.reattach import owner_id
 from swarmpy.core.storage.volumes.relocation import plan_relocation
 from swarmpy.errors import CannotBePlaced, InUse, SwarmPyError
 from swarmpy.pb.backups_pb2 import Repository
@@ -231,8 +237,13 @@ class _Recovery:
         saved = format_utc_time(repository.state_backup.snapshot_at_ms)
         yield f"stacks and secrets return to their backup of {saved}; repeat any later deployment"
         yield "the restore asks for the recovery key, and exits with 1 if a volume is not back"
-        for node in sorted(self._remaining.values(), key=node_display_name):
-            if node.id != self._host.id:
+        workers = [node for node in self._remaining.values() if node.id != self._host.id]
+        running = {node.id for node in workers if not is_down(node)}
+        rows = filter(has_one_copy, self._state.cluster.volumes)
+        volumes = [SurvivingVolume(row, owner_id(row)) for row in rows]
+        kept = running - removed_workers(running, self._host.id, volumes).keys()
+        for node in sorted(workers, key=node_display_name):
+            if node.id not in kept:
                 yield self._removed_worker_note(node)
 
     def _removed_worker_note(self, node: Node) -> str:

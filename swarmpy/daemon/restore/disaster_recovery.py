@@ -40,7 +40,7 @@ from swarmpy.manager.controllers.apply_actions import apply_actions
 from swarmpy.manager.removal import record_node_removal, remember_node
 from swarmpy.manager.storage.stack_restore.transitions import release
 from swarmpy.pb.keys_pb2 import BackupContent
-from swarmpy.pb.objects_pb2 import Cluster, Node
+from swarmpy.pb.objects_pb2 import Cluster, Node, Volume
 from swarmpy.pb.types_pb2 import (
     AVAILABILITY_ACTIVE,
     NODE_ROLE_MANAGER,
@@ -97,10 +97,16 @@ def _force_new_cluster(manager: OfflineManager) -> list[str]:
 
 
 class LostHosts(Protocol):
-    """What a restore does in addition if the workers are lost too."""
+    """What a restore does in addition if it also returns the data of lost nodes."""
+
+    kept_workers: set[str]
+    """The ids of the workers that stay in the swarm."""
 
     def edit(self, tx: Transaction, view: View, node_id: str) -> None:
-        """Change the restored state, in which `node_id` is the only node."""
+        """Change the restored state, in which `node_id` is the only manager."""
+
+    def doubtful_volumes(self, view: View) -> Iterable[Volume]:
+        """Return the volumes that keep their data, and may have moved to one of those workers."""
 
     def write_files(self, settings: Settings) -> None:
         """Add the pushed images to the state directory."""
@@ -184,16 +190,11 @@ def initial_snapshot(
     Without `is_new_history`, a manager continues from its own local backup, with its containers.
     """
     tx = Transaction(store.view)
-    removed = [
-        node.id
-        for node in store.view.nodes
-        if node.id != node_id
-        and (
-            lost_hosts
-            or NODE_ROLE_MANAGER in {node.role, node.spec.role}
-            or node.HasField("manager")
-        )
-    ]
+    if lost_hosts is None:
+        kept_workers = {node.id for node in store.view.nodes if not has_manager_role(node)}
+    else:
+        kept_workers = lost_hosts.kept_workers
+    removed = [node.id for node in store.view.nodes if node.id not in {node_id, *kept_workers}]
     _remove_nodes(tx, removed)
     _keep_volume_copies(tx, store.view)
     require_volume_data(tx, store.view)
@@ -204,11 +205,12 @@ def initial_snapshot(
         _make_manager(tx, settings, node_id)
     if lost_hosts is not None:
         lost_hosts.edit(tx, store.view, node_id)
+        check_volume_copies(tx, store.view, lost_hosts.doubtful_volumes(store.view), removed)
     else:
         for row in store.view.volumes.by("has_restore", "yes"):
             with tx.volumes.edit(row.id) as volume:
                 forget_requested_restore(volume)
-        check_volume_copies(tx, store.view, removed)
+        check_volume_copies(tx, store.view, store.view.volumes, removed)
     for node in store.view.nodes:
         if node.id not in {*removed, node_id}:
             with tx.nodes.edit(node.id) as kept:
@@ -219,6 +221,11 @@ def initial_snapshot(
     store.apply(index, _entry(tx))
     members = {node_id: Voter(settings.raft_address)}
     return Snapshot(index, content.term + 1, members, store.as_bytes())
+
+
+def has_manager_role(node: Node) -> bool:
+    """Return whether a node is a manager, or is being promoted or demoted."""
+    return NODE_ROLE_MANAGER in {node.role, node.spec.role} or node.HasField("manager")
 
 
 def _forget_stack_restores(tx: Transaction, view: View) -> None:
@@ -311,7 +318,9 @@ def _doubt_empty_volumes(tx: Transaction, view: View) -> None:
             volume.anonymous.empty = False
 
 
-def check_volume_copies(tx: Transaction, view: View, removed: Collection[str]) -> None:
+def check_volume_copies(
+    tx: Transaction, view: View, rows: Iterable[Volume], removed: Collection[str]
+) -> None:
     """Keep tasks off the data that a move or a failover after the backup has left behind.
 
     A task that had started is left alone, because it still runs only if its volume has not moved.
@@ -319,14 +328,15 @@ def check_volume_copies(tx: Transaction, view: View, removed: Collection[str]) -
     """
     nodes = view.nodes.by_id()
     kept = {key: node for key, node in nodes.items() if key not in removed}
-    for row in (row for row in view.volumes if is_bound(row) and not data_kind(row).is_host_path):
+    for row in (row for row in rows if is_bound(row) and not data_kind(row).is_host_path):
         with tx.volumes.edit(row.id) as volume:
             copy_check.begin(volume, nodes, kept)
             if volume.HasField("standby"):  # its nodes have had newer snapshots since
                 volume.standby.ClearField("snapshot")
             is_in_doubt = volume.HasField("copy_check")
+            has_standby = bool(volume.standby.node_id)
         for task in writers(row, partial(view.tasks.by, "node_id")) if is_in_doubt else ():
-            if should_run(task) and (row.standby.node_id or not is_running(task)):
+            if should_run(task) and (has_standby or not is_running(task)):
                 with tx.tasks.edit(task.id) as stopped:
                     stopped.desired_state = TASK_STATE_SHUTDOWN
 

@@ -3,6 +3,7 @@
 The state and the pushed images are restored before the daemon starts. The volumes are marked in the
 state, and the leader then has them restored (manager/storage/recovery/restores.py).
 A surviving worker's current data, or a newer standby copy, takes the place of a volume's backup.
+The other workers that still run stay in the swarm, and reconnect.
 """
 
 from __future__ import annotations
@@ -53,10 +54,12 @@ from swarmpy.core.storage.recovery.state_snapshots import (
 from swarmpy.core.storage.recovery.surviving_data import (
     UNKNOWN_NODE,
     HostCopy,
+    SurvivingVolume,
     has_one_copy,
     is_current,
     keep,
     may_set_aside,
+    removed_workers,
 )
 from swarmpy.core.storage.recovery.volume_restore import (
     NoSnapshot,
@@ -68,7 +71,12 @@ from swarmpy.core.storage.volumes.reattach import owner_id
 from swarmpy.daemon.bootstrap import PreparedNode
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.daemon.keys.key_choice import KeyOptions
-from swarmpy.daemon.restore.disaster_recovery import check_new_host, open_state, prepare_restored
+from swarmpy.daemon.restore.disaster_recovery import (
+    check_new_host,
+    has_manager_role,
+    open_state,
+    prepare_restored,
+)
 from swarmpy.daemon.restore.survivor import Survivor
 from swarmpy.daemon.settings import Settings
 from swarmpy.daemon.storage import host_copies, standby_copies
@@ -338,7 +346,9 @@ class RepositoryRestore:
         """By volume id: each standby copy that is used, and the backup that it supersedes."""
         self._promoted: list[tuple[Volume, StandbyCopy]] = []
         self._kept: dict[str, tuple[HostCopy, Volume, Snapshot | None]] = {}
-        """By volume id: the surviving node's current data, its newest row, and its backup."""
+        """By volume id: the current data on a node that stays, its newest row, and its backup."""
+        self._survivor_id = ""
+        self.kept_workers: set[str] = set()
         self._outdated: list[Volume] = []
         self._unverified: set[str] = set()
         """The ids of the volumes whose copy on the surviving node is not known to be current."""
@@ -358,7 +368,7 @@ class RepositoryRestore:
         return prepare_restored(settings, content, key_options, self)
 
     def prepare_on(self, survivor: Survivor) -> PreparedNode:
-        """Make a surviving worker the swarm's only node. Raises as `Survivor.take_over`."""
+        """Make a surviving worker the swarm's only manager. Raises as `Survivor.take_over`."""
         content = asyncio.run(self._saved.read_state())
         view = self._saved.view
         survivor.require_member_of(view.cluster)
@@ -369,27 +379,33 @@ class RepositoryRestore:
         return survivor.take_over(content, self)
 
     async def choose_surviving_data(self, survivor: Survivor) -> None:
-        """Decide which data on this node, and on the other surviving ones, is current."""
+        """Decide which data on the surviving nodes is current, and which of them stay."""
         view, assigned = self._saved.view, survivor.assigned_volumes()
+        self._survivor_id = survivor.node_id
         # A conversion may have changed the name in the engine since the state was saved.
         newest = [
             max(row, assigned.get(row.id, row), key=lambda one: one.version)
             for row in filter(has_one_copy, view.volumes)
         ]
         identities = await survivor.find_copies(newest)
-        peers = {node.id: node for node in await survivor.surviving_peers(view.nodes)}
+        running = await survivor.running_peers(view.nodes)
+        workers = {node.id for node in view.nodes if not has_manager_role(node)}
+        # Only the managers are declared lost. A silent worker may be rebooting or cut off.
+        peers = (workers | running) - {survivor.node_id}
         for row in newest:
             try:
                 if row.id in identities:
                     copy = HostCopy(survivor.node_id, socket.gethostname(), identities[row.id])
                     await self._choose_own(row, copy)
                 if owner_id(row) in peers and row.id not in self._kept:
-                    await self._choose_peer(row, peers[owner_id(row)])
+                    await self._choose_peer(row, view.nodes.get(owner_id(row)))
             except SwarmPyError as error:
                 self.warnings.append(
                     f"the surviving copy of {describe(row)} is not used, because its backups "
                     f"cannot be listed ({error.message}); to use it: swarmpy volume reattach"
                 )
+        await self._choose_workers(workers & running)
+        self._await_removed_peers()
 
     async def _choose_own(self, newest: Volume, copy: HostCopy) -> None:
         self._unverified.add(newest.id)
@@ -402,14 +418,44 @@ class RepositoryRestore:
             self._outdated.append(newest)
 
     async def _choose_peer(self, row: Volume, peer: Node) -> None:
-        name = node_display_name(peer)
-        copy = HostCopy(peer.id, name, row.identity or ANY_IDENTITY)
-        if not row.anonymous.optional and self._is_wanted(copy, row, await self._backup_of(row)):
-            self.awaited[row.id] = (
-                f"the current data of {describe(row)} is on {name}; add that host again: "
-                f"swarmpy machine add --replace {name} root@{peer.status.address}; "
-                f"{lost_node_hint(None, peer.id)}"
-            )
+        copy = HostCopy(peer.id, node_display_name(peer), row.identity or ANY_IDENTITY)
+        backup = await self._backup_of(row)
+        if self._is_wanted(copy, row, backup):
+            self._kept[row.id] = copy, row, backup
+
+    async def _choose_workers(self, running: set[str]) -> None:
+        view, volumes = self._saved.view, []
+        holders = {key: copy.node_id for key, (copy, _, _) in self._kept.items()}
+        for row in filter(has_one_copy, view.volumes):
+            backup = None
+            with suppress(SwarmPyError):  # the restore of the volume reports it
+                backup = await self._backup_of(row)
+            volumes.append(SurvivingVolume(row, holders.get(row.id, ""), backup))
+        removed = removed_workers(running, self._survivor_id, volumes)
+        self.kept_workers = running - removed.keys()
+        for node in sorted(map(view.nodes.get, running), key=node_display_name):
+            name = node_display_name(node)
+            if node.id in removed:
+                self.warnings.append(
+                    f"{name} is removed and stops its tasks, because its copy of "
+                    f"{describe(removed[node.id])} has to be set aside; {_add_again(node)}"
+                )
+            else:
+                self.results.append(f"kept {name} in the swarm, with its tasks and data")
+
+    def _await_removed_peers(self) -> None:
+        """No backup replaces the current data of a removed node, whose host can be added again."""
+        members = {self._survivor_id, *self.kept_workers}
+        for copy, row, _ in list(self._kept.values()):
+            if copy.node_id in members:
+                continue
+            del self._kept[row.id]
+            if not row.anonymous.optional:
+                peer = self._saved.view.nodes.get(copy.node_id)
+                self.awaited[row.id] = (
+                    f"the current data of {describe(row)} is on {copy.hostname}; "
+                    f"{_add_again(peer)}; {lost_node_hint(None, peer.id)}"
+                )
 
     def _is_wanted(self, copy: HostCopy, newest: Volume, backup: Snapshot | None) -> bool:
         saved = self._saved
@@ -468,24 +514,27 @@ class RepositoryRestore:
         for image in view.pushed_images:
             with tx.pushed_images.edit(image.id) as edited:
                 edited.node_ids[:], edited.pending_node_ids[:] = [node_id], []
-        for name, reason in unrecorded_paths(
-            view.volumes, (*view.services, *view.cron_jobs), node_id
-        ):
+        users = (*view.services, *view.cron_jobs)
+        for name, reason in unrecorded_paths(view.volumes, users, {node_id, *self.kept_workers}):
             self.warnings.append(f"{name} is in no backup: {reason}")
+
+    def doubtful_volumes(self, view: View) -> Iterable[Volume]:
+        return map(view.volumes.get, self._kept) if self.kept_workers else ()
 
     def _keep(self, tx: Transaction, volume: Volume) -> None:
         copy, newest, backup = self._kept[volume.id]
         if backup is not None:
             record_backup(volume, backup, self._saved.restore_of(volume).repository)
-        if data_kind(volume).is_host_path:
+        if data_kind(volume).is_host_path and copy.node_id == self._survivor_id:
             redirect_mounts(tx, Volume(host_path=volume.host_path), copy.node_id)
         volume.engine_name, volume.storage = newest.engine_name, newest.storage
-        keep(volume, copy, _now_ms())
+        keep(volume, copy, self.kept_workers, _now_ms())
 
     def _recover(self, volume: Volume, node_id: str) -> None:
         recover(volume, self._saved.restore_of(volume))
         if volume.id in self._unverified and owner_id(volume) == node_id:
             volume.node_ids[:] = [UNKNOWN_NODE]
+        is_lost = {node_id, *self.kept_workers}.isdisjoint(volume.node_ids)
         if volume.id in self.awaited:
             volume.ClearField("restore")
         elif volume.id in self._copies:
@@ -494,7 +543,7 @@ class RepositoryRestore:
             self._promoted.append((volume, copy))
         elif volume.restore.id or volume.missing:
             self.volumes.append(volume)
-        elif node_id not in volume.node_ids and (reason := unsaved_reason(volume)):
+        elif is_lost and (reason := unsaved_reason(volume)):
             self.warnings.append(f"{describe(volume)} is in no backup: {reason}")
 
     def _reconnect(self, tx: Transaction) -> None:
@@ -512,7 +561,7 @@ class RepositoryRestore:
 
     def outdated_copies(self) -> list[Volume]:
         """Return the volumes whose copy on this node has to make room for the backup."""
-        kept = [row for _, row, _ in self._kept.values()]
+        kept = [row for copy, row, _ in self._kept.values() if copy.node_id == self._survivor_id]
         unused = (row for row in self._outdated if row.id not in self._copies)
         return [row for row in unused if may_set_aside(row, kept)]
 
@@ -536,6 +585,11 @@ def temporary_engine() -> Iterator[BackupEngine]:
     """Yield an engine whose cache is outside the state directory, which must still be empty."""
     with tempfile.TemporaryDirectory(prefix="swarmpy-restic-") as cache:
         yield Restic(Path(cache), SystemClock())
+
+
+def _add_again(node: Node) -> str:
+    command = f"swarmpy machine add --replace {node_display_name(node)} root@{node.status.address}"
+    return f"add that host again: {command}"
 
 
 def _having(snapshots: Iterable[Snapshot], tags: Mapping[str, str]) -> list[Snapshot]:

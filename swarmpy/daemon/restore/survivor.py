@@ -14,7 +14,7 @@ from __future__ import annotations
 import asyncio
 import random
 import shutil
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
@@ -125,11 +125,8 @@ class Survivor:
         finally:
             await runtime.close()
 
-    async def surviving_peers(self, nodes: Iterable[Node]) -> Sequence[Node]:
-        """Return the other workers, and the managers whose gossip port accepts a connection.
-
-        A restore declares only the managers lost. A silent worker may be rebooting or cut off.
-        """
+    async def running_peers(self, nodes: Iterable[Node]) -> set[str]:
+        """Return the ids of the other nodes whose gossip port accepts a connection."""
         own_address = self.settings.gossip_address
         others = [
             node
@@ -137,11 +134,7 @@ class Survivor:
             if node.id != self.node_id and node.status.gossip_address != own_address
         ]
         errors = await asyncio.gather(*(connect_error(x.status.gossip_address) for x in others))
-        return [
-            node
-            for node, error in zip(others, errors, strict=True)
-            if node.spec.role != NODE_ROLE_MANAGER or not error
-        ]
+        return {node.id for node, error in zip(others, errors, strict=True) if not error}
 
     def take_over(
         self, content: BackupContent, lost_hosts: LostHosts | None = None

@@ -56,6 +56,7 @@ from swarmpy.pb.types_pb2 import (
     NODE_ROLE_WORKER,
     NODE_STATE_DOWN,
     MaintenanceWindow,
+    NodeRole,
 )
 from swarmpy.pb.what_if_pb2 import NodeLoss, NodeWhatIfRequest
 from swarmpy.store.transaction import Transaction
@@ -173,9 +174,7 @@ class Nodes:
                             node, volumes, tx.view.tasks.by("node_id", node.id), tx.view.services
                         )
                         apply_actions(tx, events, self._ctx.ids, self._ctx.now_ms)
-                if node.spec.role == NODE_ROLE_MANAGER and request.role == NODE_ROLE_WORKER:
-                    node.demoted_at_ms = self._ctx.now_ms
-                node.spec.role = request.role or node.spec.role
+                _set_role(node, request.role or node.spec.role, self._ctx.now_ms)
                 node.spec.name = request.name if request.HasField("name") else node.spec.name
                 if request.HasField("public_address"):
                     node.spec.public_address = request.public_address.lower()
@@ -239,3 +238,9 @@ class Nodes:
                 remedy="drain it and run swarmpy leave on it; or, leaving its containers and the "
                 f"data of its volumes behind: swarmpy node rm --force {name}",
             )
+
+
+def _set_role(node: Node, role: NodeRole.ValueType, now_ms: int) -> None:
+    if node.spec.role == NODE_ROLE_MANAGER and role == NODE_ROLE_WORKER:
+        node.demoted_at_ms = now_ms
+    node.spec.role = role

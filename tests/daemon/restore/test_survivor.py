@@ -71,8 +71,13 @@ def backup(cluster_id="swarm", removed=()):
 class BusyData:
     """Implements `LostHosts`, and fails in the last step before the commit."""
 
+    kept_workers = frozenset()
+
     def edit(self, _tx, _view, _node_id):
         pass
+
+    def doubtful_volumes(self, _view):
+        return ()
 
     def write_files(self, _settings):
         pass
@@ -106,7 +111,7 @@ def test_the_backup_of_a_swarm_without_this_node_changes_nothing(settings, field
     assert files() == before
 
 
-def test_a_silent_manager_counts_as_lost_and_a_silent_worker_does_not(settings):
+def test_a_peer_runs_if_its_gossip_port_accepts_a_connection(settings):
     def node(name, role, gossip):
         address = f"127.0.0.1:{gossip.getsockname()[1]}"
         return Node(id=name, spec={"role": role}, status={"gossip_address": address})
@@ -119,5 +124,5 @@ def test_a_silent_manager_counts_as_lost_and_a_silent_worker_does_not(settings):
             node("rebooting", NODE_ROLE_WORKER, silent),
             node("b", NODE_ROLE_WORKER, listening),
         ]
-        peers = asyncio.run(Survivor(settings, pytest.fail).surviving_peers(nodes))
-    assert [peer.id for peer in peers] == ["damaged", "rebooting"]
+        peers = asyncio.run(Survivor(settings, pytest.fail).running_peers(nodes))
+    assert peers == {"damaged"}

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 
 from swarmpy.core.findings.causes import set_message
 from swarmpy.core.model.binds import bind_locations, is_within
@@ -30,13 +30,25 @@ def forget_requested_restore(volume: Volume) -> None:
         volume.ClearField("restore")
 
 
-def forget_other_copies(volume: Volume) -> None:
-    """Clear what a volume records about the nodes that a restore removes, and about their work."""
-    for name in (
-        "hold", "move", "copies", "standby", "restore", "copy_check", "missing",
-        "candidate_node_ids", "found_identities", "found_engine_names",
-    ):  # fmt: skip
+def forget_other_copies(volume: Volume, workers: Collection[str] = ()) -> None:
+    """Clear what a volume records about the nodes that a restore removes, and about their work.
+
+    `workers` are those that stay in the swarm.
+    """
+    for name in ("hold", "move", "restore", "copy_check", "missing"):
         volume.ClearField(name)
+    copies = [copy for copy in volume.copies if copy.node_id in workers]
+    diverged = [copy for copy in volume.standby.diverged if copy.node_id in workers]
+    del volume.copies[:]
+    volume.copies.extend(copies)
+    if volume.standby.node_id not in workers:
+        volume.ClearField("standby")
+        if diverged:
+            volume.standby.diverged.extend(diverged)
+    volume.candidate_node_ids[:] = [key for key in volume.candidate_node_ids if key in workers]
+    for found in (volume.found_identities, volume.found_engine_names):
+        for node_id in set(found).difference(workers):
+            del found[node_id]
 
 
 def recover(volume: Volume, restore: VolumeRestore) -> None:
@@ -103,13 +115,14 @@ def _has_no_data(volume: Volume) -> bool:
 
 
 def unrecorded_paths(
-    volumes: Iterable[Volume], users: Iterable[Service | CronJob], survivor_id: str = ""
+    volumes: Iterable[Volume], users: Iterable[Service | CronJob], members: Collection[str] = ()
 ) -> Iterator[tuple[str, str]]:
     """Yield the host paths without a row that tasks need from a lost node, with the effect."""
     recorded = {volume.host_path.path for volume in volumes} - {""}
     for user in users:
         locations = bind_locations(task_spec(user))
-        for path in sorted({one.source for one in locations if survivor_id not in one.node_ids}):
+        lost = (one for one in locations if set(members).isdisjoint(one.node_ids))
+        for path in sorted({one.source for one in lost}):
             if not any(is_within(path, directory) for directory in recorded):
                 yield f"host path {path}", _waits_for_path(user.spec.name)
 

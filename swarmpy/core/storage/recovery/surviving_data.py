@@ -1,4 +1,4 @@
-"""Decides whether a volume's copy on a surviving or returning host is its current data.
+"""Decides which copies on surviving or returning hosts are current, and which workers stay.
 
 A volume may have moved after the swarm's state was saved. A restore therefore has up to three
 records of where the data was, all with the leader's time, and the latest one decides:
@@ -12,13 +12,19 @@ So a copy is never current if the backup was made from another copy afterwards.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final
 from urllib.parse import unquote
 
 from swarmpy.core.model.binds import stack_of
-from swarmpy.core.model.volumes import data_kind, has_identity, is_per_node, nonlocal_data_reason
+from swarmpy.core.model.volumes import (
+    data_kind,
+    has_identity,
+    is_before_switch,
+    is_per_node,
+    nonlocal_data_reason,
+)
 from swarmpy.core.storage.backups.snapshots import NODE_TAG, Snapshot
 from swarmpy.core.storage.model import overlaps
 from swarmpy.core.storage.recovery.lost_hosts import forget_other_copies
@@ -76,9 +82,58 @@ def _was_read_from(backup: Snapshot, copy: HostCopy) -> bool:
     return is_known(identity) or backup.hostname == copy.hostname  # release 0.5 has no such tag
 
 
-def keep(volume: Volume, copy: HostCopy, now_ms: int) -> None:
-    """Bind a volume of a restored state to the surviving copy. This changes `volume`."""
-    forget_other_copies(volume)
+@dataclass(frozen=True, slots=True)
+class SurvivingVolume:
+    saved: Volume
+    current_node_id: str
+    """The surviving node that has its current data, or ""."""
+    backup: Snapshot | None = None
+
+
+def removed_workers(
+    running: Collection[str], manager_id: str, volumes: Sequence[SurvivingVolume]
+) -> Mapping[str, Volume]:
+    """Return the running workers that a restore on `manager_id` removes, each with the reason.
+
+    That is a volume of which the worker has a copy that the restored swarm would damage or misuse.
+    `machine add --replace` sets such a copy aside. The other running workers stay in the swarm.
+    """
+    removed: dict[str, Volume] = {}
+    while True:  # the volumes of a removed worker may have copies on further workers
+        workers = set(running) - removed.keys()
+        found = {
+            node_id: volume.saved
+            for volume in volumes
+            for node_id in workers & _conflicting_holders(volume, {manager_id, *workers})
+        }
+        if not found:
+            return removed
+        removed.update(found)
+
+
+def _conflicting_holders(volume: SurvivingVolume, members: Collection[str]) -> set[str]:
+    saved = volume.saved
+    if volume.current_node_id in members:
+        # The saved state has a former owner run the volume's tasks on its outdated copy.
+        return set(saved.node_ids) - {volume.current_node_id}
+    # Any copy may be newer than the backup, and a standby's next round would replace its own.
+    return {
+        *saved.node_ids,
+        *saved.candidate_node_ids,
+        *(copy.node_id for copy in saved.copies if copy.has_volume),
+        saved.move.target_node_id if is_before_switch(saved.move) else "",
+        saved.standby.node_id,
+        saved.standby.next_node_id,
+        "" if volume.backup is None else volume.backup.tags.get(NODE_TAG, ""),
+    }
+
+
+def keep(volume: Volume, copy: HostCopy, workers: Collection[str], now_ms: int) -> None:
+    """Bind a volume of a restored state to the surviving copy. This changes `volume`.
+
+    `workers` are those that stay in the swarm.
+    """
+    forget_other_copies(volume, set(workers) - {copy.node_id})
     volume.node_ids[:] = [copy.node_id]
     volume.confirmed_at_ms = now_ms
     if has_identity(volume):

@@ -14,7 +14,7 @@ from typing import Final
 import structlog
 
 from swarmpy.core.model.events import format_utc_time, node_display_name, volume_event
-from swarmpy.core.model.node import is_ready
+from swarmpy.core.model.node import is_down, is_ready
 from swarmpy.core.model.standby import wanted_storage
 from swarmpy.core.model.volumes import is_moving, is_per_node
 from swarmpy.core.storage.backups.repositories import find_repository
@@ -76,10 +76,14 @@ class RestoreJob:
             delay_s = min(2 * delay_s, MAX_RETRY_S)
 
     def _can_begin(self, view: View) -> bool:
-        """The hold may be a former leader's. A restored swarm's node has to connect first."""
+        """The hold may be a former leader's. A restored swarm's nodes have to connect first."""
         row = view.volumes.find(self._volume_id)
-        is_free = row is not None and not (row.HasField("hold") or is_moving(row))
-        return is_free and any(map(is_ready, view.nodes))
+        if row is None or row.HasField("hold") or is_moving(row):
+            return False
+        is_connecting = any(not is_ready(node) and not is_down(node) for node in view.nodes)
+        if row.restore.is_automatic and is_connecting:
+            return False
+        return any(map(is_ready, view.nodes))
 
     async def _attempt(self) -> None:
         ctx, row = self._ctx, self._row(self._ctx.store.view)

@@ -5,7 +5,14 @@ from __future__ import annotations
 import pytest
 
 from swarmpy.core.storage.backups.snapshots import Snapshot
-from swarmpy.core.storage.recovery.surviving_data import HostCopy, is_current, may_set_aside
+from swarmpy.core.storage.recovery.surviving_data import (
+    HostCopy,
+    SurvivingVolume,
+    is_current,
+    keep,
+    may_set_aside,
+    removed_workers,
+)
 from swarmpy.pb.objects_pb2 import Volume
 
 SAVED_AT_MS = 100
@@ -62,3 +69,45 @@ def test_only_the_swarms_own_data_is_set_aside_and_never_with_current_data_insid
     assert not may_set_aside(uploads, [Volume(host_path={"path": f"{UPLOADS}/new"})])
     assert not may_set_aside(Volume(host_path={"path": "/srv/uploads"}), [])
     assert not may_set_aside(Volume(spec={"driver": "rclone"}), [])
+
+
+def surviving(owner, current=None, **fields):
+    return SurvivingVolume(
+        Volume(node_ids=[owner], **fields), owner if current is None else current
+    )
+
+
+WORKER_CASES = {
+    "its own data": ([surviving("w2")], set()),
+    "the standby of the survivor": ([surviving("w1", standby={"node_id": "w2"})], set()),
+    "an old copy of a worker's volume": ([surviving("w3", candidate_node_ids=["w2"])], set()),
+    "the standby of a lost volume": ([surviving("m", "", standby={"node_id": "w2"})], {"w2"}),
+    "another copy of a lost volume": ([surviving("m", "", candidate_node_ids=["w2"])], {"w2"}),
+    "its volume has moved to the survivor": ([surviving("w2", "w1")], {"w2"}),
+    "its volume returns to a backup": ([surviving("w2", "")], {"w2"}),
+    "the standby of a silent worker": ([surviving("w9", standby={"node_id": "w2"})], {"w2"}),
+    "the standby of a removed worker": (
+        [surviving("w2", standby={"node_id": "w3"}), surviving("m", "", standby={"node_id": "w2"})],
+        {"w2", "w3"},
+    ),
+}
+
+
+@pytest.mark.parametrize(("volumes", "removed"), WORKER_CASES.values(), ids=WORKER_CASES)
+def test_a_running_worker_is_removed_only_for_a_copy_that_is_at_risk(volumes, removed):
+    assert removed_workers({"w2", "w3"}, "w1", volumes).keys() == removed
+
+
+def test_a_volume_remembers_its_copies_on_the_workers_that_stay():
+    volume = Volume(
+        node_ids=["w1"],
+        candidate_node_ids=["m", "w2"],
+        found_identities={"m": "a", "w2": "b"},
+        standby={"node_id": "m", "diverged": [{"node_id": "m"}, {"node_id": "w2"}]},
+    )
+    keep(volume, HostCopy("w1", "h1", "x"), {"w2"}, 0)
+    assert (volume.candidate_node_ids, volume.found_identities) == (["w2"], {"w2": "b"})
+    assert (volume.standby.node_id, [one.node_id for one in volume.standby.diverged]) == (
+        "",
+        ["w2"],
+    )
