@@ -294,6 +294,7 @@ SCHEMAS: tuple[Schema, ...] = (
             "name": lambda stack: (stack.name,),
             "removing": lambda stack: ("yes",) if stack.removing else (),
             "has_restore": lambda stack: ("yes",) if stack.HasField("restore") else (),
+            "has_dropped_restore": lambda stack: ("yes",) if stack.last_restore.stopped_ids else (),
         },
     ),
     Schema(

@@ -13,7 +13,7 @@ import random
 from collections.abc import Collection, Iterable
 from dataclasses import replace
 from functools import partial
-from typing import Protocol
+from typing import Final, Protocol
 
 from swarmpy.core.auth.ca_rotation import trusted_roots
 from swarmpy.core.cluster.capabilities import require_known
@@ -38,7 +38,7 @@ from swarmpy.errors import WrongState
 from swarmpy.ids import IdSource
 from swarmpy.manager.controllers.apply_actions import apply_actions
 from swarmpy.manager.removal import record_node_removal, remember_node
-from swarmpy.manager.storage.stack_restore.transitions import release
+from swarmpy.manager.storage.stack_restore.transitions import drop_stack_restores
 from swarmpy.pb.keys_pb2 import BackupContent
 from swarmpy.pb.objects_pb2 import Cluster, Node, Volume
 from swarmpy.pb.types_pb2 import (
@@ -60,6 +60,9 @@ from swarmpy.security.node_identity import NodeIdentity
 from swarmpy.store.store import Store
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
+
+COMPLETE_LOG_MEMBERS: Final = 2
+"""With at most this many managers, each of them has every committed entry."""
 
 
 def force_new_cluster(manager: OfflineManager) -> list[str]:
@@ -85,7 +88,8 @@ def _force_new_cluster(manager: OfflineManager) -> list[str]:
     lost = sorted(set(members) - {node_id})
     tx = Transaction(store.view)
     _remove_nodes(tx, lost)
-    _forget_stack_restores(tx, store.view)
+    if len(members) > COMPLETE_LOG_MEMBERS:
+        drop_stack_restores(tx, _now_ms())
     _keep_volume_copies(tx, store.view)
     record_recovery(tx, store.view, manager.settings, node_id)
     entry = _entry(tx)
@@ -196,6 +200,7 @@ def initial_snapshot(
         kept_workers = lost_hosts.kept_workers
     removed = [node.id for node in store.view.nodes if node.id not in {node_id, *kept_workers}]
     _remove_nodes(tx, removed)
+    drop_stack_restores(tx, _now_ms())
     _keep_volume_copies(tx, store.view)
     require_volume_data(tx, store.view)
     if node_id in store.view.nodes:
@@ -228,16 +233,6 @@ def has_manager_role(node: Node) -> bool:
     return NODE_ROLE_MANAGER in {node.role, node.spec.role} or node.HasField("manager")
 
 
-def _forget_stack_restores(tx: Transaction, view: View) -> None:
-    """They may have finished since, and must not replace newer data. What they stopped stays so."""
-    for stack in view.stacks.by("has_restore", "yes"):
-        error = WrongState(
-            "the swarm was restored from a state that was saved during the restore",
-            remedy=f"choose a restore point: swarmpy stack backup {stack.name} --list",
-        )
-        release(tx, stack, error, stack.updated_at_ms)
-
-
 def _make_manager(tx: Transaction, settings: Settings, node_id: str) -> None:
     """Add this node, or promote it if it has survived. None of its containers is left."""
     if node_id not in tx.view.nodes:
@@ -258,7 +253,7 @@ def _make_manager(tx: Transaction, settings: Settings, node_id: str) -> None:
             actions.append(SetDesiredState(task.id, TASK_STATE_SHUTDOWN))
         if has_node(task):
             actions.append(EndTask(task.id, TASK_STATE_ORPHANED, "the swarm was restored"))
-    apply_actions(tx, actions, IdSource(random.SystemRandom()), int(SystemClock().now() * 1000))
+    apply_actions(tx, actions, IdSource(random.SystemRandom()), _now_ms())
 
 
 def _remove_nodes(tx: Transaction, node_ids: Iterable[str]) -> None:
@@ -343,4 +338,8 @@ def check_volume_copies(
 
 def _entry(tx: Transaction) -> bytes:
     ids = IdSource(random.SystemRandom())
-    return tx.entry(ids.new_id(), int(SystemClock().now() * 1000))
+    return tx.entry(ids.new_id(), _now_ms())
+
+
+def _now_ms() -> int:
+    return int(SystemClock().now() * 1000)

@@ -15,7 +15,7 @@ from swarmpy.core.model.events import node_name
 from swarmpy.core.model.kubernetes.kubernetes_index import section_at
 from swarmpy.core.model.kubernetes.kubernetes_object import is_gateway_route, object_of
 from swarmpy.core.model.node import is_down, is_ready, reboot_phase
-from swarmpy.core.model.service import desired_slots, is_job
+from swarmpy.core.model.service import desired_slots, is_job, phase
 from swarmpy.core.model.task import is_live, occupies_slot
 from swarmpy.core.network.paths.broken import broken_paths, unobserved_paths
 from swarmpy.core.network.reserved_ports import CONTAINER_DNS
@@ -66,8 +66,9 @@ from swarmpy.pb.monitoring_pb2 import (
     HealthProblem,
     HealthTotals,
 )
-from swarmpy.pb.objects_pb2 import ClosedPort, Node, Service
+from swarmpy.pb.objects_pb2 import ClosedPort, Node, Service, Stack
 from swarmpy.pb.stack_restore_pb2 import STACK_RESTORE_PHASE_DOWNLOADING
+from swarmpy.store.view import View
 
 ASK_ADMINISTRATOR: Final = "tell a cluster administrator"
 
@@ -365,13 +366,9 @@ class _Summary:
                 self._add([problem], "receiver", row.id, row.name)
 
     def add_stack_restores(self) -> None:
-        for stack in self._view.stacks.by("has_restore", "yes"):
-            restore = stack.restore
+        for stack, cause, remedy in _blocked_restores(self._view):
             question = AccessQuestion(verb="list", resource="deployments", namespace=stack.name)
-            is_stopped = restore.phase != STACK_RESTORE_PHASE_DOWNLOADING
-            if restore.error and is_stopped and self._allows([question]):
-                cause = f"it is stopped for a restore, which is being retried: {restore.error}"
-                remedy = restore.remedy or "swarmpy node ls"
+            if self._allows([question]):
                 problem = Problem(SEVERITY_CRITICAL, "StackRestoreBlocked", cause, remedy)
                 self._add([problem], "stack", stack.id, stack.name, stack.name)
 
@@ -495,3 +492,17 @@ def _quorum_problems(snapshot: Snapshot) -> Iterator[Problem]:
         yield Problem(SEVERITY_CRITICAL, "QuorumAtRisk", cause, remedy)
     else:
         yield Problem(SEVERITY_WARNING, "ManagerUnreachable", cause, remedy)
+
+
+def _blocked_restores(view: View) -> Iterator[tuple[Stack, str, str]]:
+    """Yield each stack that a restore leaves stopped, with the cause and the remedy."""
+    for stack in view.stacks.by("has_restore", "yes"):
+        restore = stack.restore
+        if restore.error and restore.phase != STACK_RESTORE_PHASE_DOWNLOADING:
+            cause = f"it is stopped for a restore, which is being retried: {restore.error}"
+            yield stack, cause, restore.remedy or "swarmpy node ls"
+    for stack in view.stacks.by("has_dropped_restore", "yes"):
+        last = stack.last_restore
+        rows = (view.services.find(key) or view.cron_jobs.find(key) for key in last.stopped_ids)
+        if any(row is not None and phase(row).is_stopped for row in rows):
+            yield stack, f"it is stopped for a restore: {last.error}", last.remedy

@@ -5,9 +5,13 @@ from __future__ import annotations
 import pytest
 
 from swarmpy.core.model.volumes import is_held
+from swarmpy.daemon.restore.disaster_recovery import initial_snapshot, open_state
+from swarmpy.daemon.settings import Settings
 from swarmpy.errors import InUse, WrongState
+from swarmpy.manager.storage.stack_restore.transitions import drop_stack_restores
 from swarmpy.pb import control_pb2 as api
 from swarmpy.pb import stack_restore_pb2 as pb
+from swarmpy.pb.keys_pb2 import BackupContent
 from swarmpy.pb.monitoring_pb2 import GetHealthRequest
 from tests.simulation.stack_restore.site import FILE, NEW, OLD, simulate
 
@@ -168,3 +172,40 @@ def test_a_standby_never_offers_the_replaced_data(tmp_path):
         assert (site.state(), taken_at_ms() >= result.finished_at_ms) == (OLD, True)
 
     simulate(scenario, tmp_path, old=text, new=text)
+
+
+def test_a_swarm_that_is_restored_from_the_middle_of_a_restore_does_not_continue_it(tmp_path):
+    async def scenario(site):
+        await reach(site, "committed")
+        state = b"".join(site.swarm.leader().daemon.store.as_bytes())
+        states.append(BackupContent(index=1 << 20, term=1, state=state))
+
+    states = []
+    simulate(scenario, tmp_path)
+    store = open_state(states[0])
+    initial_snapshot(Settings(tmp_path, "127.0.0.1"), "new", store, states[0], None)
+    assert not store.view.stacks.resolve("shop").HasField("restore")
+    assert not any(row.HasField("hold") for row in store.view.volumes)
+    assert all(row.stopped for row in store.view.services)
+
+
+@pytest.mark.long
+def test_status_reports_a_dropped_restore_until_its_remedy_is_followed(tmp_path):
+    async def scenario(site):
+        async def reasons():
+            await site.swarm.run_for(30)
+            health = await site.call("GetHealth", GetHealthRequest())
+            return {one.reason for one in health.problems}
+
+        site.swarm.slow("m1", "w2", 0.2)
+        await reach(site, "partly replaced")
+        ctx = site.swarm.leader().daemon.manager._ctx
+        await ctx.write(lambda tx: drop_stack_restores(tx, ctx.now_ms))
+        assert "StackRestoreBlocked" in await reasons()
+        await site.restore(point_id=site.point.id)
+        assert site.starts == []
+        await site.call("SetStopped", api.SetStoppedRequest(stack="shop", stopped=False))
+        assert "StackRestoreBlocked" not in await reasons()
+        assert site.state() == OLD
+
+    simulate(scenario, tmp_path)

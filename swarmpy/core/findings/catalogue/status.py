@@ -133,7 +133,7 @@ REASONS: Final = {one.code: one for one in (
     Reason("BackupPauseLong", "warning", "The last backup of a volume used at least half of its "
         "[pause limit](../guides/restore-points.md#large-databases).", needs_volume_node=True),
     Reason("StackRestoreBlocked", "critical", "A restore has stopped its stack, and cannot "
-        "continue. The leader keeps trying."),
+        "continue. The leader keeps trying, unless a recovery of the swarm has ended the restore."),
     Reason("RepositoryCheckFailed", "critical", "The last `swarmpy repository check` failed."),
     Reason("RetentionFailed", "warning", "Expired snapshots could not be removed from a "
         "repository."),

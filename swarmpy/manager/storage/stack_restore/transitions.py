@@ -169,6 +169,25 @@ def end_for_removal(tx: Transaction, stack: Stack, now_ms: int) -> None:
     release(tx, stack, WrongState("the stack was removed during the restore"), now_ms)
 
 
+def drop_stack_restores(tx: Transaction, now_ms: int) -> None:
+    """End the restores in a recovered state that may be outdated.
+
+    They may have finished since, and must not replace newer data. What they have stopped stays
+    stopped, and `last_restore.stopped_ids` lists it.
+    """
+    for stack in tx.view.stacks.by("has_restore", "yes"):
+        name, restore = stack.name, stack.restore
+        error = WrongState(
+            "the swarm was recovered from a state in which this restore had not finished, so the "
+            "stack's data may be partly replaced",
+            remedy=f"repeat it, or choose another restore point: swarmpy stack backup {name} "
+            f"--list; then, or if you know that it had finished: swarmpy stack start {name}",
+        )
+        release(tx, stack, error, now_ms)
+        with tx.stacks.edit(stack.id) as edited:
+            edited.last_restore.stopped_ids.extend(restore.stopped_ids)
+
+
 def as_volume_restore(restore: StackRestore, volume: RestoredVolume) -> VolumeRestore:
     return VolumeRestore(
         id=restore.id,
@@ -189,6 +208,7 @@ def release(tx: Transaction, stack: Stack, error: SwarmPyError | None, now_ms: i
     with tx.stacks.edit(stack.id) as edited:
         last = edited.last_restore
         last.CopyFrom(stack.restore)
+        last.ClearField("stopped_ids")
         last.error = error.message if error else ""
         last.remedy = error.remedy if error else ""
         last.finished_at_ms = now_ms
