@@ -4,17 +4,23 @@ Both image stores write a manifest.json that names the config and the layers. Th
 exports plain tar files; the containerd store exports layers as it got them, usually compressed.
 All functions block.
 
-Source: https://github.com/moby/docker-image-spec/blob/main/spec.md
+Sources: https://github.com/moby/docker-image-spec/blob/main/spec.md and
+https://github.com/opencontainers/image-spec/blob/main/image-layout.md
 """
 
 from __future__ import annotations
 
+import hashlib
 import json
+import re
 import tarfile
 import zlib
-from collections.abc import Iterator, Sequence
+from abc import ABC, abstractmethod
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass
 from pathlib import Path
-from typing import IO
+from typing import IO, Any
 
 from swarmpy.core.container.pushed_images import CHUNK_BYTES, CONFIG_MAX_BYTES, parse_config
 from swarmpy.errors import InvalidInput
@@ -25,32 +31,55 @@ GZIP_WINDOW = 31
 GZIP_LEVEL = 1
 ZSTD_MAGIC = b"\x28\xb5\x2f\xfd"
 ARCHIVE_END = bytes(2 * tarfile.BLOCKSIZE)
+BLOBS = "blobs/sha256"
+BLOB_NAME = re.compile(rf"{BLOBS}/([0-9a-f]{{64}})")
+MANIFEST_TYPE = "application/vnd.oci.image.manifest.v1+json"
+CONFIG_TYPE = "application/vnd.oci.image.config.v1+json"
+PLAIN_LAYER_TYPE = "application/vnd.oci.image.layer.v1.tar"
+GZIP_LAYER_TYPE = f"{PLAIN_LAYER_TYPE}+gzip"
 
 
-class ImageArchive:
-    """The first image in an archive. The caller keeps the file open while it reads layers."""
+@dataclass(frozen=True, slots=True)
+class Blob:
+    """A file of an image, in the form in which the containerd store keeps it."""
 
-    def __init__(self, file: IO[bytes]) -> None:
-        """Raises InvalidInput if the archive is damaged or incomplete."""
-        try:
-            self._tar = tarfile.open(fileobj=file, mode="r:")  # noqa: SIM115  it holds nothing open
-            entry = json.loads(self._open("manifest.json").read(CONFIG_MAX_BYTES))[0]
-            self.config_data = self._open(entry["Config"]).read(CONFIG_MAX_BYTES + 1)
-            self.config = parse_config(self.config_data)
-            self._names = dict(zip(self.config.layers, entry["Layers"] or (), strict=True))
-            self._sizes = {key: self._open(name).seek(0, 2) for key, name in self._names.items()}
-        except (tarfile.TarError, ValueError, LookupError, TypeError) as error:
-            raise InvalidInput(
-                f"the engine exported an incomplete image: {error}",
-                remedy="pull or build the image again",
-            ) from error
+    digest: str
+    size: int
+
+    @property
+    def name(self) -> str:
+        """Its path in an OCI layout."""
+        return f"{BLOBS}/{self.digest.removeprefix('sha256:')}"
+
+
+class ImageFiles(ABC):
+    """The config of an exported image, and some or all of its layers."""
+
+    def __init__(self, config_data: bytes, layers: Sequence[tuple[str, int]]) -> None:
+        """`layers` has the file name and size of each. Raises ValueError for a wrong number."""
+        self.config_data = config_data
+        self.config = parse_config(config_data)
+        self._layers = dict(zip(self.config.layers, layers, strict=True))
+
+    @abstractmethod
+    def _open(self, name: str) -> IO[bytes]: ...
+
+    @abstractmethod
+    def has(self, layer: str) -> bool: ...
+
+    def blobs(self) -> dict[str, Blob]:
+        """Return the blob of each layer whose file is named by its digest."""
+        names = (
+            (key, BLOB_NAME.fullmatch(name), size) for key, (name, size) in self._layers.items()
+        )
+        return {key: Blob(f"sha256:{name[1]}", size) for key, name, size in names if name}
 
     def size(self, layer: str) -> int:
-        return self._sizes[layer]
+        return self._layers[layer][1]
 
     def max_size(self, layer: str) -> int:
         """Return a limit for what `read` yields. Compression can add a little to random data."""
-        return self._sizes[layer] + self._sizes[layer] // 1000 + 1024
+        return self.size(layer) + self.size(layer) // 1000 + 1024
 
     def read(self, layer: str) -> Iterator[tuple[bytes, int]]:
         """Yield pieces of a layer in gzip format, each with the archive bytes that it stands for.
@@ -58,7 +87,7 @@ class ImageArchive:
         Raises:
             InvalidInput: the layer is compressed with zstd.
         """
-        file = self._open(self._names[layer])
+        file = self._open(self._layers[layer][0])
         magic = file.read(len(ZSTD_MAGIC))
         file.seek(0)
         if magic == ZSTD_MAGIC:
@@ -74,11 +103,71 @@ class ImageArchive:
         yield from ((compressor.compress(data), len(data)) for data in read_chunks(file))
         yield compressor.flush(), 0
 
+
+class ImageArchive(ImageFiles):
+    """The first image in an archive. The caller keeps the file open while it reads layers."""
+
+    def __init__(self, file: IO[bytes]) -> None:
+        """Raises InvalidInput if the archive is damaged or incomplete."""
+        with _reading_export():
+            self._tar = tarfile.open(fileobj=file, mode="r:")  # noqa: SIM115  it holds nothing open
+            entry = json.loads(self._open("manifest.json").read(CONFIG_MAX_BYTES))[0]
+            layers = [(name, self._open(name).seek(0, 2)) for name in entry["Layers"] or ()]
+            super().__init__(self._open(entry["Config"]).read(CONFIG_MAX_BYTES + 1), layers)
+
+    def has(self, layer: str) -> bool:
+        return layer in self._layers
+
     def _open(self, name: str) -> IO[bytes]:
         file = self._tar.extractfile(name)
         if file is None:
             raise KeyError(name)
         return file
+
+
+class ImageLayout(ImageFiles):
+    """The first image in a directory with an OCI layout. A layer's file may be left empty."""
+
+    def __init__(self, directory: Path) -> None:
+        """Raises InvalidInput if the manifest or the config is missing or damaged."""
+        self._directory = directory
+        with _reading_export():
+            self.manifest = _blob_of(self._json("index.json")["manifests"][0])
+            manifest = self._json(self.manifest.name)
+            layers = [_blob_of(one) for one in manifest["layers"]]
+            config_data = (directory / _blob_of(manifest["config"]).name).read_bytes()
+            super().__init__(config_data, [(blob.name, blob.size) for blob in layers])
+
+    def has(self, layer: str) -> bool:
+        if layer not in self._layers:
+            return False
+        name, size = self._layers[layer]
+        path = self._directory / name
+        return path.exists() and path.stat().st_size == size
+
+    def _open(self, name: str) -> IO[bytes]:
+        return (self._directory / name).open("rb")
+
+    def _json(self, name: str) -> Any:
+        return json.loads((self._directory / name).read_bytes())
+
+
+@contextmanager
+def _reading_export() -> Iterator[None]:
+    try:
+        yield
+    except (tarfile.TarError, FileNotFoundError, ValueError, LookupError, TypeError) as error:
+        raise InvalidInput(
+            f"the engine exported an incomplete image: {error}",
+            remedy="pull or build the image again",
+        ) from error
+
+
+def _blob_of(descriptor: Mapping[str, Any]) -> Blob:
+    blob = Blob(str(descriptor["digest"]), int(descriptor["size"]))
+    if not BLOB_NAME.fullmatch(blob.name):
+        raise ValueError(f"invalid digest {blob.digest[:80]!r}")
+    return blob
 
 
 def read_chunks(file: IO[bytes]) -> Iterator[bytes]:
@@ -88,23 +177,84 @@ def read_chunks(file: IO[bytes]) -> Iterator[bytes]:
             yield data
 
 
-def write_archive(reference: str, config: bytes, layers: Sequence[Path]) -> Iterator[bytes]:
-    """Yield an archive of one image with the tag `reference`. Layers may be compressed."""
-    yield archive_start(reference, config, [path.name for path in layers])
-    for path in dict.fromkeys(layers):
-        size = path.stat().st_size
-        yield member_header(path.name, size)
-        yield from read_chunks(path.open("rb"))
-        if padding := member_padding(size):
-            yield padding
-    yield ARCHIVE_END
+class ArchiveWriter:
+    """Writes an archive of one image with the tag `reference`. Layers may be compressed."""
+
+    def __init__(
+        self, reference: str, config: bytes, layers: Sequence[Path], omitted: Sequence[Blob] = ()
+    ) -> None:
+        """`omitted` are the lowest layers, as the engine has loaded them with another image.
+
+        The classic store then skips their files. The containerd store needs an OCI manifest, which
+        can refer to its blobs.
+        """
+        self._reference, self._config, self._layers = reference, config, layers
+        self._omitted = omitted
+        self._written: dict[Path, Blob] = {}
+
+    def blobs(self) -> list[Blob]:
+        """Return the blob of each layer. The archive must have been read to its end."""
+        return [*self._omitted, *(self._written[one] for one in self._layers[len(self._omitted) :])]
+
+    def chunks(self) -> Iterator[bytes]:
+        yield archive_start(self._reference, self._config, [path.name for path in self._layers])
+        for path in dict.fromkeys(self._layers[len(self._omitted) :]):
+            size, digest = path.stat().st_size, hashlib.sha256()
+            yield member_header(path.name, size)
+            for data in read_chunks(path.open("rb")):
+                digest.update(data)
+                yield data
+            if padding := member_padding(size):
+                yield padding
+            self._written[path] = Blob(f"sha256:{digest.hexdigest()}", size)
+        if self._omitted:
+            yield self._oci_members()
+        yield ARCHIVE_END
+
+    def _oci_members(self) -> bytes:
+        """The containerd store finds a blob by its content, whatever its file's name is."""
+        layers = [
+            _describe(blob, GZIP_LAYER_TYPE if _is_gzip(path) else PLAIN_LAYER_TYPE)
+            for blob, path in zip(self.blobs(), self._layers, strict=True)
+        ]
+        config = _describe(_blob_with(self._config), CONFIG_TYPE)
+        manifest = {
+            "schemaVersion": 2,
+            "mediaType": MANIFEST_TYPE,
+            "config": config,
+            "layers": layers,
+        }
+        data = json.dumps(manifest).encode()
+        entry = _describe(_blob_with(data), MANIFEST_TYPE)
+        entry["annotations"] = {"io.containerd.image.name": self._reference}
+        return _members(
+            (_blob_with(data).name, data),
+            ("index.json", json.dumps({"schemaVersion": 2, "manifests": [entry]}).encode()),
+            ("oci-layout", b'{"imageLayoutVersion": "1.0.0"}'),
+        )
+
+
+def _is_gzip(path: Path) -> bool:
+    with path.open("rb") as file:
+        return file.read(len(GZIP_MAGIC)) == GZIP_MAGIC
+
+
+def _blob_with(data: bytes) -> Blob:
+    return Blob(f"sha256:{hashlib.sha256(data).hexdigest()}", len(data))
+
+
+def _describe(blob: Blob, media_type: str) -> dict[str, Any]:
+    return {"mediaType": media_type, "digest": blob.digest, "size": blob.size}
 
 
 def archive_start(reference: str, config: bytes, layer_names: Sequence[str]) -> bytes:
     """Return the members that precede the layers."""
     config_name = f"{parse_config(config).content_id.removeprefix('sha256:')}.json"
     manifest = json.dumps([{"Config": config_name, "RepoTags": [reference], "Layers": layer_names}])
-    members = (("manifest.json", manifest.encode()), (config_name, config))
+    return _members(("manifest.json", manifest.encode()), (config_name, config))
+
+
+def _members(*members: tuple[str, bytes]) -> bytes:
     return b"".join(
         member_header(name, len(data)) + data + member_padding(len(data)) for name, data in members
     )

@@ -28,6 +28,11 @@ def tar(files):
     return out.getvalue()
 
 
+def files_in(data):
+    with tarfile.open(fileobj=io.BytesIO(data)) as archive:
+        return {entry.name: archive.extractfile(entry).read() for entry in archive}
+
+
 class SampleImage:
     """An image with one layer for each given file content."""
 
@@ -51,6 +56,7 @@ class FakeImageStore:
 
     def __init__(self):
         self.archives = {}
+        self.loaded_bytes = 0
 
     async def layers(self, reference):
         if reference not in self.archives:
@@ -66,11 +72,24 @@ class FakeImageStore:
 
     async def load(self, reference, archive):
         data = await asyncio.to_thread(b"".join, archive)
+        self.loaded_bytes += len(data)
+        data = self._completed(data)
         opened = ImageArchive(io.BytesIO(data))
         for layer in opened.config.layers:
             if digest(gzip.decompress(b"".join(one for one, _ in opened.read(layer)))) != layer:
                 raise ImageMissing("the engine could not load it: wrong diff id")
         self.archives[reference] = data
+
+    def _completed(self, data):
+        """Add the layers that an archive omits, from the images that are loaded."""
+        files = files_in(data)
+        for name in json.loads(files["manifest.json"])[0]["Layers"]:
+            holders = (one for one in map(files_in, self.archives.values()) if name in one)
+            if name not in files and (holder := next(holders, None)):
+                files[name] = holder[name]
+            if name not in files:
+                raise ImageMissing(f"the engine could not load it: no {name}")
+        return tar(files)
 
     async def save(self, reference, path):
         path.write_bytes(self.archives[reference])

@@ -3,16 +3,17 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Collection, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from functools import cached_property
+from typing import TYPE_CHECKING
 from weakref import WeakValueDictionary
 
 from swarmpy.client.cron_jobs import CronJobCalls
 from swarmpy.client.services import ServiceCalls
 from swarmpy.client.streams import StreamCalls
 from swarmpy.core.model.service import NO_STACK
-from swarmpy.errors import NotFound, PermissionDenied, WrongState
+from swarmpy.errors import NotFound, PermissionDenied, Unavailable, WrongState
 from swarmpy.pb.control_pb2 import ResolveImagesRequest, ResolveImagesResponse
 from swarmpy.pb.images_pb2 import (
     ImageOffer,
@@ -25,6 +26,9 @@ from swarmpy.pb.images_pb2 import (
 )
 from swarmpy.pb.objects_pb2 import Node
 from swarmpy.pb.specs_pb2 import StackSpec
+
+if TYPE_CHECKING:
+    from swarmpy.image_archive import Blob
 
 
 class ImageCalls(StreamCalls, ServiceCalls, CronJobCalls):
@@ -109,34 +113,44 @@ class ImageCalls(StreamCalls, ServiceCalls, CronJobCalls):
             WrongState: no node has an engine, or a manager lacks the capability.
             StorageFull, Unavailable: the image was not stored; the name keeps its old content.
         """
-        from swarmpy.client.image_upload import LocalImage, push_without_layers, upload  # noqa: PLC0415
+        from swarmpy.client.image_export import LocalImage  # noqa: PLC0415
+        from swarmpy.client.image_upload import upload  # noqa: PLC0415
         from swarmpy.core.container.pushed_images import parse_config, validate_name  # noqa: PLC0415
 
         def start(offer: ImageOffer) -> PushImageStart:
             name = _pushed_name(image, repository, parse_config(offer.config).content_id)
             return PushImageStart(namespace=namespace, name=name, offer=offer, built=built)
 
+        async def export_and_upload(skipped: Mapping[str, Blob]) -> PushImageResult | None:
+            async with self._exporting, local.export(skipped) as (files, offer):
+                return await upload(self._connection, start(offer), files, on_progress)
+
         validate_name(namespace, repository or image)
         nodes = await self.visible_nodes() if nodes is None else nodes
         local = await LocalImage.inspect(image, nodes)
         async with self._image_locks.setdefault(local.id, asyncio.Lock()):
             cached = await local.cached_offer() if built else None
+            skippable = await local.skippable_layers()
             # An abandoned call is audited with an unknown outcome, so try only what should succeed.
-            if (
-                cached
-                and await self._has_image(namespace, parse_config(cached.config).content_id)
-                and (result := await push_without_layers(self._connection, start(cached)))
-            ):
-                return result
-            async with self._exporting, local.export() as (archive, offer):
-                return await upload(self._connection, start(offer), archive, on_progress)
+            stored = await self._listed_images(namespace) if cached or skippable else ()
+            result = None
+            if cached and parse_config(cached.config).content_id in {x.content_id for x in stored}:
+                result = await upload(self._connection, start(cached), None, on_progress)
+            layers = {layer for one in stored for layer in one.layers}
+            skipped = {layer: blob for layer, blob in skippable.items() if layer in layers}
+            if result is None and skipped:
+                result = await export_and_upload(skipped)
+            if result is None:
+                result = await export_and_upload({})
+        if result is None:
+            raise Unavailable(f"cannot push {image}: a node asked for a layer of another image")
+        return result
 
-    async def _has_image(self, namespace: str, content_id: str) -> bool:
+    async def _listed_images(self, namespace: str) -> Sequence[PushedImage]:
         try:
-            images = (await self.pushed_images(namespace)).images
+            return (await self.pushed_images(namespace)).images
         except PermissionDenied:  # a user may push without the right to list
-            return False
-        return any(image.content_id == content_id for image in images)
+            return ()
 
     async def preview_push(
         self,
@@ -150,7 +164,7 @@ class ImageCalls(StreamCalls, ServiceCalls, CronJobCalls):
 
         Raises as `push_image`.
         """
-        from swarmpy.client.image_upload import LocalImage  # noqa: PLC0415
+        from swarmpy.client.image_export import LocalImage  # noqa: PLC0415
         from swarmpy.core.container.pushed_images import check_nodes, parse_config, validate_name  # noqa: PLC0415
 
         validate_name(namespace, repository or image)
@@ -158,7 +172,8 @@ class ImageCalls(StreamCalls, ServiceCalls, CronJobCalls):
         local = await LocalImage.inspect(image, nodes)
         async with self._image_locks.setdefault(local.id, asyncio.Lock()):
             if (offer := await local.cached_offer()) is None:
-                async with self._exporting, local.export() as (_, fresh):
+                skipped = await local.skippable_layers()
+                async with self._exporting, local.export(skipped) as (_, fresh):
                     offer = fresh
         config = parse_config(offer.config)
         preview = PushedImage(

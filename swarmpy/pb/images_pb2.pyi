@@ -121,12 +121,15 @@ class ImageOffer(_message.Message):
     CONFIG_FIELD_NUMBER: _builtins.int
     LAYER_SIZES_FIELD_NUMBER: _builtins.int
     ENGINE_TAG_FIELD_NUMBER: _builtins.int
+    OFFERS_LAYERS_FIELD_NUMBER: _builtins.int
     config: _builtins.bytes
     """the image's config, which lists its layers"""
     engine_tag: _builtins.str
     """A random tag that the client gave the image on its engine. A node that finds it there shares
     that engine, and needs no layers. It is empty if the client has not exported the image.
     """
+    offers_layers: _builtins.bool
+    """a node that shares the engine may request layers all the same"""
     @_builtins.property
     def layer_sizes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
         """for each layer, at least the number of bytes that will be sent"""
@@ -137,10 +140,11 @@ class ImageOffer(_message.Message):
         config: _builtins.bytes = ...,
         layer_sizes: _abc.Iterable[_builtins.int] | None = ...,
         engine_tag: _builtins.str = ...,
+        offers_layers: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["config", b"config", "engine_tag", b"engine_tag", "layer_sizes", b"layer_sizes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["config", b"config", "engine_tag", b"engine_tag", "layer_sizes", b"layer_sizes", "offers_layers", b"offers_layers"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

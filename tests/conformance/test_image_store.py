@@ -9,7 +9,7 @@ import secrets
 import pytest
 
 from swarmpy.errors import ImageMissing
-from swarmpy.image_archive import ImageArchive, write_archive
+from swarmpy.image_archive import ArchiveWriter, ImageArchive
 from swarmpy.runtime.docker.client import Engine
 from swarmpy.runtime.docker.images.store import DockerImageStore
 from tests.e2e.local_swarm import require_engine
@@ -29,11 +29,11 @@ def store(request):
     engine.close()
 
 
-def archive_of(image, directory, layers):
+def archive_of(image, directory, layers, reference=FIRST, omitted=()):
     paths = [directory / f"{digest[7:]}.layer" for digest in image.digests]
     for path, layer in zip(paths, layers, strict=True):
         path.write_bytes(layer)
-    return write_archive(FIRST, image.config, paths)
+    return ArchiveWriter(reference, image.config, paths, omitted)
 
 
 async def test_an_image_keeps_its_content_id_through_load_tag_and_save(store, tmp_path):
@@ -41,7 +41,7 @@ async def test_an_image_keeps_its_content_id_through_load_tag_and_save(store, tm
     image = SampleImage(repeated, secrets.token_bytes(9), repeated)
     assert await store.layers(FIRST) is None
 
-    await store.load(FIRST, archive_of(image, tmp_path, map(gzip.compress, image.layers)))
+    await store.load(FIRST, archive_of(image, tmp_path, map(gzip.compress, image.layers)).chunks())
     await store.tag(FIRST, SECOND)
     assert await store.untag(FIRST)
     await store.save(SECOND, tmp_path / "saved")
@@ -57,8 +57,29 @@ async def test_an_image_keeps_its_content_id_through_load_tag_and_save(store, tm
     assert await store.layers(SECOND) is None
 
 
+async def test_an_archive_may_omit_the_lowest_layers_of_a_loaded_image(store, tmp_path):
+    base = secrets.token_bytes(50_000)
+    old, new = SampleImage(base, b"old"), SampleImage(base, secrets.token_bytes(9))
+    loaded = archive_of(old, tmp_path, map(gzip.compress, old.layers))
+    await store.load(FIRST, loaded.chunks())
+
+    partial = archive_of(new, tmp_path, map(gzip.compress, new.layers), SECOND, loaded.blobs()[:1])
+    chunks = list(partial.chunks())
+    assert sum(map(len, chunks)) < len(base)
+    await store.load(SECOND, iter(chunks))
+    assert await store.untag(FIRST)
+
+    await store.save(SECOND, tmp_path / "saved")
+    with (tmp_path / "saved").open("rb") as file:
+        saved = ImageArchive(file)
+        assert saved.config.content_id == new.content_id
+        for digest, layer in zip(new.digests, new.layers, strict=True):
+            assert gzip.decompress(b"".join(data for data, _ in saved.read(digest))) == layer
+    assert await store.untag(SECOND)
+
+
 async def test_a_layer_with_another_digest_is_rejected_and_leaves_no_tag(store, tmp_path):
     image, other = SampleImage(secrets.token_bytes(9)), SampleImage(b"other")
     with pytest.raises(ImageMissing, match="could not load"):
-        await store.load(FIRST, archive_of(image, tmp_path, other.layers))
+        await store.load(FIRST, archive_of(image, tmp_path, other.layers).chunks())
     assert await store.layers(FIRST) is None

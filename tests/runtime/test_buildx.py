@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from swarmpy.client.image_upload import exported
+from swarmpy.client import image_export
+from swarmpy.client.image_export import LocalImage
 from swarmpy.core.container.images import ImageBuild
 from swarmpy.errors import ImageMissing
 from swarmpy.pb.objects_pb2 import Node
@@ -49,8 +50,39 @@ async def test_of_several_platforms_that_of_the_nodes_is_exported(engine, buildx
     for architecture, expected in (("s390x", "s390x"), ("mips", builder.native.split("/")[1])):
         platform = {"os": "linux", "architecture": architecture}
         node = Node(description={"engine": "docker", "platform": platform})
-        async with exported("shop-web", [node]) as (archive, _):
+        async with (await LocalImage.inspect("shop-web", [node])).export() as (archive, _):
             assert archive.config.platform.architecture == expected
+
+
+@pytest.mark.parametrize(
+    ("step", "is_skipped"), [("LABEL a=b", True), ("ONBUILD RUN false", False)]
+)
+async def test_an_export_skips_known_layers_and_gives_the_same_image(
+    buildx, tmp_path, monkeypatch, step, is_skipped
+):
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
+    monkeypatch.setattr(image_export, "MIN_SKIPPED_BYTES", 100_000)
+
+    async def built(version):
+        (tmp_path / "page").write_text(version)
+        steps = f"FROM swarmpy/hello:1\nCOPY page /\n{step}\n"
+        build_images(
+            [job(ImageBuild("shop-web", True, str(tmp_path), {}, steps))], inspect_builder()
+        )
+        return await LocalImage.inspect("shop-web", [])
+
+    first = await built("one")
+    assert not await first.skippable_layers()
+    async with first.export():
+        second = await built("two")
+    async with (
+        second.export(await second.skippable_layers()) as (partial, offer),
+        second.export() as (whole, whole_offer),
+    ):
+        base, page = whole.config.layers
+        assert (offer.config, offer.layer_sizes) == (whole_offer.config, whole_offer.layer_sizes)
+        assert (partial.has(base), partial.has(page)) == (not is_skipped, True)
+        assert list(partial.read(page)) == list(whole.read(page))
 
 
 def test_simple_builds_share_one_command_that_gives_the_same_images(

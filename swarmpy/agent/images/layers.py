@@ -141,6 +141,11 @@ class LayerDirectory:
         layers = dict.fromkeys(parse_config(config).layers)
         return [layer for layer in layers if not self.layer_path(subject, layer).exists()]
 
+    def has_base(self, subject: str, config: bytes) -> bool:
+        """Return whether the namespace has an image's lowest layer."""
+        layers = parse_config(config).layers
+        return bool(layers) and self.layer_path(subject, layers[0]).exists()
+
     def begin(self, subject: str, config: bytes, size_bytes: int) -> None:
         """Prepare for `size_bytes` of layers. Raises StorageFull."""
         self._root.parent.mkdir(parents=True, exist_ok=True, mode=0o700)

@@ -36,7 +36,7 @@ from swarmpy.errors import (
     SwarmPyError,
     Unavailable,
 )
-from swarmpy.image_archive import ImageArchive, write_archive
+from swarmpy.image_archive import ArchiveWriter, Blob, ImageArchive
 from swarmpy.interfaces import Clock
 from swarmpy.interfaces.images import ImageStore
 from swarmpy.interfaces.transfer import MAX_FRAME_BYTES, TransferHandler, Transfers, TransferStream
@@ -92,6 +92,8 @@ class NodeImages:
         """By subject."""
         self._awaited: dict[str, str] = {}
         """Task id -> the subject that it waits for."""
+        self._loaded: dict[str, list[tuple[Path, Blob]]] = {}
+        """By subject: the layers of each image that this process has loaded into the engine."""
         self.handlers: dict[str, TransferHandler] = {
             "image.push": self._serve_push,
             "image.copy": self._serve_copy,
@@ -161,8 +163,37 @@ class NodeImages:
     async def _load(self, subject: str) -> None:
         reference, config = engine_reference(subject), await self._config(subject)
         layers = [self._directory.layer_path(subject, one) for one in parse_config(config).layers]
+        omitted = await self._loaded_base(layers)
+
+        async def load(archive: ArchiveWriter) -> None:
+            await self._engine.load(reference, archive.chunks())
+            self._loaded[subject] = list(zip(layers, archive.blobs(), strict=True))
+
         with self._reporting(subject, "unpacking"):
-            await self._engine.load(reference, write_archive(reference, config, layers))
+            if omitted:
+                try:
+                    return await load(ArchiveWriter(reference, config, layers, omitted))
+                except ImageMissing as error:
+                    log.info("partial_image_refused", image=subject, error=error.message)
+            return await load(ArchiveWriter(reference, config, layers))
+
+    async def _loaded_base(self, layers: Sequence[Path]) -> list[Blob]:
+        """Return the most of these lowest layers that the engine has with an earlier image."""
+
+        def shared_with(subject: str) -> list[Blob]:
+            shared = []
+            for (path, blob), wanted in zip(self._loaded[subject], layers, strict=False):
+                if path != wanted:
+                    break
+                shared.append(blob)
+            return shared
+
+        bases = {subject: shared_with(subject) for subject in self._loaded}
+        for subject in sorted(filter(bases.get, bases), key=lambda one: -len(bases[one])):
+            if await self._engine.layers(engine_reference(subject)) is not None:
+                return bases[subject]
+            self._loaded.pop(subject, None)
+        return []
 
     async def _fetch(self, subject: str, node_ids: Sequence[str]) -> int:
         """Get an image from one of the nodes, unless it is here. Return the bytes received."""
@@ -266,6 +297,7 @@ class NodeImages:
             )
             for subject in () if dry_run else swept.to_untag:
                 if await self._engine.untag(engine_reference(subject)):
+                    self._loaded.pop(subject, None)
                     await on_disk(self._directory.forget, subject)
                     log.info("pushed_image_removed", image=subject)
         report.held.extend([subject for subject in swept.kept if await self._holds(subject)])
@@ -292,7 +324,12 @@ class NodeImages:
     async def _needs_no_layers(self, subject: str, offer: ImageOffer) -> bool:
         """A client that has not exported the image sends no tag, and any copy here is enough."""
         if offer.engine_tag:
-            return await self._adopt(subject, offer)
+            if not await self._adopt(subject, offer):
+                return False
+            # If another node has fetched an earlier version, it will fetch this one too. Receiving
+            # the changed layers is then faster than exporting the whole image for it.
+            has_base = await on_disk(self._directory.has_base, subject, offer.config)
+            return not (has_base and offer.offers_layers)
         try:
             return await self._holds(subject)
         except EngineUnavailable:

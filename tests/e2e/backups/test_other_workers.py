@@ -28,6 +28,10 @@ def test_the_other_worker_reconnects_and_its_database_is_not_restarted(make_site
         [container] = other.docker("ps", "-q", "--filter", "name=shop_db").split()
         return container, other.docker("inspect", "-f", "{{.State.StartedAt}}", container)
 
+    def standby_snapshot():
+        volume = site.cluster.json(survivor, "volume", "inspect", "shop_db")["volume"]
+        return (volume.get("standby") or {}).get("snapshot")
+
     before = database()
     assert site.sql("db", "insert into log values (2) returning id")
     manager.power_off()
@@ -36,6 +40,6 @@ def test_the_other_worker_reconnects_and_its_database_is_not_restarted(make_site
     assert list(site.cluster.node_states(survivor).values()) == ["ready", "ready"]
     until(lambda: site.sql("archive", "select id from log") == ["1"], WAIT_S, "its backup is back")
     until(lambda: site.sql("db", "select id from log") == ["2"], WAIT_S, "the newer row is served")
-    site.make_standby_copy()
+    until(standby_snapshot, WAIT_S, "the standby forms again")
     site.deploy(2)
     assert database() == before

@@ -224,6 +224,20 @@ async def test_a_copy_in_the_engine_needs_no_export_until_it_is_pruned(swarm):
     assert (await swarm.push(ONE, built=True)).sent_bytes > len(LARGE)
 
 
+@pytest.mark.parametrize("is_pruned", [False, True])
+async def test_a_node_loads_only_the_layers_that_its_engine_lacks(swarm, is_pruned):
+    engine = swarm.engines["w1"]
+    for image in (ONE, TWO):
+        await swarm.push(image)
+        await swarm.deploy()
+        engine.loaded_bytes = 0
+        if is_pruned:
+            engine.archives.clear()
+        await swarm.images["w1"].provide(await swarm.assign("w1"), None)
+    assert (engine.loaded_bytes > len(LARGE)) == is_pruned
+    assert await engine.layers(engine_reference(f"a/{TWO.content_id}")) == TWO.digests
+
+
 async def test_concurrent_pushes_send_a_layer_once(swarm):
     results = await asyncio.gather(*(swarm.push(ONE, name, built=True) for name in ("x", "y")))
     assert sorted(result.sent_bytes > 0 for result in results) == [False, True]

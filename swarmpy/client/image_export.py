@@ -1,0 +1,215 @@
+"""Exports an image with the docker CLI, if possible without the layers that the swarm has.
+
+The CLI is used, as for builds, so that Docker contexts and Docker Desktop work.
+
+`docker save` always writes the whole image. With the containerd store, a build that has only a
+FROM line reproduces an image, and its OCI exporter skips each blob that has a file at the
+destination. The result counts only if its digest is the image's. Otherwise `docker save` follows.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import secrets
+import shutil
+import subprocess
+import tempfile
+from collections import Counter
+from collections.abc import AsyncIterator, Collection, Iterable, Mapping
+from contextlib import ExitStack, asynccontextmanager, suppress
+from dataclasses import dataclass
+from pathlib import Path
+from typing import IO, Any, Final
+
+from swarmpy.client import offer_cache
+from swarmpy.core.container.images import repository_of
+from swarmpy.core.container.platforms import can_run, has_engine, parse_platform, platform_name
+from swarmpy.core.container.pushed_images import ENGINE_HOST
+from swarmpy.errors import EngineUnavailable, NotFound, StorageFull, SwarmPyError
+from swarmpy.image_archive import Blob, ImageArchive, ImageFiles, ImageLayout
+from swarmpy.pb.images_pb2 import ImageOffer
+from swarmpy.pb.objects_pb2 import Node
+
+MIN_SKIPPED_BYTES: Final = 32 << 20
+"""`docker save` writes less than this in the time that a build takes to start."""
+
+
+@dataclass(frozen=True, slots=True)
+class LocalImage:
+    """An image on the local engine, and what to export of it."""
+
+    name: str
+    id: str
+    platforms: tuple[str, ...]
+    """The platforms to try before its default one."""
+
+    @classmethod
+    async def inspect(cls, name: str, nodes: Iterable[Node]) -> LocalImage:
+        """Look up an image for these nodes. Raises as `export`."""
+        template = "--format={{.Os}}/{{.Architecture}} {{.Id}}{{range .RepoTags}} {{.}}{{end}}"
+        default, *references = (await _docker(name, "image", "inspect", template, name)).split(" ")
+        if len(references) < 2:
+            raise NotFound(f"image {name} has no name", remedy="give it one with `docker tag`")
+        platforms = [node.description.platform for node in nodes if has_engine(node)]
+        if any(can_run(one, parse_platform(default)) for one in platforms):
+            platforms = []
+        counts = Counter(map(platform_name, platforms))
+        return cls(name, references[0], tuple(one for one, _ in counts.most_common()))
+
+    async def cached_offer(self) -> ImageOffer | None:
+        """Return the offer of an earlier export, without an engine tag."""
+        return None if self.platforms else await asyncio.to_thread(offer_cache.load, self.id)
+
+    async def skippable_layers(self) -> dict[str, Blob]:
+        """Return the layers of its repository's last export, if it pays to skip them."""
+        if self.platforms:
+            return {}
+        blobs = await asyncio.to_thread(offer_cache.load_blobs, repository_of(self.name))
+        return blobs if _is_worth_skipping(blobs.values()) else {}
+
+    @asynccontextmanager
+    async def export(
+        self, skipped: Mapping[str, Blob] | None = None
+    ) -> AsyncIterator[tuple[ImageFiles, ImageOffer]]:
+        """Provide the image in temporary files with its offer, and cache the latter.
+
+        The files may lack the `skipped` layers. The offer has a random tag that names the image.
+        Of an image with several platforms, they have one that some of the nodes can run.
+
+        Raises:
+            NotFound: the engine has no such image.
+            EngineUnavailable: the docker CLI is missing or fails.
+            StorageFull: the temporary directory is full.
+        """
+        name, tag = self.name, f"{ENGINE_HOST}/upload:{secrets.token_hex(16)}"
+        await _docker(name, "tag", self.id, tag)  # by id, because the name may have moved
+        try:
+            with ExitStack() as cleanup:
+                files: ImageFiles | None = None
+                if skipped:
+                    files = await self._export_layout(tag, skipped, cleanup)
+                if files is None:
+                    files = await self._export_archive(tag, cleanup)
+                sizes = map(files.max_size, files.config.layers)
+                offer = ImageOffer(config=files.config_data, layer_sizes=sizes)
+                if not self.platforms:  # otherwise a later pull may add a better platform
+                    await asyncio.to_thread(self._remember, offer, files)
+                offer.engine_tag, offer.offers_layers = tag, True
+                yield files, offer
+        finally:
+            with suppress(SwarmPyError):
+                await _docker(name, "rmi", "--no-prune", tag)
+
+    def _remember(self, offer: ImageOffer, files: ImageFiles) -> None:
+        offer_cache.store(self.id, offer)
+        offer_cache.store_blobs(repository_of(self.name), files.blobs())
+
+    async def _export_archive(self, tag: str, cleanup: ExitStack) -> ImageArchive:
+        file = cleanup.enter_context(tempfile.TemporaryFile())  # noqa: SIM115
+        for platform in self.platforms:
+            with suppress(EngineUnavailable, NotFound):  # it lacks that one, or the flag
+                await _docker(self.name, "save", f"--platform={platform}", tag, output=file)
+                break
+        else:
+            await _docker(self.name, "save", tag, output=file)
+        file.seek(0)
+        return await asyncio.to_thread(ImageArchive, file)
+
+    async def _export_layout(
+        self, tag: str, skipped: Mapping[str, Blob], cleanup: ExitStack
+    ) -> ImageLayout | None:
+        """Return None if the engine cannot export the image in this way, or it gains little."""
+        with suppress(SwarmPyError, OSError, ValueError, LookupError), ExitStack() as attempt:
+            image = json.loads(await _docker(self.name, "inspect", "--format={{json .}}", tag))
+            blobs = {skipped[layer] for layer in image["RootFS"]["Layers"] if layer in skipped}
+            if not (_is_reproducible(image) and _is_worth_skipping(blobs)):
+                return None
+            directory = Path(attempt.enter_context(tempfile.TemporaryDirectory(prefix="swarmpy-")))
+            arguments = await asyncio.to_thread(_prepare_build, directory, tag, image, blobs)
+            await _docker(self.name, "build", *arguments)
+            layout = await asyncio.to_thread(ImageLayout, directory / "layout")
+            if _is_same_image(layout, image["Descriptor"]):
+                cleanup.push(attempt.pop_all())
+                return layout
+        return None
+
+
+def _is_worth_skipping(blobs: Iterable[Blob]) -> bool:
+    return sum(blob.size for blob in blobs) >= MIN_SKIPPED_BYTES
+
+
+def _is_reproducible(image: Mapping[str, Any]) -> bool:
+    """Only the containerd store reports a descriptor. A FROM line would run ONBUILD steps."""
+    media_type = (image.get("Descriptor") or {}).get("mediaType", "")
+    is_manifest = ".manifest.v" in media_type
+    return is_manifest and not (image.get("Config") or {}).get("OnBuild")
+
+
+def _prepare_build(
+    directory: Path, tag: str, image: Mapping[str, Any], skipped: Collection[Blob]
+) -> list[str]:
+    """Write the build's context and an empty file for each skipped blob. Return its arguments."""
+    context, layout = directory / "context", directory / "layout"
+    context.mkdir()
+    (context / "Dockerfile").write_text(f"FROM {tag}\n")
+    for blob in skipped:
+        (layout / blob.name).parent.mkdir(parents=True, exist_ok=True)
+        (layout / blob.name).touch()
+    platform = "/".join(filter(None, map(image.get, ("Os", "Architecture", "Variant"))))
+    has_oci_types = ".oci." in image["Descriptor"]["mediaType"]
+    output = f"type=oci,tar=false,oci-mediatypes={json.dumps(has_oci_types)},dest={layout}"
+    return [
+        "--quiet",
+        "--provenance=false",
+        f"--platform={platform}",
+        f"--output={output}",
+        str(context),
+    ]
+
+
+def _is_same_image(layout: ImageLayout, descriptor: Mapping[str, Any]) -> bool:
+    if layout.manifest.digest == descriptor["digest"]:
+        return True
+    return layout.config.content_id == (descriptor.get("annotations") or {}).get("config.digest")
+
+
+def _run(argv: list[str], output: IO[bytes] | None) -> subprocess.CompletedProcess[bytes]:
+    """The output goes through a pipe, because a snap may not write to a file that it inherits."""
+    pipe = subprocess.PIPE
+    with subprocess.Popen(argv, stdin=subprocess.DEVNULL, stdout=pipe, stderr=pipe) as process:
+        if output is not None and process.stdout is not None:
+            output.seek(0)
+            output.truncate()
+            shutil.copyfileobj(process.stdout, output)
+            output.flush()
+        stdout, stderr = process.communicate()
+    return subprocess.CompletedProcess(argv, process.returncode, stdout, stderr)
+
+
+async def _docker(image: str, *arguments: str, output: IO[bytes] | None = None) -> str:
+    try:
+        result = await asyncio.to_thread(_run, ["docker", *arguments], output)
+    except FileNotFoundError:
+        raise EngineUnavailable(
+            f"cannot export image {image}: the docker command was not found",
+            remedy="install the Docker CLI",
+        ) from None
+    except OSError as error:
+        reason = str(error.strerror).lower()
+    else:
+        if not result.returncode:
+            return result.stdout.decode(errors="replace").strip()
+        reason = " ".join(result.stderr.decode(errors="replace").split())
+    if "no such image" in reason.lower():
+        raise NotFound(
+            f"the local engine has no image {image}", remedy="build or pull it; see `docker images`"
+        )
+    if "no space left" in reason:
+        raise StorageFull(
+            f"cannot export image {image}: {reason}",
+            remedy=f"free disk space in {tempfile.gettempdir()}, or set TMPDIR",
+        )
+    raise EngineUnavailable(
+        f"cannot export image {image}: {reason}", remedy="check the engine: docker version"
+    )
