@@ -1,6 +1,6 @@
 """Measures one node through its CLI, beside Docker on the same engine.
 
-    scripts/bench node [--quick] [--only cli|init|idle|stacks|logs|edit|waits|update]
+    scripts/bench node [--quick] [--only cli|init|idle|stacks|logs|edit|sizes|waits|update]
                        [--baseline DIR]
     python -m bench.node --only quickstart
 
@@ -14,7 +14,7 @@ import argparse
 import os
 from pathlib import Path
 
-from bench.node.edit_loop import edit
+from bench.node.edit_loop import edit, sizes
 from bench.node.logs import logs
 from bench.node.stacks import stacks
 from bench.node.startup import cli, idle, init, quickstart
@@ -28,6 +28,7 @@ PARTS = {
     "stacks": stacks,
     "logs": logs,
     "edit": edit,
+    "sizes": sizes,
     "waits": waits,
     "update": update,
 }

@@ -24,14 +24,15 @@ from bench.node.systems import DOCKER, IMAGE, SWARMPY, swarmpy_node, until
 from bench.report import row, title
 
 COMPOSE = os.environ.get("SWARMPY_TEST_DOCKER_COMPOSE", "docker-compose")
-DOCKERFILE = f"""
-FROM {IMAGE}
+DOCKERFILE = """
+FROM {base}
 COPY index.html /www/
 CMD ["sh", "-c", "trap exit TERM; httpd -f -h /www & wait"]
 """
 HOST = "10.95.0.2"
 """The address of scripts/sandbox."""
 SERVICES = 5
+SIZES_MB = (100, 1000)
 MONITOR = "500ms"
 """`docker-compose up --wait` looks at a container once, this long after its start."""
 PAUSE_S = 1.0
@@ -44,9 +45,9 @@ def _run(environment: Mapping[str, str], *argv: str | Path) -> None:
         sys.exit(f"{argv} failed:\n{result.stdout}{result.stderr}")
 
 
-def _write_context(directory: Path) -> Path:
+def _write_context(directory: Path, base: str = IMAGE) -> Path:
     directory.mkdir(parents=True)
-    (directory / "Dockerfile").write_text(DOCKERFILE)
+    (directory / "Dockerfile").write_text(DOCKERFILE.format(base=base))
     (directory / "index.html").write_text(directory.name)
     return directory
 
@@ -64,9 +65,11 @@ class Edit:
 class Project:
     """A Compose file with one service, which serves a file from its image on `port`."""
 
-    def __init__(self, root: Path, name: str, port: int, environment: Mapping[str, str]) -> None:
+    def __init__(
+        self, root: Path, name: str, port: int, environment: Mapping[str, str], base: str = IMAGE
+    ) -> None:
         self._name, self._port, self._environment = name, port, environment
-        self._context = _write_context(root / name / "web")
+        self._context = _write_context(root / name / "web", base)
         self._file = root / name / "compose.yaml"
 
     def _write(self, **keys: object) -> None:
@@ -124,8 +127,8 @@ class Project:
         return ""
 
 
-def _compare_edits(ours: Project, theirs: Project, rounds: int, relay: Relay) -> None:
-    """The first round creates the service, and is not counted."""
+def _compare_edits(ours: Project, theirs: Project, rounds: int, relay: Relay) -> float:
+    """Return our time until the new version answers. The first round is not counted."""
     pairs = [
         (ours.edit(Project.swarmpy, relay), theirs.edit(Project.compose, relay))
         for _ in range(1 + rounds)
@@ -135,11 +138,12 @@ def _compare_edits(ours: Project, theirs: Project, rounds: int, relay: Relay) ->
         own, peer = (median(map(figure, column)) for column in zip(*pairs, strict=True))
         row(what, f"{own:,.0f}, {peer:,.0f}, {own / peer:.2f}", target)
 
-    show("ms until the new version answers", lambda edit: edit.answered_s * 1000, "<= 1.5")
-    show("ms until the command returns", lambda edit: edit.returned_s * 1000, "<= 1.5")
+    show("ms until the new version answers", lambda edit: edit.answered_s * 1000, "<= 1.2")
+    show("ms until the command returns", lambda edit: edit.returned_s * 1000, "<= 1.2")
     if relay.connections:
         show("SSH connections", lambda edit: edit.connections)
         show("round trips", lambda edit: edit.round_trips)
+    return median(own.answered_s for own, _ in pairs)
 
 
 def _compare_unchanged(directory: Path, environment: Mapping[str, str], rounds: int) -> None:
@@ -220,3 +224,51 @@ def edit(*, quick: bool) -> None:
 
         title(f"An unchanged stack of {SERVICES} built services, and its ratio to the builds alone")
         _compare_unchanged(root / "unchanged", local, rounds)
+
+
+def _build_base(directory: Path, size_mb: int, *environments: Mapping[str, str]) -> str:
+    """Give each engine an image with a layer of random data, and return its name."""
+    name, context = f"base-{size_mb}", directory / f"base-{size_mb}"
+    context.mkdir()
+    with (context / "data").open("wb") as file:
+        file.writelines(os.urandom(10**6) for _ in range(size_mb))
+    (context / "Dockerfile").write_text(f"FROM {IMAGE}\nCOPY data /\n")
+    with ThreadPoolExecutor() as pool:
+        list(
+            pool.map(lambda one: _run(one, "docker", "build", "--tag", name, context), environments)
+        )
+    shutil.rmtree(context)
+    return name
+
+
+def sizes(*, quick: bool) -> None:
+    rounds, remote_s = 3 if quick else 11, []
+    with (
+        tempfile.TemporaryDirectory(prefix="bench-") as directory,
+        swarmpy_node() as node,
+        _second_engine() as engine,
+    ):
+        root, socket = Path(directory), node.environment["SWARMPY_HOST"]
+        local = _client_environment(root) | {"SWARMPY_HOST": socket}
+        remote = local | {
+            "SWARMPY_HOST": ADDRESS + socket.removeprefix("unix://"),
+            "DOCKER_HOST": engine,
+        }
+        server = {name: local[name] for name in ("PATH", "DOCKER_HOST")}
+        with slow_ssh(root, root / "bin", server) as relay:
+            for size_mb, port in zip(SIZES_MB, (8010, 8020), strict=True):
+                base = _build_base(root, size_mb, local, remote)
+                os.sync()
+                title(f"One changed file in an image of {size_mb} MB: SwarmPy, Compose, ratio")
+                ours = Project(root, f"local{size_mb}", port, local, base)
+                theirs = Project(root, f"peer{size_mb}", port + 1, local, base)
+                _compare_edits(ours, theirs, rounds, Relay())
+                title("The timeline of one such deployment, and the time since the step before")
+                ours.show_timeline(Path(socket.removeprefix("unix://")).with_name("daemon.log"))
+
+                title("The same over SSH")
+                ours = Project(root, f"remote{size_mb}", port + 2, remote, base)
+                environment = local | {"DOCKER_HOST": ADDRESS}
+                theirs = Project(root, f"remote-peer{size_mb}", port + 3, environment, base)
+                remote_s.append(_compare_edits(ours, theirs, rounds, relay))
+    row("over SSH: the larger image / the smaller", f"{remote_s[1] / remote_s[0]:.2f}", "<= 1.5")

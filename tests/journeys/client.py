@@ -39,7 +39,7 @@ class Client:
         self.address, self._port, self._timeout_s = address, port, timeout_s
         self._stop = threading.Event()
         self._writing = threading.Lock()
-        self._threads = ThreadPoolExecutor(3, initializer=_enter_network)
+        self._threads = ThreadPoolExecutor(3, initializer=enter_network)
 
     @contextlib.contextmanager
     def running(self) -> Iterator[None]:
@@ -152,6 +152,6 @@ def _page(response: Response) -> Page:
     return Page(config=int(response.headers["X-Config"]), **response.json())
 
 
-def _enter_network() -> None:
+def enter_network() -> None:
     with Path(FABRIC_FILE).open("rb") as namespace:
         libc("setns", namespace.fileno(), 0)  # affects only this thread
