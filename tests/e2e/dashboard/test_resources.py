@@ -478,7 +478,7 @@ def test_an_edit_account_may_run_a_cron_job_and_the_audit_log_shows_it(
         expect(editor.get_by_text("Started run")).to_be_visible()
         go(editor, "stacks/shop")
         expect(editor.locator(".page-head .actions :is(a, button)")).to_have_text(
-            ["Edit", "Stop", "Remove"]
+            ["Edit", "Follow a repository", "Stop", "Remove"]
         )
         expect(editor.get_by_role("link", name="Secrets")).to_be_visible()
         for name in ("Nodes", "Registries", "Members", "Audit log"):
