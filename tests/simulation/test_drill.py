@@ -10,7 +10,8 @@ from functools import cache
 import pytest
 
 from swarmpy.core.storage.recovery.standby_copies import StandbyCopy
-from swarmpy.daemon.restore.repository_restore import RepositoryRestore, RestoreSource, SavedSwarm
+from swarmpy.daemon.restore.repository_restore import RepositoryRestore
+from swarmpy.daemon.restore.saved_swarm import RestoreSource, SavedSwarm
 from swarmpy.daemon.storage.drill import Drill
 from swarmpy.errors import Ambiguous, StorageFull
 from swarmpy.pb.backups_pb2 import RepositoryAccess

@@ -51,7 +51,7 @@ from swarmpy.security.backup_file import EncryptedBackup
 
 if TYPE_CHECKING:
     from swarmpy.daemon.bootstrap import PreparedNode
-    from swarmpy.daemon.restore.repository_restore import RestoreSource
+    from swarmpy.daemon.restore.saved_swarm import RestoreSource
     from swarmpy.daemon.restore.survivor import Survivor
 
 app = command_app()
@@ -160,7 +160,7 @@ def restore(  # noqa: PLR0913, PLR0917
     not_after_ms = time.past_ms(at) if at else 0
     if at and not_after_ms <= 0:
         raise typer.BadParameter(f"invalid time {at!r}: it is before 1970")
-    from swarmpy.daemon.restore.repository_restore import RestoreSource
+    from swarmpy.daemon.restore.saved_swarm import RestoreSource
 
     if not drill:
         _announce_real_restore(flags)
@@ -263,11 +263,8 @@ def _restore_local_backup(file: Path, state_dir: Path | None, flags: NodeFlags) 
 
 
 def _restore_repository(source: RestoreSource, flags: NodeFlags) -> None:
-    from swarmpy.daemon.restore.repository_restore import (
-        RepositoryRestore,
-        SavedSwarm,
-        temporary_engine,
-    )
+    from swarmpy.daemon.restore.repository_restore import RepositoryRestore
+    from swarmpy.daemon.restore.saved_swarm import SavedSwarm, temporary_engine
 
     if _resume(flags):
         return

@@ -25,7 +25,7 @@ from swarmpy.core.storage.backups.snapshots import OUTPUT_FILE, ROOT_TAG, Snapsh
 from swarmpy.core.storage.recovery.lost_hosts import unrecorded_paths, unsaved_reason
 from swarmpy.core.storage.recovery.volume_restore import NoSnapshot, is_output
 from swarmpy.daemon.clock import SystemClock
-from swarmpy.daemon.restore.repository_restore import RestoreSource, SavedSwarm
+from swarmpy.daemon.restore.saved_swarm import RestoreSource, SavedSwarm
 from swarmpy.errors import InvalidInput, PermissionDenied, StorageFull, SwarmPyError, WrongState
 from swarmpy.pb.backups_pb2 import RepositoryAccess
 from swarmpy.pb.images_pb2 import PushedImage
