@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Callable
-from contextlib import aclosing, suppress
+from collections.abc import AsyncIterator, Callable, Iterable
+from contextlib import aclosing, asynccontextmanager, suppress
 
 import grpc
 
+from swarmpy.client._image_export import LocalImage
 from swarmpy.client.connection import Connection
 from swarmpy.errors import (
     DaemonUnreachable,
@@ -23,17 +24,32 @@ from swarmpy.pb.images_pb2 import (
     PushImageResult,
     PushImageStart,
 )
+from swarmpy.pb.objects_pb2 import Node
+
+
+@asynccontextmanager
+async def exported(image: str, nodes: Iterable[Node] = ()) -> AsyncIterator[tuple[ImageFiles, str]]:
+    """Provide a local image in temporary files, and its random tag. See `LocalImage.export`."""
+    async with (await LocalImage.inspect(image, nodes)).export() as (files, offer):
+        yield files, offer.engine_tag
+
+
+async def push_without_layers(
+    connection: Connection, start: PushImageStart
+) -> PushImageResult | None:
+    """Run one PushImage call, but abandon it and return None if the swarm asks for a layer."""
+    return await upload(connection, start, None, lambda _sent, _total: None)
 
 
 async def upload(
     connection: Connection,
     start: PushImageStart,
-    files: ImageFiles | None,
+    archive: ImageFiles | None,
     on_progress: Callable[[int, int], None],
 ) -> PushImageResult | None:
     """Run one PushImage call. `on_progress` gets the exported bytes sent and to be sent.
 
-    If the swarm asks for a layer that `files` lacks, abandon the call and return None.
+    If the swarm asks for a layer that `archive` lacks, abandon the call and return None.
     """
     loop = asyncio.get_running_loop()
     missing: list[asyncio.Future[list[str]]] = []  # one for each attempt of the call
@@ -43,7 +59,7 @@ async def upload(
         missing.append(requested := loop.create_future())
         yield PushImageRequest(start=start)
         try:
-            async for chunk in _chunks(files, await requested, on_progress):
+            async for chunk in _chunks(archive, await requested, on_progress):
                 yield PushImageRequest(chunk=chunk)
         except SwarmPyError as error:  # gRPC would only cancel the call
             failures.append(error)
@@ -56,7 +72,7 @@ async def upload(
                     with suppress(SwarmPyError):
                         await anext(responses, None)
                     return response.result
-                if not all(files and files.has(layer) for layer in response.missing.layers):
+                if not all(archive and archive.has(layer) for layer in response.missing.layers):
                     return None
                 missing[-1].set_result(list(response.missing.layers))
         raise OutcomeUnknown("the manager ended the call")
@@ -86,13 +102,13 @@ def _explained(error: SwarmPyError, name: str) -> SwarmPyError:
 
 
 async def _chunks(
-    files: ImageFiles | None, layers: list[str], on_progress: Callable[[int, int], None]
+    archive: ImageFiles | None, layers: list[str], on_progress: Callable[[int, int], None]
 ) -> AsyncIterator[LayerChunk]:
-    if files is None:
+    if archive is None:
         return
-    sent_bytes, total_bytes = 0, sum(map(files.size, layers))
+    sent_bytes, total_bytes = 0, sum(map(archive.size, layers))
     for layer in layers:
-        pieces = files.read(layer)
+        pieces = archive.read(layer)
         while piece := await asyncio.to_thread(next, pieces, None):
             yield LayerChunk(data=piece[0])
             sent_bytes += piece[1]

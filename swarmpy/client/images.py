@@ -113,8 +113,8 @@ class ImageCalls(StreamCalls, ServiceCalls, CronJobCalls):
             WrongState: no node has an engine, or a manager lacks the capability.
             StorageFull, Unavailable: the image was not stored; the name keeps its old content.
         """
-        from swarmpy.client.image_export import LocalImage  # noqa: PLC0415
-        from swarmpy.client.image_upload import upload  # noqa: PLC0415
+        from swarmpy.client._image_export import LocalImage, skippable_layers  # noqa: PLC0415
+        from swarmpy.client.image_upload import push_without_layers, upload  # noqa: PLC0415
         from swarmpy.core.container.pushed_images import parse_config, validate_name  # noqa: PLC0415
 
         def start(offer: ImageOffer) -> PushImageStart:
@@ -130,12 +130,12 @@ class ImageCalls(StreamCalls, ServiceCalls, CronJobCalls):
         local = await LocalImage.inspect(image, nodes)
         async with self._image_locks.setdefault(local.id, asyncio.Lock()):
             cached = await local.cached_offer() if built else None
-            skippable = await local.skippable_layers()
+            skippable = await skippable_layers(local)
             # An abandoned call is audited with an unknown outcome, so try only what should succeed.
             stored = await self._listed_images(namespace) if cached or skippable else ()
             result = None
             if cached and parse_config(cached.config).content_id in {x.content_id for x in stored}:
-                result = await upload(self._connection, start(cached), None, on_progress)
+                result = await push_without_layers(self._connection, start(cached))
             layers = {layer for one in stored for layer in one.layers}
             skipped = {layer: blob for layer, blob in skippable.items() if layer in layers}
             if result is None and skipped:
@@ -164,7 +164,7 @@ class ImageCalls(StreamCalls, ServiceCalls, CronJobCalls):
 
         Raises as `push_image`.
         """
-        from swarmpy.client.image_export import LocalImage  # noqa: PLC0415
+        from swarmpy.client._image_export import LocalImage, skippable_layers  # noqa: PLC0415
         from swarmpy.core.container.pushed_images import check_nodes, parse_config, validate_name  # noqa: PLC0415
 
         validate_name(namespace, repository or image)
@@ -172,7 +172,7 @@ class ImageCalls(StreamCalls, ServiceCalls, CronJobCalls):
         local = await LocalImage.inspect(image, nodes)
         async with self._image_locks.setdefault(local.id, asyncio.Lock()):
             if (offer := await local.cached_offer()) is None:
-                skipped = await local.skippable_layers()
+                skipped = await skippable_layers(local)
                 async with self._exporting, local.export(skipped) as (_, fresh):
                     offer = fresh
         config = parse_config(offer.config)

@@ -34,6 +34,7 @@ SAFE_TO_IGNORE: dict[str, str] = {
     "Cluster.recoveries": "nodes keep the proofs that they have, which hold no secret",
     "ClosedPort.conflict": "it chooses the remedy from the text, as in that release",
     "Node.demoted_at_ms": "a host that replaces a manager which it has demoted joins as a worker",
+    "ImageOffer.offers_layers": "a node that shares the engine exports the image for its copy",
     "Cluster.former_nodes": "machine add --replace does not find the nodes that it removes",
     "DeployStackRequest.knows_stack_variables": "only a followed stack has variables there",
     "DeployStackRequest.keepable_images": "the registry's image runs, as in that release",

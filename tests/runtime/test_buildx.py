@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from swarmpy.client import image_export
-from swarmpy.client.image_export import LocalImage
+from swarmpy.client import _image_export
+from swarmpy.client._image_export import LocalImage, skippable_layers
+from swarmpy.client.image_upload import exported
 from swarmpy.core.container.images import ImageBuild
 from swarmpy.errors import ImageMissing
 from swarmpy.pb.objects_pb2 import Node
@@ -50,7 +51,7 @@ async def test_of_several_platforms_that_of_the_nodes_is_exported(engine, buildx
     for architecture, expected in (("s390x", "s390x"), ("mips", builder.native.split("/")[1])):
         platform = {"os": "linux", "architecture": architecture}
         node = Node(description={"engine": "docker", "platform": platform})
-        async with (await LocalImage.inspect("shop-web", [node])).export() as (archive, _):
+        async with exported("shop-web", [node]) as (archive, _):
             assert archive.config.platform.architecture == expected
 
 
@@ -61,7 +62,7 @@ async def test_an_export_skips_known_layers_and_gives_the_same_image(
     buildx, tmp_path, monkeypatch, step, is_skipped
 ):
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
-    monkeypatch.setattr(image_export, "MIN_SKIPPED_BYTES", 100_000)
+    monkeypatch.setattr(_image_export, "MIN_SKIPPED_BYTES", 100_000)
 
     async def built(version):
         (tmp_path / "page").write_text(version)
@@ -72,11 +73,11 @@ async def test_an_export_skips_known_layers_and_gives_the_same_image(
         return await LocalImage.inspect("shop-web", [])
 
     first = await built("one")
-    assert not await first.skippable_layers()
+    assert not await skippable_layers(first)
     async with first.export():
         second = await built("two")
     async with (
-        second.export(await second.skippable_layers()) as (partial, offer),
+        second.export(await skippable_layers(second)) as (partial, offer),
         second.export() as (whole, whole_offer),
     ):
         base, page = whole.config.layers

@@ -18,11 +18,12 @@ import tempfile
 from collections import Counter
 from collections.abc import AsyncIterator, Collection, Iterable, Mapping
 from contextlib import ExitStack, asynccontextmanager, suppress
-from dataclasses import dataclass
+from dataclasses import astuple, dataclass
 from pathlib import Path
 from typing import IO, Any, Final
 
 from swarmpy.client import offer_cache
+from swarmpy.client._disk_cache import DiskCache
 from swarmpy.core.container.images import repository_of
 from swarmpy.core.container.platforms import can_run, has_engine, parse_platform, platform_name
 from swarmpy.core.container.pushed_images import ENGINE_HOST
@@ -33,6 +34,8 @@ from swarmpy.pb.objects_pb2 import Node
 
 MIN_SKIPPED_BYTES: Final = 32 << 20
 """`docker save` writes less than this in the time that a build takes to start."""
+BLOB_CACHE: Final = DiskCache("swarmpy/image-blobs-v1", offer_cache.ENTRIES_MAX)
+"""By repository: the blob of each layer of its last exported image."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,13 +63,6 @@ class LocalImage:
     async def cached_offer(self) -> ImageOffer | None:
         """Return the offer of an earlier export, without an engine tag."""
         return None if self.platforms else await asyncio.to_thread(offer_cache.load, self.id)
-
-    async def skippable_layers(self) -> dict[str, Blob]:
-        """Return the layers of its repository's last export, if it pays to skip them."""
-        if self.platforms:
-            return {}
-        blobs = await asyncio.to_thread(offer_cache.load_blobs, repository_of(self.name))
-        return blobs if _is_worth_skipping(blobs.values()) else {}
 
     @asynccontextmanager
     async def export(
@@ -103,7 +99,8 @@ class LocalImage:
 
     def _remember(self, offer: ImageOffer, files: ImageFiles) -> None:
         offer_cache.store(self.id, offer)
-        offer_cache.store_blobs(repository_of(self.name), files.blobs())
+        blobs = {layer: astuple(blob) for layer, blob in files.blobs().items()}
+        BLOB_CACHE.write(repository_of(self.name), json.dumps(blobs).encode())
 
     async def _export_archive(self, tag: str, cleanup: ExitStack) -> ImageArchive:
         file = cleanup.enter_context(tempfile.TemporaryFile())  # noqa: SIM115
@@ -133,6 +130,15 @@ class LocalImage:
                 cleanup.push(attempt.pop_all())
                 return layout
         return None
+
+
+async def skippable_layers(image: LocalImage) -> dict[str, Blob]:
+    """Return the layers of the last export from an image's repository, if it pays to skip them."""
+    if image.platforms:
+        return {}
+    stored = await asyncio.to_thread(BLOB_CACHE.read, repository_of(image.name))
+    blobs = {layer: Blob(*fields) for layer, fields in json.loads(stored or b"{}").items()}
+    return blobs if _is_worth_skipping(blobs.values()) else {}
 
 
 def _is_worth_skipping(blobs: Iterable[Blob]) -> bool:
