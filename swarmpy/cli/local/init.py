@@ -55,6 +55,7 @@ def force_new_cluster(settings: Settings, advertise_address: str, *, foreground:
         manager.read()  # fail before the daemon is stopped, not after
     if must_stop:
         bootstrap.stop(settings)
+        bootstrap.stop_foreground(settings)
     lost = disaster_recovery.force_new_cluster(manager)
     render.echo(
         f"✔ this node is now the only manager; removed managers: {', '.join(lost) or 'none'}"

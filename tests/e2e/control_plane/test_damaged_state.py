@@ -144,7 +144,8 @@ def test_an_outdated_backup_loses_no_data_and_starts_no_task_on_an_old_copy(swar
     assert "swarmpy restore" in local(swarm, 1, "init", "--force-new-cluster", code=1).stderr
     assert not boot(swarm)
     assert "are lost" in follow(swarm, "ManagerStateDamaged").stderr
-    until(lambda: "reattach" in swarm.swarmpy(1, "status", code=None).stdout, 90, "a choice")
+    choice = "the copy on n2 is probably the current one"
+    until(lambda: choice in swarm.swarmpy(1, "status", code=None).stdout, 90, "a choice")
     assert not swarm.task_pids(1)
     swarm.swarmpy(1, "volume", "reattach", "moved_data", "n2")
     deploy_writer(swarm, "later")
@@ -168,9 +169,8 @@ def test_one_of_several_managers_gets_its_state_from_the_others(swarm, managers)
         until(lambda: not conditions(swarm, 2), 60, "it is a worker")
         swarm.swarmpy(1, *commands[1])
     else:
-        local(swarm, 1, *commands[0])
-        assert "must stay off" in local(swarm, 1, *commands[1]).stderr
-        swarm.swarmpy(2, *commands[2])
+        assert "must stay off" in local(swarm, 1, *commands[0]).stderr
+        swarm.swarmpy(2, *commands[1])
         swarm.stop(2)
         swarm.join(2, "manager")
     swarm.until_ready(2, managers=managers, nodes=managers)
