@@ -32,7 +32,7 @@ from swarmpy.image_archive import Blob, ImageArchive, ImageFiles, ImageLayout
 from swarmpy.pb.images_pb2 import ImageOffer
 from swarmpy.pb.objects_pb2 import Node
 
-MIN_SKIPPED_BYTES: Final = 32 << 20
+MIN_SKIPPED_BYTES: Final = 16 << 20
 """`docker save` writes less than this in the time that a build takes to start."""
 BLOB_CACHE: Final = DiskCache("swarmpy/image-blobs-v1", offer_cache.ENTRIES_MAX)
 """By repository: the blob of each layer of its last exported image."""
