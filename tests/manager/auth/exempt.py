@@ -267,7 +267,7 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
         "AccountSpec": "labels",
     },
     PLAIN: {
-        "ImageOffer": "layer_sizes",
+        "ImageOffer": "layer_sizes offers_layers",
         "LayerChunk": "data last",
         "PushImageRequest": "start chunk",
         "PushImageStart": "offer built",
