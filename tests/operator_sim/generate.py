@@ -162,7 +162,7 @@ def _routed_failure(rng: random.Random, steps: list[Step]) -> list[Step]:
     bad = replace(rng.choice([*edits(good).values()]), flaw=_draw(rng, ROUTED_FLAWS))
 
     def deploy(server: Service, wait_s: int) -> Step:
-        services = (server if x is chosen else replace(x, flaw="") for x in last.file.services)
+        services = (server if x is chosen else x.repaired for x in last.file.services)
         file = replace(last.file, services=tuple(services))
         return Step("deploy", file=file, client=last.client, wait_s=wait_s)
 
@@ -171,7 +171,7 @@ def _routed_failure(rng: random.Random, steps: list[Step]) -> list[Step]:
 
 def _rename_onto_other_volume(rng: random.Random, last: Step) -> list[Step]:
     """Add two services with data. Then rename one, and give it the volume of the other."""
-    others = [replace(one, flaw="") for one in last.file.services]
+    others = [one.repaired for one in last.file.services]
     archive = Service("archive", mounts=(Mount("/mnt/mail", "archive"),))
     inbox = Service("inbox", mounts=(Mount("/mnt/mail", rng.choice(("inbox", "./inbox"))),))
     renamed = replace(inbox, name="mailbox", renamed_from=inbox.key, mounts=archive.mounts)
@@ -181,7 +181,7 @@ def _rename_onto_other_volume(rng: random.Random, last: Step) -> list[Step]:
 
 def slip_after(rng: random.Random, last: Step) -> list[Step]:
     """Protect a stack with data, and deploy a file with another volume and no `fail_on`."""
-    others = [replace(one, flaw="") for one in last.file.services]
+    others = [one.repaired for one in last.file.services]
 
     def deploy(volume: str, *, refuses_risks: bool = False) -> Step:
         ledger = Service("ledger", mounts=(Mount("/mnt/ledger", volume),))
@@ -216,7 +216,7 @@ def _use_directories(rng: random.Random, steps: list[Step]):
     if rng.random() >= DIRECTORIES_SHARE:
         return
     last = _last_deployment(steps)
-    others = [replace(one, flaw="") for one in last.file.services]
+    others = [one.repaired for one in last.file.services]
     others.append(Service("store", mounts=(Mount("/mnt/store", "./store"),)))
     code = (Mount("/mnt/code", CODE_PATH),)
     site = Service("site", only_reads=True, has_health_check=True, published=8070, mounts=code)

@@ -93,7 +93,7 @@ class HealthIncident:
         return self._deploy()
 
     def _deploy(self) -> Step:
-        others = (replace(one, flaw="") for one in self._last.file.services)
+        others = (one.repaired for one in self._last.file.services)
         file = replace(self._last.file, services=(*others, self._wiki, self._indexer))
         client = "member" if self._last.client == "member" else ""
         return Step("deploy", file=file, client=client, wait_s=45)

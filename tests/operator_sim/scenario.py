@@ -117,6 +117,11 @@ class Service:
         return self.renamed_from or self.name
 
     @property
+    def repaired(self) -> Service:
+        start_s = 0 if self.flaw == "slow-start" else self.start_s
+        return replace(self, flaw="", start_s=start_s)
+
+    @property
     def mounts_code(self) -> bool:
         return any(mount.source == CODE_PATH for mount in self.mounts)
 

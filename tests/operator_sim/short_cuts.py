@@ -17,7 +17,7 @@ SERVICES = (
 
 def short_cuts(rng: random.Random, last: Step) -> Iterator[Step]:
     """Add those services to the last deployment's file, and cut their nodes off."""
-    others = (replace(one, flaw="") for one in last.file.services)
+    others = (one.repaired for one in last.file.services)
     file = replace(last.file, services=(*others, *SERVICES))
     yield Step("deploy", file=file, client="member" if last.client == "member" else "", wait_s=65)
     for service in rng.sample(SERVICES, 2):

@@ -229,8 +229,15 @@ class Handover:
         """A paused successor fills its slots with its previous version, which may have failed."""
         version = self.service.retirement.successors.get(task.service_id)
         if version is not None and task.spec_version < version:
-            return self._verdict(task, task.spec_version).outcome == REVISION_OUTCOME_FAILED
+            return self.is_discarded(task)
         return task.spec_version == version
+
+    def is_discarded(self, task: Task) -> bool:
+        """Return whether a task's version has failed, and a deployment has replaced it."""
+        service = self.stack.get(task.service_id)
+        if service is None or task.spec_version >= service.spec_version:
+            return False
+        return self._verdict(task, task.spec_version).outcome == REVISION_OUTCOME_FAILED
 
     def gives_errors(self, task: Task) -> bool:
         """Return whether 5xx responses have failed the current version of a task's service."""
@@ -256,6 +263,8 @@ def wait_reason(handovers: Iterable[Handover], task: Task) -> str:
         if task.service_id == one.service.id:
             if retirement.stopped or one.is_replaced or one.admitted:
                 return "waiting for the service that replaces it to stop"
+        elif one.is_discarded(task):
+            return "waiting for its update, because this version has failed"
         elif claim := one.contested(task):
             waiting = f"waiting for {name} to stop, because both use {claim}"
             if task.service_id not in one.stack:
@@ -359,6 +368,7 @@ def _make_way(handover: Handover, state: Retirement, place: TryPlacement) -> Non
     """Set `state` to stop the service if that lets a waiting task run."""
     retiring = [row.id for row in handover.stack.values() if row.HasField("retirement")]
     wanted = (task for task in handover.others if not handover.stack[task.service_id].removing)
+    wanted = (task for task in wanted if not handover.is_discarded(task))
     waiting = {task.service_id: task for task in wanted if is_unschedulable(task)}
     should_stop = False
     for task in waiting.values():

@@ -77,7 +77,7 @@ def data_warnings(change: DataChange) -> Iterator[Finding]:
     reported = set()
     for name, mounts in before.items():
         for target, old in mounts.items():
-            heirs = [name] if name in after else _heirs(change, target, old, before, after)
+            heirs = [name] if name in after else _heirs(change, name, target, before, after)
             is_needed = old.data.is_written or target in after.get(name, ())
             is_needed |= old.data.key in written and _travels(change, name, target)
             for heir in heirs if is_needed and _has_data(old) else ():
@@ -162,11 +162,21 @@ def _travels(change: DataChange, name: str, target: str) -> bool:
     return any(one.target and mount_path(one.target) == target for one in files)
 
 
+def _earlier_successors(change: DataChange, old: Service) -> Iterator[str]:
+    """Yield the workloads with which a failed deployment may have begun to replace a service."""
+    for name, other in change.before.items() if phase(old).is_retiring else ():
+        is_unproven = not other.proven_version and other.created_at_ms > old.created_at_ms
+        if name in change.after and (is_unproven or other.id in old.retirement.successors):
+            yield name
+
+
 def _heirs(
-    change: DataChange, target: str, old: _Mounted, before: _MountsByName, after: _MountsByName
+    change: DataChange, owner: str, target: str, before: _MountsByName, after: _MountsByName
 ) -> list[str]:
     """Return the new workloads that may replace a removed one, with other data at its path."""
-    new = {name: mounts for name, mounts in after.items() if name not in before}
+    old = before[owner][target]
+    earlier = set(_earlier_successors(change, change.before[owner]))
+    new = {name: mounts for name, mounts in after.items() if name not in before or name in earlier}
     if any(_is_same(old, one) for mounts in new.values() for one in mounts.values()):
         return []
     removed = {name: mounts for name, mounts in before.items() if name not in after}
@@ -299,13 +309,9 @@ def _anonymous_left(
     own = (x.anonymous for x in change.kept if _is_needed(x))
     returning = {x.workload for x in own if path_of(x.target) == path}
     heirs = [name for name in heirs if name not in returning]
-    if old is not None and phase(old).is_retiring:  # an earlier deployment began the rename
-        heirs += (
-            name
-            for name, other in change.before.items()
-            if other.id in old.retirement.successors or not other.proven_version
-            if name in change.after and path in _targets(change.after[name])
-        )
+    if old is not None:
+        earlier = _earlier_successors(change, old)
+        heirs += (name for name in earlier if path in _targets(change.after[name]))
     if heirs:
         yield storage.SUCCESSOR_STARTS_EMPTY(
             *heirs,

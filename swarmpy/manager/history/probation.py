@@ -15,7 +15,9 @@ from swarmpy.core.container.images import digests_for
 from swarmpy.core.model.actions import JoinRelease, ProveRevision, SetVerdict
 from swarmpy.core.model.file_versions import following_references
 from swarmpy.core.model.service import is_job, is_restored, rules_of, runs_to_completion
+from swarmpy.core.model.task import ran_ms
 from swarmpy.core.stack.history import has_changed
+from swarmpy.core.status.crashes import has_crashed
 from swarmpy.core.storage.model import writes_data
 from swarmpy.core.update.verdict import (
     has_failed_probation,
@@ -123,7 +125,7 @@ def attribute_failure(
         return None
     if earlier := restarted_revision(view, service):
         is_rotated = not is_same_version(earlier, current)
-        is_cleared = is_rotated and not _may_have_flaw(earlier, current, failed)
+        is_cleared = is_rotated and not _may_have_flaw(view, earlier, current, failed)
         return ProveRevision(service.id, earlier) if is_cleared else None
     history = sorted(view.revisions.by("service_id", service.id), key=lambda row: -row.number)
     is_new = service.proven_version == history[-1].verdict.spec_version == 1
@@ -132,7 +134,7 @@ def attribute_failure(
     released = _replaced_release(view, service, history)
     if released is None or start_of(current) >= released.verdict.probation_until_ms:
         return None
-    if not _may_have_flaw(released, current, failed):
+    if not _may_have_flaw(view, released, current, failed):
         return None
     return _fail_release(view, service, released, history, failed.message)
 
@@ -151,11 +153,17 @@ def _fail_release(
     return SetVerdict(service.id, revoked(released.verdict, message))
 
 
-def _may_have_flaw(earlier: Revision, current: Revision, failed: Verdict) -> bool:
+def _may_have_flaw(view: View, earlier: Revision, current: Revision, failed: Verdict) -> bool:
     """If it gave the same 5xx responses, its own verdict has been revoked."""
     if has_failed_probation(earlier.verdict) or earlier.verdict.crashes:
         return True
-    return start_of(current) - start_of(earlier) <= 2 * failed.crashed_after_ms
+    limit_ms = 2 * failed.crashed_after_ms
+    if start_of(current) - start_of(earlier) <= limit_ms:
+        return True
+    # Its verdict ignores a crash that may have had another cause.
+    tasks = view.tasks.by("service_id", earlier.service_id)
+    own = [task for task in tasks if task.spec_version == earlier.verdict.spec_version]
+    return any(map(has_crashed, own)) and all(ran_ms(task) <= limit_ms for task in own)
 
 
 def _replaced_release(view: View, service: Service, history: Sequence[Revision]) -> Revision | None:

@@ -401,6 +401,8 @@ def _other_data(history: History, uses: list[Use]) -> Iterator[Violation]:
             one.step.action for one in history.between(earlier.task.started_s, use.task.started_s)
         )
         if earlier.file not in use.found and "remove-volumes" not in actions:
+            # A service that gets its earlier name again returns to the volume of that name.
+            is_returning = use.data.kind == "anonymous" and bool(use.found)
             yield Violation(
                 1,
                 "other-data",
@@ -410,7 +412,9 @@ def _other_data(history: History, uses: list[Use]) -> Iterator[Violation]:
                     earlier.data.kind,
                     "source-changed" if earlier.mount.source != use.mount.source else "renamed",
                 ),
-                Excuse((*earlier.names, *use.names), OTHER_DATA),
+                Excuse(
+                    (*earlier.names, *use.names), OTHER_DATA + " RemovedWithData" * is_returning
+                ),
             )
 
 

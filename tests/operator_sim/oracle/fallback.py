@@ -53,7 +53,10 @@ def _returns(history: History, old: Use, failed: Use) -> bool:
 
 def _requested_returns(history: History, uses: list[Use]) -> Iterator[Violation]:
     for failure, period in pairwise(history.periods):
+        # A version with a replica that still runs has not stayed down.
+        running = [one.service for one in uses if one.task in history.running(period.started_s)]
         earlier = [one.service for one in uses if one.task.started_s < failure.started_s]
+        earlier = [one for one in earlier if period.file or one not in running]
         for use in uses if period.command and history.is_undisturbed(period) else ():
             at_s, names = use.task.started_s, (f"{use.task.stack}_{use.task.service}",)
             is_old = use.service in earlier and not use.service.flaw
