@@ -164,7 +164,13 @@ def attribute(kind: int, value: bytes) -> bytes:
 
 def attributes(data: bytes) -> dict[int, bytes]:
     """Return attribute type -> value."""
-    return dict(iter_attributes(data))
+    found, unpack = {}, _ATTRIBUTE.unpack_from
+    offset, last = 0, len(data) - 4
+    while offset <= last:  # `iter_attributes` is slower, and a host has many links
+        length, kind = unpack(data, offset)
+        found[kind & ~NESTED] = data[offset + 4 : offset + length]
+        offset += (length + 3) & ~3 or 4
+    return found
 
 
 def iter_attributes(data: bytes) -> Iterator[tuple[int, bytes]]:

@@ -12,6 +12,8 @@ import struct
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from enum import IntEnum
+from functools import lru_cache
+from types import MappingProxyType
 from typing import Final, NamedTuple, Self
 
 from swarmpy.dataplane.netlink import (
@@ -347,7 +349,6 @@ def _interface(body: bytes) -> Interface:
     attrs = attributes(body[_LINK.size :])
     info = attributes(attrs.get(_IFLA_LINKINFO, b""))
     kind, is_port = _text(info, _INFO_KIND), _text(info, _INFO_SLAVE_KIND) == "bridge"
-    port = attributes(info.get(_INFO_SLAVE_DATA, b"")) if is_port else {}
     bridge = attributes(info.get(_INFO_DATA, b"")) if kind == "bridge" else {}
     return Interface(
         index=index,
@@ -359,11 +360,18 @@ def _interface(body: bytes) -> Interface:
         alias=_text(attrs, _IFLA_IFALIAS),
         group=_number(attrs, _IFLA_GROUP),
         master=_number(attrs, _IFLA_MASTER),
-        port_flags={flag: any(port[flag]) for flag in PortFlag if flag in port} if port else {},
+        port_flags=_port_flags(info.get(_INFO_SLAVE_DATA, b"") if is_port else b""),
         vxlan=_vxlan(attributes(info[_INFO_DATA])) if kind == "vxlan" else None,
         has_foreign_link=_IFLA_LINK_NETNSID in attrs,
         skips_netfilter=b"\0" in map(bridge.get, _BRIDGE_NF_CALLS),
     )
+
+
+@lru_cache(maxsize=512)
+def _port_flags(data: bytes) -> Mapping[PortFlag, bool]:
+    """The data of a port has no counters, so it rarely changes between two reads."""
+    port = attributes(data)
+    return MappingProxyType({flag: any(port[flag]) for flag in PortFlag if flag in port})
 
 
 def _vxlan(data: Mapping[int, bytes]) -> Vxlan:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable, Collection, Mapping
 
 import structlog
@@ -26,6 +27,9 @@ from swarmpy.task_group import TaskGroup
 log = structlog.get_logger()
 
 DOWN_STATES = frozenset({GOSSIP_STATE_DEAD, GOSSIP_STATE_LEFT})
+TASKS_PER_PAUSE = 20
+PAUSE_S, PAUSE_MAX_S = 0.02, 0.1
+"""Each change is applied to all tasks, so a node with many collects changes for a moment."""
 
 
 class GossipSync:
@@ -53,7 +57,7 @@ class GossipSync:
         self._node_endpoints = node_endpoints
         self._task_ports = routes.task_ports
         if self._task_ports is not None:
-            self._task_ports.on_ready = lambda: self._announce(worker.tasks())
+            self._task_ports.on_ready = lambda: self._announce(worker.recent_tasks())
 
     async def run(self) -> None:
         """Send and receive updates until cancelled."""
@@ -70,6 +74,8 @@ class GossipSync:
             if self._task_ports is not None:
                 self._task_ports.set_tasks(tasks)
             self._announce(tasks)
+            if pauses := len(tasks) // TASKS_PER_PAUSE:
+                await asyncio.sleep(min(pauses * PAUSE_S, PAUSE_MAX_S))
 
     def _announce(self, tasks: Collection[Task]) -> None:
         endpoints = [endpoint for task in tasks if (endpoint := endpoint_of(task)) is not None]

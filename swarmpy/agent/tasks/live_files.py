@@ -36,7 +36,7 @@ class LiveFiles:
         while True:
             await self._worker.files_due.wait()
             self._worker.files_due.clear()
-            tasks = [task for task in self._worker.tasks() if _has_live_files(task)]
+            tasks = [task for task in self._worker.recent_tasks() if _has_live_files(task)]
             self._written = {
                 live_task.id: self._written[live_task.id]
                 for live_task in tasks

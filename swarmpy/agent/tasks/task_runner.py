@@ -202,12 +202,15 @@ class TaskRunner:
         """Apply a new assignment, and adopt its status if that is ahead of the local one."""
         if self._unassigned:
             return  # removal is under way; the next full set can assign the task again
-        if _desired_fields(task) != _desired_fields(self._task):
-            self._dirty = True
+        has_changed = _desired_fields(task) != _desired_fields(self._task)
+        is_ahead = task.status.state > self.status.state
+        self._dirty |= has_changed
         self._task, self._was_reopened = task, False
-        if task.status.state > self.status.state:
+        if is_ahead:
             self._observer.update(status=task.status)
-        self.wake()
+        if has_changed or is_ahead:
+            self._observer.invalidate()  # otherwise it only confirms this node's own report
+        self.reconsider()
 
     def unassign(self) -> None:
         """Stop and remove a task that is no longer assigned. `run` then returns."""
@@ -238,8 +241,12 @@ class TaskRunner:
 
     def wake(self) -> None:
         """Invalidate the observed state and wake the runner."""
-        self._context.changed.set()
         self._observer.invalidate()
+        self.reconsider()
+
+    def reconsider(self) -> None:
+        """Wake the runner for a change that has not affected its containers."""
+        self._context.changed.set()
         self._wakeup.set()
 
     # --- execution

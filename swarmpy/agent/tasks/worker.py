@@ -85,14 +85,27 @@ class Worker:
         await stop_in_order(self._runners.values(), has_peers=has_peers)
 
     async def tasks_changed(self) -> list[Task]:
-        """Wait until a task has changed since the last call, then return all tasks."""
+        """Wait until a task has changed since the last call, then return `recent_tasks`."""
         await self._context.changed.wait()
         self._context.changed.clear()
-        return self.tasks()
+        return self.recent_tasks()
 
     def tasks(self) -> list[Task]:
         """Return all local tasks, each with its last reported status."""
         return [runner.task for runner in self._runners.values()]
+
+    def recent_tasks(self) -> list[Task]:
+        """Like `tasks`, without the ended ones whose service has a newer task on this node."""
+        runners = self._runners.values()
+        ordered = sorted(runners, key=lambda x: (x.assigned.sequence, x.assigned.created_at_ms))
+        newest = {runner.assigned.service_id: runner for runner in ordered}
+        return [
+            runner.task
+            for runner in runners
+            if runner.status.state <= TASK_STATE_RUNNING
+            or runner is newest[runner.assigned.service_id]
+            or runner.assigned.loopback_ports  # its claim outlasts it
+        ]
 
     def tasks_matching(self, matches: Callable[[TaskSpec], bool]) -> list[Task]:
         return [runner.task for runner in self._runners.values() if matches(runner.assigned.spec)]
@@ -128,7 +141,7 @@ class Worker:
         self._routes.serve(is_stored=True)
         self._context.overlays.refresh()
         for runner in self._runners.values():
-            runner.wake()
+            runner.reconsider()
 
     def set_health_rule(self, task_id: str, rule: HealthRule) -> None:
         """Apply a decision that the node has taken itself. The next leader's rule replaces it."""
@@ -245,7 +258,7 @@ class Worker:
                 self._start_runner(task)
         for runner in self._runners.values():
             if runner.status.state < TASK_STATE_READY:
-                runner.wake()
+                runner.reconsider()
         return tasks
 
     def _apply_removal(self, removal: AssignmentRemoval) -> None:

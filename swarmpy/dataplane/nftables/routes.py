@@ -98,6 +98,8 @@ class VipRoutes:
             }
             links = self._netlink.links()
             bridges = [link for link in links if link.index in indexes and link.kind == "bridge"]
+            if bridges:  # checking for ICMP redirects costs time on every packet
+                set_sysctl("ipv4/conf/all/send_redirects", "0")
             for bridge in bridges:
                 self._netlink.filter_bridge(bridge)
                 self._prepare(bridge.name, [link for link in links if link.master == bridge.index])
@@ -105,8 +107,7 @@ class VipRoutes:
 
     def _prepare(self, name: str, ports: Iterable[Interface]) -> None:
         set_sysctl(f"ipv4/conf/{name}/accept_local", "1")
-        for scope in ("all", name):  # checking for ICMP redirects costs time on every packet
-            set_sysctl(f"ipv4/conf/{scope}/send_redirects", "0")
+        set_sysctl(f"ipv4/conf/{name}/send_redirects", "0")
         if _has_strict_rp_filter(name):
             set_sysctl(f"ipv4/conf/{name}/rp_filter", "2")
         for port in ports:

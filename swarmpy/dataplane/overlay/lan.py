@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import socket
 import sys
 from collections.abc import Collection
 from ipaddress import (
@@ -43,7 +44,7 @@ def read_subnets(netns: str | None = None) -> list[NodeSubnet]:
         return []
     try:
         with inside(netns), Rtnetlink() as netlink:
-            names = {link.index: link.name for link in netlink.links()}
+            names = dict(socket.if_nameindex())
             addresses = [(names.get(own.interface, ""), own.cidr) for own in netlink.addresses()]
             routes = [(names.get(index, ""), cidr) for index, cidr in netlink.main_routes()]
     except OSError as error:

@@ -18,25 +18,34 @@ import re
 import socket
 import ssl
 import threading
-from collections.abc import AsyncGenerator, Awaitable, Callable
+from collections.abc import AsyncGenerator, Awaitable, Callable, Hashable
 from concurrent.futures import Future, ThreadPoolExecutor
 from typing import Any, TypeAlias, TypeVar
 from urllib.parse import urlsplit
 
 from docker import APIClient
 from docker.errors import APIError, DockerException
+from docker.transport import UnixHTTPAdapter
 from docker.utils import kwargs_from_env
 from requests import PreparedRequest, Response
+from requests.adapters import BaseAdapter
 from requests.exceptions import RequestException, Timeout
 
 from swarmpy.errors import EngineUnavailable, SwarmPyError, TaskRefused
 from swarmpy.runtime.docker.repeated_errors import RepeatedErrors
 from swarmpy.runtime.engine_address import engine_address
 from swarmpy.runtime.id_mapping import UNMAPPED, IdMapping, engine_mapping
-from swarmpy.task_group import uninterrupted
+from swarmpy.task_group import shielded, uninterrupted
 
 ENGINE_ERRORS = (DockerException, OSError)
 PING_TIMEOUT_S = 5
+
+
+class _SinglePoolAdapter(UnixHTTPAdapter):
+    """docker-py keeps a pool for each URL, so it would connect again for each container."""
+
+    def get_connection(self, url: str | bytes, proxies: Any = None) -> Any:
+        return super().get_connection("http+docker://localhost", proxies)
 
 
 class _DirectClient(APIClient):
@@ -44,6 +53,13 @@ class _DirectClient(APIClient):
 
     It ignores proxy variables and .netrc, also for the request that its constructor sends.
     """
+
+    def mount(self, prefix: str | bytes, adapter: BaseAdapter) -> None:
+        if isinstance(adapter, UnixHTTPAdapter):
+            adapter = _SinglePoolAdapter(
+                adapter.socket_path, adapter.timeout, max_pool_size=adapter.max_pool_size
+            )
+        super().mount(prefix, adapter)
 
     def send(self, request: PreparedRequest, **options: Any) -> Response:
         """Repeat a request that an upgraded or downgraded engine refuses for its version."""
@@ -244,8 +260,11 @@ class Engine:
         self.closed = threading.Event()
         self._client: APIClient | None = None
         self._connecting = threading.Lock()
+        self._reads: dict[Hashable, Future[Any]] = {}
+        """The unfinished calls of `read`, by their keys."""
+        self._describing = asyncio.Lock()
+        self._info: dict[str, Any] | None = None
         self._id_mapping: IdMapping | None = None
-        self._security_options: list[str] | None = None
 
     def client(self) -> APIClient:
         """Return the connected client. This blocks, so call it only from worker threads."""
@@ -262,20 +281,22 @@ class Engine:
         if user_namespace == "host" or not self.is_local:
             return UNMAPPED
         if self._id_mapping is None:
-            self._id_mapping = await self.call(
-                "describe itself", lambda client: engine_mapping(client.info())
-            )
+            self._id_mapping = await asyncio.to_thread(engine_mapping, await self._configuration())
         return self._id_mapping
 
     async def security_options(self) -> list[str]:
-        if self._security_options is None:
-            info = await self.call("describe itself", lambda client: client.info())
-            self._security_options = list(info.get("SecurityOptions") or ())
-        return self._security_options
+        return list((await self._configuration()).get("SecurityOptions") or ())
+
+    async def _configuration(self) -> dict[str, Any]:
+        """The engine runs several programs to answer this, so concurrent callers ask only once."""
+        async with self._describing:
+            if self._info is None:
+                self._info = await self.call("describe itself", lambda client: client.info())
+            return self._info
 
     def forget_configuration(self) -> None:
         """Call this when the engine is unreachable, because it may return with other settings."""
-        self._id_mapping = self._security_options = None
+        self._id_mapping = self._info = None
 
     async def check(self) -> None:
         """Ping the engine from a dedicated thread, so that other calls cannot delay it.
@@ -301,6 +322,22 @@ class Engine:
         """
         future = asyncio.wrap_future(self.submit(self.calls, action, work))
         return await self._recorded(action, future)
+
+    async def read(self, action: str, key: Hashable, work: Work[T]) -> T:
+        """Like `call`. Callers with the same action and key share a request that is still queued.
+
+        The result is therefore never older than the call. Callers must not change it.
+        """
+        key = action, key
+        shared = self._reads.get(key)
+        if shared is None or shared.running() or shared.done():
+            shared = self._reads[key] = self.submit(self.calls, action, work)
+        try:
+            result: T = await self._recorded(action, shielded(asyncio.wrap_future(shared)))
+        finally:
+            if self._reads.get(key) is shared:
+                del self._reads[key]
+        return result
 
     async def change(
         self, action: str, work: Work[T], *, pool: ThreadPoolExecutor | None = None

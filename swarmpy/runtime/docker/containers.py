@@ -260,7 +260,8 @@ class Containers:
         container_id = (await self._container_ids()).get(task_id, {}).get(name)
         if container_id is None:
             return None
-        found = await self._engine.call("inspect a container", lambda c: inspect(c, container_id))
+        read = partial(inspect, container_id=container_id)
+        found = await self._engine.read("inspect a container", container_id, read)
         if found is None:
             self._forget(task_id, name)
         return found

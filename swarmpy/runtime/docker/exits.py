@@ -113,15 +113,14 @@ class ExitCauses:
         return await asyncio.to_thread(logged_oom_kill, run.container_id, age_s)
 
     async def _interruption(self, run: _Run, inspected: Json, code: int) -> str:
+        if code == LOST_CODE and run.started_s < await self._last_restart_s(run):
+            return RESTARTED
         events = await self._events(run)
         if _signals_sent(events, run) & _stop_signals(inspected):
             return SIGNALED
-        if code != LOST_CODE and any(event["Action"] == "die" for event in events):
+        if code == LOST_CODE or any(event["Action"] == "die" for event in events):
             return ""
-        read = partial(self._last_restart_s, lost=run if code == LOST_CODE else None)
-        restarted_s = await self._engine.call("report its start time", read)
-        at_s = run.started_s if code == LOST_CODE else run.finished_s
-        return RESTARTED if at_s < restarted_s else ""
+        return RESTARTED if run.finished_s < await self._last_restart_s(None) else ""
 
     async def _events(self, run: _Run) -> list[Json]:
         # The engine keeps the request open until `until`, so it must not be in the future.
@@ -129,19 +128,24 @@ class ExitCauses:
         read = partial(_past_events, run=run, until_s=until_s)
         return await self._engine.call("list a container's events", read)
 
-    def _last_restart_s(self, client: APIClient, lost: _Run | None) -> float:
+    async def _last_restart_s(self, lost: _Run | None) -> float:
         """Return when the last restart that stops containers finished; 0 if that is unknown."""
         scheme, _, path = self._engine.url.partition("://")
         socket_path = Path(path) if scheme == "unix" else None
-        started_s = _engine_start_s(client, socket_path)
-        if self._live_restore is None or self._live_restore[0] != started_s:
-            self._live_restore = started_s, bool(client.info().get("LiveRestoreEnabled"))
+        read = partial(_engine_start_s, socket_path=socket_path)
+        started_s = await self._engine.read("report its start time", None, read)
         was_found_dead = lost is not None and lost.finished_s < started_s + EVENT_DELAY_S
-        if was_found_dead or not self._live_restore[1]:
+        if was_found_dead or not await self._has_live_restore(started_s):
             return started_s
         # With live restore, other containers survive the engine and only a reboot stops them.
         uptime_s = time.clock_gettime(time.CLOCK_BOOTTIME)
         return 0.0 if socket_path is None else self._clock.now() - uptime_s
+
+    async def _has_live_restore(self, started_s: float) -> bool:
+        if self._live_restore is None or self._live_restore[0] != started_s:
+            info = await self._engine.read("describe itself", None, lambda client: client.info())
+            self._live_restore = started_s, bool(info.get("LiveRestoreEnabled"))
+        return self._live_restore[1]
 
 
 def _engine_start_s(client: APIClient, socket_path: Path | None) -> float:

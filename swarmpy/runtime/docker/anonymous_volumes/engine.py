@@ -82,12 +82,12 @@ def volumes_of(inspected: Json | None) -> ContainerVolumes | None:
 
 async def find_targets(engine: Engine, body: Json) -> list[str]:
     """Return the paths at which the engine would create anonymous volumes for a request."""
-    return await engine.call("inspect an image", partial(_targets, body=body))
+    return _targets(await image_volumes(engine, body["Image"]), body)
 
 
 async def image_volumes(engine: Engine, image: str) -> set[str]:
     """Return the VOLUME paths of an image that the engine has."""
-    return await engine.call("inspect an image", partial(_image_volumes, image=image))
+    return set(await engine.read("inspect an image", image, partial(_image_volumes, image=image)))
 
 
 def mount_inherited(body: Json, volumes: Mapping[str, str]) -> None:
@@ -118,9 +118,9 @@ def _image_volumes(client: APIClient, image: str) -> set[str]:
     return set(map(posixpath.normpath, found["Config"].get("Volumes") or ()))
 
 
-def _targets(client: APIClient, body: Json) -> list[str]:
-    targets = _image_volumes(client, body["Image"])
-    targets -= {posixpath.normpath(bind.split(":")[1]) for bind in body["HostConfig"]["Binds"]}
+def _targets(declared: set[str], body: Json) -> list[str]:
+    binds = {posixpath.normpath(bind.split(":")[1]) for bind in body["HostConfig"]["Binds"]}
+    targets = declared - binds
     targets -= set(body["HostConfig"].get("Tmpfs", ()))
     for mount in body["HostConfig"]["Mounts"]:
         if mount["Type"] == "volume" and not mount["Source"]:

@@ -230,7 +230,7 @@ class Images:
             is_confirmed = found.is_from_registry or self._was_pulled(reference, found)
             return Image(reference, found.digest if is_confirmed else "")
 
-        return await self._engine.call("inspect an image", find)
+        return await self._engine.read("inspect an image", (reference, task.stack_name), find)
 
     def _may_run(self, namespace: str, image: LocalImage) -> bool:
         """The engine has an image before its pull is recorded, so pulls in progress count too."""
