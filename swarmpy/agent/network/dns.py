@@ -125,11 +125,15 @@ class DnsSync:
 
     def _gateways(self) -> dict[str, str]:
         """Return the gateway address of each network with a local task, by network id."""
-        return {
-            item.network_id: gateway_of(str(ipaddress.ip_interface(item.address).network))
+        addresses = {
+            item.network_id: item.address
             for task in self.tasks
             for item in task.addresses
             if "/" in item.address
+        }
+        return {
+            network_id: gateway_of(str(ipaddress.ip_interface(address).network))
+            for network_id, address in addresses.items()
         }
 
     def _set_errors(self, errors: Mapping[str, str]) -> None:
