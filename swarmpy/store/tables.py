@@ -293,6 +293,9 @@ SCHEMAS: tuple[Schema, ...] = (
         {
             "name": lambda stack: (stack.name,),
             "removing": lambda stack: ("yes",) if stack.removing else (),
+            "has_backup": lambda stack: (
+                ("yes",) if stack.HasField("backup") or stack.backup_status.schedule else ()
+            ),
             "has_restore": lambda stack: ("yes",) if stack.HasField("restore") else (),
             "has_dropped_restore": lambda stack: ("yes",) if stack.last_restore.stopped_ids else (),
         },

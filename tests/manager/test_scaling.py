@@ -200,6 +200,23 @@ async def test_services_that_are_created_together_share_each_commit() -> None:
         assert store.index - before == len(["services", "tasks", "assignments"])
 
 
+async def test_deployments_of_different_stacks_do_not_wait_for_each_other() -> None:
+    async with leader_with(0, plain) as leader:
+        store, api = leader.ctx.store, Stacks(leader.ctx)
+
+        async def deploy(name: str) -> None:
+            spec = StackSpec(name=name, configs=[ConfigSpec(name=f"{name}_page", data=b"text")])
+            await api.deploy_stack(DeployStackRequest(spec=spec))
+
+        await deploy("first")  # it records the capabilities in use
+        await leader.settle()
+        before = store.index
+        await asyncio.gather(*(deploy(f"shop{number}") for number in range(8)))
+        await leader.settle()
+        assert len(store.view.stacks) == 9
+        assert store.index - before == len(["deployments", "outcomes"])
+
+
 @pytest.mark.parametrize("make", [plain, attached, without_feasible_node])
 async def test_scaling_and_removing_a_service(make: Callable[[str], ServiceSpec]) -> None:
     async def change(leader: Leader, number: int) -> None:

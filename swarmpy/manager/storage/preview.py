@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Container, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Container, Iterable, Iterator, Sequence
 from copy import deepcopy
 from dataclasses import replace
 
@@ -156,9 +156,13 @@ class Preview:
         self._paths = locate_paths(self._path_state, self._survey)
         self._rows.update((key, row) for row in self._paths for key in lookup_keys(row))
 
-    def apply_backup_settings(self, stacks: list[Stack]) -> None:
-        """Predict the policies of host paths, given the stacks after the deployment."""
-        self._has_backup = any(one.name == self._stack and one.HasField("backup") for one in stacks)
+    def apply_backup_settings(self, spec: StackSpec, all_stacks: Callable[[], list[Stack]]) -> None:
+        """Predict the policies of host paths, given the stacks after the deployment.
+
+        They are read only if needed, because that read conflicts with every other deployment.
+        """
+        self._has_backup = spec.HasField("backup")
+        stacks = all_stacks() if self._paths else []
         for row in self._paths or ():
             row.CopyFrom(with_stack_policy(row, stacks))
 

@@ -176,7 +176,7 @@ def preview_data(tx: Transaction, spec: StackSpec, survey: Survey) -> Preview:
     }
     volumes = (deepcopy(row) for _, row in tx.volumes.written())
     preview = Preview(tx.view, spec, survey, volumes, updated)
-    preview.apply_backup_settings(stacks_after(tx))
+    preview.apply_backup_settings(spec, lambda: stacks_after(tx))
     preview.check()
     for row in preview.adopted():
         with tx.volumes.edit(row.id) as volume:

@@ -91,8 +91,8 @@ class LeaderBackups:
             yield key, partial(self._follow_schedule, volume.id)
 
     def _stacks(self) -> Iterator[KeyedJob]:
-        for stack in self._ctx.store.view.stacks:
-            if not stack.removing and (stack.HasField("backup") or stack.backup_status.schedule):
+        for stack in self._ctx.store.view.stacks.by("has_backup", "yes"):
+            if not stack.removing:
                 yield (stack.id, stack.HasField("backup")), partial(self._follow_stack, stack.id)
 
     def _retentions(self) -> Iterator[KeyedJob]:
