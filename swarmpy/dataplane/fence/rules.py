@@ -8,19 +8,17 @@ happened in time. A late switch is harmless, because the element is already expi
 from __future__ import annotations
 
 import secrets
-import subprocess
 from collections.abc import Callable
 from pathlib import Path
 from typing import Final
 
-from swarmpy.dataplane.fence.support import nft_program
+from swarmpy.dataplane.nftables.program import run_nft
 from swarmpy.dataplane.overlay.namespace import inside
 
 TABLE: Final = "inet swarmpy_fence"
 SUBMIT_S: Final = 1.0
 """The time allowed for adding an element. Its timeout is shorter by this much."""
 ATTEMPTS: Final = 5
-NFT_TIMEOUT_S: Final = 10.0
 _DECLARE: Final = f"add table {TABLE}\nadd set {TABLE} lease {{ type mark; flags timeout; }}\n"
 
 
@@ -55,19 +53,5 @@ def _chain(hook: str, key: int) -> str:
 
 def _run(namespace: Path, commands: str) -> None:
     """Use the program, because a libnftables context would keep the namespace alive."""
-    argv = [nft_program() or "nft", "-f", "-"]
-    try:
-        with inside(namespace):
-            result = subprocess.run(
-                argv,
-                input=commands,
-                capture_output=True,
-                text=True,
-                timeout=NFT_TIMEOUT_S,
-                check=False,
-            )
-    except subprocess.TimeoutExpired:
-        raise OSError(f"nft did not finish within {NFT_TIMEOUT_S:g} s") from None
-    if result.returncode:
-        first_line = result.stderr.strip().partition("\n")[0]
-        raise OSError(f"nft failed: {first_line}")
+    with inside(namespace):
+        run_nft(commands)

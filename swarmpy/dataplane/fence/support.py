@@ -3,15 +3,12 @@
 from __future__ import annotations
 
 import os
-import shutil
 from pathlib import Path
 from typing import Final
 
+from swarmpy.dataplane.nftables.program import nft_program
+
 ROOT: Final = Path("/run/swarmpy-fence")
-
-
-def nft_program() -> str | None:
-    return shutil.which("nft", path=f"{os.environ.get('PATH', os.defpath)}:/usr/sbin:/sbin")
 
 
 def fence_error() -> str:

@@ -11,7 +11,7 @@ the same, and each process removes only its own. A successor that binds port 53 
 from __future__ import annotations
 
 import socket
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from contextlib import closing, suppress
 from typing import Final
 
@@ -21,6 +21,7 @@ from swarmpy.dataplane.netlink import NETFILTER, Netlink
 from swarmpy.dataplane.nftables.fingerprint import generation, table_names
 from swarmpy.dataplane.nftables.libnftables import Libnftables
 from swarmpy.dataplane.nftables.managed_table import ManagedTable
+from swarmpy.dataplane.nftables.program import nft_program, run_nft
 from swarmpy.errors import Unavailable
 
 TABLE_PREFIX: Final = "swarmpy-dns-"
@@ -38,9 +39,10 @@ class Redirect:
     """For one thread at a time. Every method blocks, and may raise Unavailable or OSError."""
 
     def __init__(self) -> None:
-        self._nft = Libnftables()
+        # Changes are rare, and the library would keep several megabytes in this process.
+        self._run = run_nft if nft_program() else Libnftables().run
         self._name, self._lock = _claim_table()
-        self._table = ManagedTable(f"ip {self._name}", _netfilter, self._nft.run)
+        self._table = ManagedTable(f"ip {self._name}", _netfilter, self._run)
         self._is_written = False
 
     def apply(self, gateways: Collection[str]) -> None:
@@ -50,13 +52,13 @@ class Redirect:
         self._is_written = True
         # A firewall that loads a saved ruleset brings back the tables of that time.
         if self._table.repair() or is_first:
-            remove_abandoned_tables(self._nft)
+            remove_abandoned_tables(self._run)
 
     def close(self) -> None:
         """Remove the table."""
         with self._lock:
             if self._is_written:
-                self._nft.run(_removal(self._name))
+                self._run(_removal(self._name))
 
 
 def can_redirect() -> bool:
@@ -70,14 +72,14 @@ def can_redirect() -> bool:
     return True
 
 
-def remove_abandoned_tables(nft: Libnftables) -> None:
+def remove_abandoned_tables(run: Callable[[str], object]) -> None:
     """Remove the tables of processes that were killed. Raises Unavailable or OSError."""
     with _netfilter() as netfilter:
         names = table_names(netfilter, "ip")
     for name in names:
         if name.startswith(TABLE_PREFIX):
             with suppress(OSError), linux.claim(name):
-                nft.run(_removal(name))
+                run(_removal(name))
 
 
 def _claim_table() -> tuple[str, socket.socket]:

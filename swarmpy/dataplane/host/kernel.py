@@ -65,7 +65,7 @@ class HostKernel:
         """Remove the tables and the rule."""
         self._nft.run(rules.REMOVAL + vxlan_filter.REMOVAL)
         firewall.remove_input_rule()
-        dns_redirect.remove_abandoned_tables(self._nft)
+        dns_redirect.remove_abandoned_tables(self._nft.run)
 
     def close(self) -> None:
         """Close the socket. The kernel's state stays."""
