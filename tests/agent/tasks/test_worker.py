@@ -280,3 +280,24 @@ async def test_orphaned_containers_are_removed_after_the_first_full_set(
     await harness.until_state("t1", TASK_STATE_RUNNING)
     await harness.until(lambda: harness.runtime.running() == {"t1"})
     assert [one.task_id for one in await harness.runtime.containers()] == ["t1"]
+
+
+@agent_test
+async def test_an_assignment_that_only_confirms_a_report_causes_no_inspection(harness):
+    await running(harness)
+    await harness.clock.sleep(1)
+    inspect, inspected = harness.runtime.inspect, []
+
+    async def recording(task_id):
+        inspected.append(task_id)
+        return await inspect(task_id)
+
+    harness.runtime.inspect = recording
+    confirmed = task()
+    confirmed.status.CopyFrom(harness.manager.statuses["t1"])
+    harness.manager.assign(confirmed)
+    await harness.clock.sleep(1)
+    assert inspected == []
+    harness.manager.assign(task(desired=TASK_STATE_SHUTDOWN))
+    await harness.until_state("t1", TASK_STATE_SHUTDOWN)
+    assert inspected

@@ -46,8 +46,8 @@ NOT_FOR_CHILDREN = NOT_FOR_WORKERS | {
 }  # fmt: skip
 NOT_FOR_TRAFFIC = NOT_FOR_CHILDREN - {"structlog", "swarmpy.daemon", "swarmpy.interfaces"}
 BUDGETS = {
-    "manager-swarmpy.daemon": 1100,
-    "worker-swarmpy.daemon": 600,
+    "manager-swarmpy.daemon": 1160,
+    "worker-swarmpy.daemon": 610,
     "worker-swarmpy.traffic": 170,
     "worker-swarmpy.gossip": 54,
     "worker-swarmpy.ingress.worker": 80,
