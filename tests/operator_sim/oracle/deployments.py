@@ -102,6 +102,8 @@ def _false_rollbacks(history: History) -> Iterator[Violation]:
             continue
         if any(one.flaw for one in period.file.active):
             continue
+        if period.after.stopped and not history.can_run(period.file, period.after):
+            continue  # it gets its first verdict when it is started, and has no node then
         for result in history.run.results[history.run.results.index(period.result) :]:
             if result.step.action in {"remove", "remove-volumes"}:
                 break
