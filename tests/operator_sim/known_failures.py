@@ -13,6 +13,10 @@ from tests.operator_sim.oracle import Violation
 EXAMPLES = Path(__file__).with_name("examples")
 
 KNOWN_FAILURES: dict[str, str] = {
+    "errors-deployed-again-during-rollback": (
+        "previous-version-down|false-history errors repeated-while-down"
+    ),
+    "failed-migration-after-a-stop": "previous-version-down migration after-stop",
     "slow-new-service-rolls-back-others": "no-recovery new-service others-rolled-back",
     "two-bad-releases-with-data": "previous-version-down|incomplete-rollback second-flaw-on-data",
 }

@@ -211,6 +211,9 @@ def _bad(history: History, period: Period, flawed: Service) -> Iterator[Violatio
         if (outcome := _outcome(last.last.history)) != "failed":
             message = f"the history calls a deployment with the flaw {flaw} {outcome}"
             facts |= {outcome, last.step.action}
+            facts |= circumstances(
+                repeated_while_down=_is_repeated_while_down(history, period, last)
+            )
             yield Violation(2, "false-history", last.ended_s, message, facts, excuse)
         yield from _mixed_release(history, period, last, flawed)
         yield from _old_code_on_new_schema(history, period, last)
@@ -248,6 +251,14 @@ def has_second_flaw_on_data(periods: list[Period]) -> bool:
     return False
 
 
+def _is_repeated_while_down(history: History, period: Period, last: Period) -> bool:
+    """Return whether a bad release was deployed again before its rollback had restored service."""
+    if last is period or last.file is None:
+        return False
+    working = _working_entries(history, period, period.file)
+    return any(not is_serving(history, entry, last.started_s) for entry, _ in working)
+
+
 def _served(state: State) -> set[tuple[str, tuple[str, ...]]]:
     return {(one.name, one.entries) for one in state.file.active if state.replicas(one)}
 
@@ -273,6 +284,8 @@ def _previous_version_down(
                     flawed.role,
                     last.step.action,
                     entry_removed=successor is None,
+                    after_stop=last.before.stopped,
+                    repeated_while_down=_is_repeated_while_down(history, period, last),
                     second_flaw_on_data=has_second_flaw_on_data([period, last]),
                 ),
                 Excuse(
