@@ -54,7 +54,7 @@ class _DirectClient(APIClient):
     It ignores proxy variables and .netrc, also for the request that its constructor sends.
     """
 
-    def mount(self, prefix: str | bytes, adapter: BaseAdapter) -> None:
+    def mount(self, prefix: str, adapter: BaseAdapter) -> None:
         if isinstance(adapter, UnixHTTPAdapter):
             adapter = _SinglePoolAdapter(
                 adapter.socket_path, adapter.timeout, max_pool_size=adapter.max_pool_size
