@@ -165,8 +165,8 @@ def _travels(change: DataChange, name: str, target: str) -> bool:
 def _earlier_successors(change: DataChange, old: Service) -> Iterator[str]:
     """Yield the workloads with which a failed deployment may have begun to replace a service."""
     for name, other in change.before.items() if phase(old).is_retiring else ():
-        is_unproven = not other.proven_version and other.created_at_ms > old.created_at_ms
-        if name in change.after and (is_unproven or other.id in old.retirement.successors):
+        is_candidate = other.id in old.retirement.successors or not other.proven_version
+        if is_candidate and name in change.after:
             yield name
 
 
@@ -174,8 +174,12 @@ def _heirs(
     change: DataChange, owner: str, target: str, before: _MountsByName, after: _MountsByName
 ) -> list[str]:
     """Return the new workloads that may replace a removed one, with other data at its path."""
-    old = before[owner][target]
-    earlier = set(_earlier_successors(change, change.before[owner]))
+    service, old = change.before[owner], before[owner][target]
+    earlier = {
+        name
+        for name in _earlier_successors(change, service)
+        if change.before[name].created_at_ms != service.created_at_ms  # not deployed beside it
+    }
     new = {name: mounts for name, mounts in after.items() if name not in before or name in earlier}
     if any(_is_same(old, one) for mounts in new.values() for one in mounts.values()):
         return []
