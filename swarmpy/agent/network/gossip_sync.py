@@ -29,7 +29,7 @@ log = structlog.get_logger()
 DOWN_STATES = frozenset({GOSSIP_STATE_DEAD, GOSSIP_STATE_LEFT})
 TASKS_PER_PAUSE = 20
 PAUSE_S, PAUSE_MAX_S = 0.02, 0.1
-"""Each change is applied to all tasks, so a node with many collects changes for a moment."""
+"""Each update visits all tasks, so a node with many tasks pauses to batch their changes."""
 
 
 class GossipSync:

@@ -104,7 +104,7 @@ class Worker:
             for runner in runners
             if runner.status.state <= TASK_STATE_RUNNING
             or runner is newest[runner.assigned.service_id]
-            or runner.assigned.loopback_ports  # its claim outlasts it
+            or runner.assigned.loopback_ports  # an ended task still reserves these ports
         ]
 
     def tasks_matching(self, matches: Callable[[TaskSpec], bool]) -> list[Task]:

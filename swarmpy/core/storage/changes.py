@@ -178,7 +178,7 @@ def _heirs(
     earlier = {
         name
         for name in _earlier_successors(change, service)
-        if change.before[name].created_at_ms != service.created_at_ms  # not deployed beside it
+        if change.before[name].created_at_ms != service.created_at_ms  # not created together
     }
     new = {name: mounts for name, mounts in after.items() if name not in before or name in earlier}
     if any(_is_same(old, one) for mounts in new.values() for one in mounts.values()):

@@ -160,7 +160,7 @@ def _may_have_flaw(view: View, earlier: Revision, current: Revision, failed: Ver
     limit_ms = 2 * failed.crashed_after_ms
     if start_of(current) - start_of(earlier) <= limit_ms:
         return True
-    # Its verdict ignores a crash that may have had another cause.
+    # The earlier verdict omits excused crashes, so look at the tasks themselves.
     tasks = view.tasks.by("service_id", earlier.service_id)
     own = [task for task in tasks if task.spec_version == earlier.verdict.spec_version]
     return any(map(has_crashed, own)) and all(ran_ms(task) <= limit_ms for task in own)
