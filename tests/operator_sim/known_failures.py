@@ -16,7 +16,6 @@ KNOWN_FAILURES: dict[str, str] = {
     "errors-deployed-again-during-rollback": (
         "previous-version-down|false-history errors repeated-while-down"
     ),
-    "failed-migration-after-a-stop": "previous-version-down migration after-stop",
     "slow-new-service-rolls-back-others": "no-recovery new-service others-rolled-back",
     "two-bad-releases-with-data": "previous-version-down|incomplete-rollback second-flaw-on-data",
 }

@@ -151,6 +151,12 @@ def test_the_rollback_of_a_task_without_traffic_does_not_wait_for_a_pull():
     assert not any("pulling" in text for text in progress)
 
 
+def test_the_rollback_of_a_stack_that_was_stopped_ends_when_the_previous_version_serves():
+    example = known_failures.EXAMPLES / "failed-migration-after-a-stop.json"
+    lines = simulate(from_json(example.read_text())).results[-1].command.lines
+    assert any("the previous version of shop_web" in line.text for line in lines)
+
+
 def commits(*steps, approves=False):
     """Run `UPDATE`, and then these steps, with each deployment as a commit."""
     steps = (*UPDATE.steps, *steps)

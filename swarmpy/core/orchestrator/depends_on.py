@@ -234,6 +234,8 @@ def _rolled_back(
     service: Service, find: ServiceByName, deployed: Mapping[str, int]
 ) -> Iterator[tuple[str, _Failure]]:
     """Yield the dependencies that left the revision for which the service is still waiting."""
+    if is_restored(service):  # it has left that revision too
+        return
     if service.dependencies.met_version >= deployed.get(service.spec.name, 0):
         return
     for dependency in dependencies_of(service, find, only_required=True):

@@ -284,7 +284,6 @@ def _previous_version_down(
                     flawed.role,
                     last.step.action,
                     entry_removed=successor is None,
-                    after_stop=last.before.stopped,
                     repeated_while_down=_is_repeated_while_down(history, period, last),
                     second_flaw_on_data=has_second_flaw_on_data([period, last]),
                 ),

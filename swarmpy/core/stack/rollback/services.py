@@ -272,7 +272,16 @@ class Rollback:
 
     def _is_busy(self, entry: ChangedService, service: Service) -> bool:
         is_changing = service.rollout.state in {ROLLOUT_STATE_ROLLING_BACK, ROLLOUT_STATE_UPDATING}
-        return self._is_left(entry, service) or (is_changing and not self._is_failing(service))
+        if is_changing and not self._is_failing(service):
+            return True
+        return self._is_left(entry, service) or self._is_starting_again(service)
+
+    def _is_starting_again(self, service: Service) -> bool:
+        """A service that was stopped has no task to update, so its rollout ends before it runs."""
+        if not is_restored(service) or any(map(is_serving, self._state.tasks[service.id])):
+            return False
+        verdict = self._stored(service, service.spec_version).verdict
+        return verdict.outcome == REVISION_OUTCOME_IN_PROGRESS
 
     def _new_tasks(self, service: Service) -> list[Task]:
         return [x for x in self._state.tasks[service.id] if x.spec_version > service.proven_version]
