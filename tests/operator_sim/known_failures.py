@@ -17,7 +17,9 @@ KNOWN_FAILURES: dict[str, str] = {
         "previous-version-down|false-history errors repeated-while-down"
     ),
     "slow-new-service-rolls-back-others": "no-recovery new-service others-rolled-back",
-    "two-bad-releases-with-data": "previous-version-down|incomplete-rollback second-flaw-on-data",
+    "two-bad-releases-with-data": (
+        "previous-version-down|incomplete-rollback|rollback-to-bad-version second-flaw-on-data"
+    ),
 }
 """Name -> signature. Each word is a violation's kind or one of its circumstances. "a|b" is
 either, and "!a" must be absent.

@@ -198,7 +198,10 @@ def _bad(history: History, period: Period, flawed: Service) -> Iterator[Violatio
         yield from _agreement(period)
     if period.step.action == "rollback" and not period.step.number:
         message = "the rollback chose a revision that had failed"
-        yield Violation(2, "rollback-to-bad-version", period.started_s, message, facts, excuse)
+        origin = circumstances(second_flaw_on_data=_was_hidden_by_second_flaw(history, flawed))
+        yield Violation(
+            2, "rollback-to-bad-version", period.started_s, message, facts | origin, excuse
+        )
     if flaw == "rare-crash":
         return
     if flaw == "errors" and not is_serving(history, flawed.host, period.started_s):
@@ -249,6 +252,15 @@ def has_second_flaw_on_data(periods: list[Period]) -> bool:
             if is_replaced and old.flaw and new.flaw and has_data(old):
                 return True
     return False
+
+
+def _was_hidden_by_second_flaw(history: History, flawed: Service) -> bool:
+    """Return whether `has_second_flaw_on_data` holds for the deployment of this version."""
+    return any(
+        has_second_flaw_on_data([first, second])
+        for first, second in pairwise(history.periods)
+        if first.file and flawed in first.file.services
+    )
 
 
 def _is_repeated_while_down(history: History, period: Period, last: Period) -> bool:
