@@ -20,14 +20,14 @@ DEFAULT_PAYLOAD_BYTES = 60
 
 
 @contextlib.contextmanager
-def capture_frames(namespace: str) -> Iterator[list[bytes]]:
-    """Capture the frames on a namespace's eth0. The list is filled when the block exits."""
+def capture_frames(namespace: str, device: str = "eth0") -> Iterator[list[bytes]]:
+    """Capture the frames on a namespace's device. The list is filled when the block exits."""
     frames: list[bytes] = []
     with inside(namespace):
         raw_socket = socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(ETH_P_ALL))
     with raw_socket:
         raw_socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 8 << 20)
-        raw_socket.bind(("eth0", 0))
+        raw_socket.bind((device, 0))
         raw_socket.setblocking(False)
         yield frames
         with contextlib.suppress(BlockingIOError):

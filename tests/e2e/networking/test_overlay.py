@@ -17,7 +17,7 @@ from swarmpy.dataplane.overlay.namespace import DIRECTORY as NAMESPACES
 from tests.e2e import hosts as test_hosts
 from tests.e2e.cluster import Cluster, until
 from tests.e2e.hosts import Host
-from tests.packets import capture_frames, inject_frames
+from tests.packets import capture_frames, inject_frames, udp_frame
 
 pytestmark = [pytest.mark.hosts, pytest.mark.timeout(300)]
 
@@ -268,16 +268,6 @@ def test_nothing_is_flooded_to_other_hosts(cluster: Cluster) -> None:
     assert seen == {remote}
 
 
-def _packets(host: Host, direction: str) -> dict[str, int]:
-    """Return the received ("rx") or sent ("tx") packet count of each overlay's VXLAN device."""
-    links = json.loads(host.exec("ip", "-j", "-s", "link", "show", "type", "vxlan"))
-    return {
-        link["ifname"]: int(link["stats64"][direction]["packets"])
-        for link in links
-        if link["ifname"] != TUNNEL
-    }
-
-
 def test_net_top_lists_the_busiest_tasks(cluster: Cluster) -> None:
     first, second, _ = cluster.hosts
     db = ServiceContainers(cluster, "lan_db")
@@ -302,15 +292,19 @@ def test_encryption_prevents_eavesdropping_and_injection_unless_disabled(cluster
             )
         assert frames
         assert any(CANARY.encode() in frame for frame in frames) is not is_encrypted
-    before = _packets(one, "rx")
-    inject_frames(other.namespace, one.address, _vxlan_ids(one), 1000)
-    received = {name: count - before[name] for name, count in _packets(one, "rx").items()}
-    assert sorted(received.values())[:2] == [0, 0], "two networks are encrypted"
-    assert max(received.values()) > 900, "and one is not"
+    links = json.loads(one.exec("ip", "-j", "link", "show", "type", "vxlan"))
+    overlays = [link["ifname"] for link in links if link["ifname"] != TUNNEL]
+    accepted = sorted(_accepts_forged_frames(one, device, other) for device in overlays)
+    assert accepted == [False, False, True], "two networks are encrypted, and one is not"
 
 
-def _vxlan_ids(host: Host) -> list[int]:
-    return [int(name.removeprefix("swx")) for name in _packets(host, "rx")]
+def _accepts_forged_frames(host: Host, device: str, sender: Host) -> bool:
+    """The probes of virtual IPs arrive on the device too, so a packet count would not do."""
+    forged = udp_frame(("10.128.0.1", 1), ("10.128.0.2", 1), CANARY.encode())
+    with capture_frames(host.namespace, device) as frames:
+        inject_frames(sender.namespace, host.address, [int(device.removeprefix("swx"))], 50, forged)
+        sender.exec("busybox", "ping", "-c", "1", host.address)  # follows the forged frames
+    return forged in frames
 
 
 def test_traffic_continues_while_an_agent_is_down(cluster: Cluster) -> None:
