@@ -46,6 +46,7 @@ class Supervisor:
     def __init__(self, argv: list[str]) -> None:
         self._argv = argv
         self._child: subprocess.Popen[bytes] | None = None
+        self._is_forking = False
         self._stopping = False
         self.ends_traffic = False
 
@@ -57,7 +58,13 @@ class Supervisor:
         delay_s = BACKOFF_MIN_S
         while True:
             started = time.monotonic()
+            self._is_forking = True
             self._child = subprocess.Popen(self._argv, env=environment)
+            self._is_forking = False
+            if self._stopping:  # the signal came during the fork, so the daemon has done nothing
+                self._child.kill()
+                self._child.wait()
+                return 0
             code = self._child.wait()
             if code and not self._stopping:
                 with contextlib.suppress(OSError):  # the disk may be full
@@ -74,7 +81,7 @@ class Supervisor:
         self.ends_traffic |= signum != RESTART_SIGNAL
         if self._child is not None and self._child.poll() is None:
             self._child.send_signal(signum)
-        else:
+        elif not self._is_forking:
             sys.exit(0)
 
 

@@ -16,8 +16,14 @@ delay_file=${RUNTIME_DIRECTORY:-/run/swarmpy}/repair-$(printf %s "$state_dir" | 
 
 forward() {
     interrupted=1 stopping=1
-    [ -n "$child" ] || exit 0
-    kill -s "$1" "$child" 2>/dev/null
+    if [ -n "$child" ] && [ "$child" = "$!" ]; then
+        kill -s "$1" "$child" 2>/dev/null
+        return
+    fi
+    # A process that was just forked has done nothing, and could miss any other signal.
+    [ -z "$!" ] || kill -s KILL "$!" 2>/dev/null
+    [ -z "$restarting" ] || exit 140
+    exit 0
 }
 
 # run COMMAND...: sets `code`, or exits for a restart.

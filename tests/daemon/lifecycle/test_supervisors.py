@@ -51,6 +51,38 @@ def test_a_supervisor_exits_with_a_restarting_daemon(supervised):
     assert not processes.is_alive(daemon)
 
 
+SIGNAL_IN_SPAWN = """
+import signal, subprocess
+popen = subprocess.Popen
+def signalled(*arguments, **options):
+    child = popen(*arguments, **options)
+    signal.raise_signal(signal.SIG{name})
+    return child
+subprocess.Popen = signalled
+"""
+
+
+@pytest.mark.parametrize(
+    ("kind", "name", "code"),
+    [
+        ("python", "TERM", 0),
+        ("python", "USR2", 0),
+        ("shell", "TERM", 0),
+        ("shell", "USR2", RESTART_STATUS),
+    ],
+)
+def test_a_signal_during_the_fork_leaves_no_daemon_behind(kind, name, code):
+    script = UNIT_MAIN.read_text().replace("child=$!", f"kill -s {name} $$; child=$!")
+    supervisors = {
+        "python": [sys.executable, "-c", SIGNAL_IN_SPAWN.format(name=name) + SUPERVISE],
+        "shell": ["/bin/sh", "-c", script, "unit_main.sh"],
+    }
+    # The output ends only when the daemon has closed it too.
+    argv = [*supervisors[kind], "sleep", "60"]
+    result = subprocess.run(argv, stdout=subprocess.PIPE, timeout=20, check=False)
+    assert result.returncode == code
+
+
 def test_pids_from_before_a_reboot_are_not_trusted(tmp_path):
     with subprocess.Popen(["cat"], stdin=subprocess.PIPE) as other:
         pid_file(tmp_path).write_text(str(other.pid))
