@@ -18,7 +18,8 @@ KNOWN_FAILURES: dict[str, str] = {
     ),
     "slow-new-service-rolls-back-others": "no-recovery new-service others-rolled-back",
     "two-bad-releases-with-data": (
-        "previous-version-down|incomplete-rollback|rollback-to-bad-version second-flaw-on-data"
+        "previous-version-down|incomplete-rollback|rollback-to-bad-version|false-history "
+        "second-flaw-on-data"
     ),
 }
 """Name -> signature. Each word is a violation's kind or one of its circumstances. "a|b" is

@@ -215,7 +215,8 @@ def _bad(history: History, period: Period, flawed: Service) -> Iterator[Violatio
             message = f"the history calls a deployment with the flaw {flaw} {outcome}"
             facts |= {outcome, last.step.action}
             facts |= circumstances(
-                repeated_while_down=_is_repeated_while_down(history, period, last)
+                repeated_while_down=_is_repeated_while_down(history, period, last),
+                second_flaw_on_data=has_second_flaw_on_data(_while_flawed(history, last, flawed)),
             )
             yield Violation(2, "false-history", last.ended_s, message, facts, excuse)
         yield from _mixed_release(history, period, last, flawed)
@@ -261,6 +262,17 @@ def _was_hidden_by_second_flaw(history: History, flawed: Service) -> bool:
         for first, second in pairwise(history.periods)
         if first.file and flawed in first.file.services
     )
+
+
+def _while_flawed(history: History, last: Period, flawed: Service) -> list[Period]:
+    """Return the periods up to `last` since a service last had a version without a flaw."""
+    found: list[Period] = []
+    for period in history.periods:
+        service = period.after.file and period.after.file.service(flawed.key)
+        found = [*found, period] if service and service.flaw else []
+        if period is last:
+            break
+    return found
 
 
 def _is_repeated_while_down(history: History, period: Period, last: Period) -> bool:
