@@ -31,9 +31,8 @@ def copy_into(box, directory, *archiver):
 
 def upgrade_from_the_release(box, files):
     """The release's installer writes repair.sh, as on every host that is upgraded."""
-    release_tree(LATEST)  # skips the test without history
     copy_checkout(files / "checkout")
-    variables = offline_pip(files)
+    variables = offline_pip(files, release_tree(LATEST))
     copy_into(box, str(files), "tar", "cC", files, ".")
     copy_into(box, "/srv/release", "git", "-C", REPO_ROOT, "archive", RELEASES[LATEST])
     settings = "".join(f'Environment="{name}={value}"\n' for name, value in variables.items())

@@ -40,16 +40,22 @@ def write_wheel(directory, name, number, files):
     return path
 
 
-def offline_pip(root):
-    """Return the variables that make pip work without a package index."""
+def offline_pip(root, release=None):
+    """Return the variables that make pip work without a package index.
+
+    `release` is the tree of a release, whose pinned versions are offered too.
+    """
     if not WHEELHOUSE.is_dir():
         pytest.skip("the build backend is missing: run scripts/install-test-tools")
     wheels = root / "wheels"
     wheels.mkdir()
     project = tomllib.loads((REPO_ROOT / "pyproject.toml").read_text())["project"]
+    pins = (release / "swarmpy" / "constraints.txt").read_text() if release else ""
     for requirement in project["dependencies"]:
         name = re.match(r"[\w.-]+", requirement)[0]
-        write_wheel(wheels, name, version(name), {f"{name}.pth": SITE_PACKAGES})
+        released = re.findall(rf"^{re.escape(name)}==(\S+)", pins, re.MULTILINE)
+        for number in {version(name), *released}:
+            write_wheel(wheels, name, number, {f"{name}.pth": SITE_PACKAGES})
     return {
         "PIP_CONFIG_FILE": os.devnull,
         "PIP_NO_INDEX": "1",
