@@ -58,14 +58,7 @@ class Supervisor:
         delay_s = BACKOFF_MIN_S
         while True:
             started = time.monotonic()
-            self._is_forking = True
-            self._child = subprocess.Popen(self._argv, env=environment)
-            self._is_forking = False
-            if self._stopping:  # the signal came during the fork, so the daemon has done nothing
-                self._child.kill()
-                self._child.wait()
-                return 0
-            code = self._child.wait()
+            code = self._run_child(environment)
             if code and not self._stopping:
                 with contextlib.suppress(OSError):  # the disk may be full
                     os.write(2, f"{EXIT_MESSAGE} {code}\n".encode())
@@ -75,6 +68,16 @@ class Supervisor:
                 delay_s = BACKOFF_MIN_S
             time.sleep(delay_s)
             delay_s = min(delay_s * 2, BACKOFF_MAX_S)
+
+    def _run_child(self, environment: dict[str, str]) -> int:
+        self._is_forking = True
+        self._child = subprocess.Popen(self._argv, env=environment)
+        self._is_forking = False
+        if self._stopping:  # the signal came during the fork, so the daemon has done nothing
+            self._child.kill()
+            self._child.wait()
+            return 0
+        return self._child.wait()
 
     def _stop(self, signum: int, _: FrameType | None) -> None:
         self._stopping = True
