@@ -16,10 +16,12 @@ KNOWN_FAILURES: dict[str, str] = {
     "errors-deployed-again-during-rollback": (
         "previous-version-down|false-history errors repeated-while-down"
     ),
+    "rollback-to-a-release-that-has-not-crashed-yet": (
+        "rollback-to-bad-version|previous-version-down not-failed-yet"
+    ),
     "slow-new-service-rolls-back-others": "no-recovery new-service others-rolled-back",
     "two-bad-releases-with-data": (
-        "previous-version-down|incomplete-rollback|rollback-to-bad-version|false-history "
-        "second-flaw-on-data"
+        "previous-version-down|incomplete-rollback|false-history second-flaw-on-data"
     ),
 }
 """Name -> signature. Each word is a violation's kind or one of its circumstances. "a|b" is

@@ -280,6 +280,20 @@ async def test_a_second_failure_returns_to_what_the_first_rollback_restored(clie
         assert state() == before
 
 
+@pytest.mark.parametrize("data", [False, True])
+@simulated
+async def test_a_restored_release_with_the_same_flaw_has_failed(client, swarm, data):
+    await release(client, shop(app(1, data=data), worker(1)))
+    for version in (2, 3):
+        await release(client, shop(app(version, life_s=20, data=data), worker(version)))
+    await swarm.run_for(200)
+    assert await history(client) == ["succeeded", "failed", "failed"]
+    assert (await client.last_good_revision("shop")).number == 1
+    # Nothing is known about what version 2 did to the data, so the whole stack stays on it.
+    images = [row.spec.task.containers[0].image for row in swarm.newest_view().services]
+    assert sorted(images) == (["web:2", "worker:2"] if data else ["web:1", "worker:1"])
+
+
 @simulated
 async def test_a_successor_that_becomes_healthy_gets_its_route_again(client, swarm):
     def backends():

@@ -6,6 +6,7 @@ import grpc
 import pytest
 
 from swarmpy.core.model.actions import NO_ACTION
+from swarmpy.core.model.service import PROBATION_MS
 from swarmpy.core.model.task import is_serving
 from swarmpy.errors import CannotBePlaced, RolledBack, StateConflict, TimedOut, Unhealthy
 from swarmpy.manager.controllers.stack_outcomes import StackOutcomeController
@@ -206,6 +207,21 @@ async def test_a_rollback_skips_a_version_that_was_replaced_after_one_crash(clie
     )
     await client.wait_done(await client.rollback("shop_web"))
     assert serving(swarm) == ["web:1"]
+
+
+@pytest.mark.parametrize("was_on_probation", [True, False])
+@simulated
+async def test_a_rollback_skips_a_revision_that_has_failed_since(client, swarm, was_on_probation):
+    await deploy(client, app(1))
+    await deploy(client, app(2))
+    await swarm.run_for(0 if was_on_probation else PROBATION_MS / 1000)
+    await deploy(client, app(3))
+    script(swarm, lambda image: CRASHES if image == "web:2" else {})
+    await deploy(client, app(2))
+    await swarm.run_for(100)
+    assert await history(client) == ["succeeded", "succeeded", "succeeded", "failed"]
+    await deploy(client, app(3))
+    assert (await client.last_good_revision("shop")).number == (1 if was_on_probation else 2)
 
 
 @simulated

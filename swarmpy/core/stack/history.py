@@ -10,9 +10,10 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from copy import deepcopy
 from typing import Any
 
-from swarmpy.core.model.service import phase
+from swarmpy.core.model.service import PROBATION_MS, phase
 from swarmpy.errors import NotFound
 from swarmpy.pb.objects_pb2 import (
+    REVISION_OUTCOME_FAILED,
     REVISION_OUTCOME_SUCCEEDED,
     REVISION_OUTCOME_UNKNOWN,
     Config,
@@ -100,12 +101,20 @@ def rollback_target(revisions: Sequence[StackRevision]) -> StackRevision | None:
     """Return the newest good revision that differs from the current one. `revisions` are a
     stack's, the oldest first.
     """
-    for revision in reversed(revisions[:-1]):
-        if is_good(revision) and not (
-            revision.rolled_back or is_same_deployment(revision, revisions[-1])
-        ):
+    for index in reversed(range(len(revisions) - 1)):
+        revision, later = revisions[index], revisions[index + 1 :]
+        if not is_good(revision) or revision.rolled_back:
+            continue
+        if not (is_same_deployment(revision, later[-1]) or _has_failed_since(revision, later)):
             return revision
     return None
+
+
+def _has_failed_since(revision: StackRevision, later: Sequence[StackRevision]) -> bool:
+    """Return whether a revision was replaced on probation, and failed it when deployed again."""
+    was_on_probation = later[0].created_at_ms < revision.created_at_ms + PROBATION_MS
+    failed = (row for row in later if row.had_succeeded and row.outcome == REVISION_OUTCOME_FAILED)
+    return was_on_probation and any(is_same_deployment(row, revision) for row in failed)
 
 
 def after_rollback(revision: StackRevision, revisions: Sequence[StackRevision]) -> StackRevision:

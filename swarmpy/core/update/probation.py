@@ -27,7 +27,13 @@ from swarmpy.core.findings.causes import cause_of
 from swarmpy.core.health.deployment import as_crashed
 from swarmpy.core.model.events import task_name, termination_reason
 from swarmpy.core.model.pod import crash_loop_message
-from swarmpy.core.model.service import is_current_version, is_job, rules_of, runs_to_completion
+from swarmpy.core.model.service import (
+    PROBATION_MS,
+    is_current_version,
+    is_job,
+    rules_of,
+    runs_to_completion,
+)
 from swarmpy.core.model.slots import oldest_first, slot_key
 from swarmpy.core.model.task import (
     is_available,
@@ -46,7 +52,6 @@ from swarmpy.pb.objects_pb2 import REVISION_OUTCOME_SUCCEEDED, Task, Verdict
 from swarmpy.pb.types_pb2 import TASK_STATE_FAILED
 
 OUTSIDE_CAUSE = " (the cause may be outside the swarm, such as a database or a firewall)"
-PROBATION_MS = 300_000
 CONFIRM_MS = 30_000
 """How long a crash loop must last. It covers the detection of a failed node."""
 CONFIRM_AT_START_MS = 120_000

@@ -24,6 +24,7 @@ from swarmpy.core.model import events
 from swarmpy.core.model.actions import NO_ACTION, Action, Decision, SetRollout, SetVerdict
 from swarmpy.core.model.events import format_ms_as_seconds, task_name
 from swarmpy.core.model.service import (
+    PROBATION_MS,
     SETTLED_ROLLOUT_STATES,
     dependency_wait,
     has_unfinished_update,
@@ -45,7 +46,7 @@ from swarmpy.core.model.task import (
 from swarmpy.core.orchestrator.task_factory import can_create_tasks, changes_tasks
 from swarmpy.core.status.crashes import Neighbor, has_crashed
 from swarmpy.core.status.replicas import Replica, Replicas, ReplicaState
-from swarmpy.core.update.probation import CONFIRM_MS, PROBATION_MS, Probation, recovery_ms
+from swarmpy.core.update.probation import CONFIRM_MS, Probation, recovery_ms
 from swarmpy.core.update.progress import DEFAULT_MONITOR_MS, MAX_RECOVERY_MS, has_health_check
 from swarmpy.core.update.status import fail_update
 from swarmpy.core.update.update import current_update, deadline_ms

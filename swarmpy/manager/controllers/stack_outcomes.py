@@ -133,7 +133,7 @@ class StackOutcomeController(OpenKeyController):
         rollback = Rollback(target, state, volume_finder(view), now_ms)
         report, key = target.newest.rollback, target.newest.stack_id
         if not rollback.begin():
-            return []
+            return rollback.revocations()
         restorer = self._restorer(view, target)
         if restoration := restorer.removed_services():
             self._wanted[key] = restoration

@@ -198,7 +198,7 @@ def _bad(history: History, period: Period, flawed: Service) -> Iterator[Violatio
         yield from _agreement(period)
     if period.step.action == "rollback" and not period.step.number:
         message = "the rollback chose a revision that had failed"
-        origin = circumstances(second_flaw_on_data=_was_hidden_by_second_flaw(history, flawed))
+        origin = circumstances(not_failed_yet=_has_not_failed_yet(history, period, flawed))
         yield Violation(
             2, "rollback-to-bad-version", period.started_s, message, facts | origin, excuse
         )
@@ -255,13 +255,17 @@ def has_second_flaw_on_data(periods: list[Period]) -> bool:
     return False
 
 
-def _was_hidden_by_second_flaw(history: History, flawed: Service) -> bool:
-    """Return whether `has_second_flaw_on_data` holds for the deployment of this version."""
-    return any(
-        has_second_flaw_on_data([first, second])
-        for first, second in pairwise(history.periods)
-        if first.file and flawed in first.file.services
-    )
+def _has_not_failed_yet(history: History, period: Period, flawed: Service) -> bool:
+    """Return whether a rollback chose a version that was replaced before its first crash."""
+    if period.step.action != "rollback" or flawed.flaw != "late-crash":
+        return False
+    earlier = [
+        task
+        for task in history.run.tasks
+        if (task.stack, task.service, task.version) == (STACK, flawed.name, flawed.version)
+        and task.started_s < period.started_s
+    ]
+    return bool(earlier) and not any(task.exit_code == 1 for task in earlier)
 
 
 def _while_flawed(history: History, last: Period, flawed: Service) -> list[Period]:
@@ -308,6 +312,7 @@ def _previous_version_down(
                     flawed.role,
                     last.step.action,
                     entry_removed=successor is None,
+                    not_failed_yet=_has_not_failed_yet(history, period, flawed),
                     repeated_while_down=_is_repeated_while_down(history, period, last),
                     second_flaw_on_data=has_second_flaw_on_data([period, last]),
                 ),

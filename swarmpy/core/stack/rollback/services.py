@@ -24,6 +24,7 @@ from swarmpy.core.model.actions import Action, SetDesiredState, SetRollout, SetV
 from swarmpy.core.model.references import networks_of
 from swarmpy.core.model.service import (
     MANUAL_ROLLBACK,
+    PROBATION_MS,
     awaits_health,
     dependency_wait,
     is_job,
@@ -51,7 +52,6 @@ from swarmpy.core.status.fallback import assess, describe_changes, may_still_wri
 from swarmpy.core.storage.model import writes_data, written_keys
 from swarmpy.core.storage.writers import shared_source
 from swarmpy.core.update.migrations import accepts_connections
-from swarmpy.core.update.probation import PROBATION_MS
 from swarmpy.core.update.progress import DEFAULT_MONITOR_MS
 from swarmpy.core.update.verdict import has_failed_probation, revoked
 from swarmpy.pb.objects_pb2 import (
@@ -148,6 +148,13 @@ class Rollback:
                 actions.append(self._rollout(service, ROLLOUT_STATE_UPDATING, ""))
         self._status.restored.update(dict(self._restored()))
         return actions
+
+    def revocations(self) -> list[Action]:
+        """Fail the restored releases with data that are flawed too, once the rollback has ended.
+
+        Only a person can take such a service further back, so the other services stay with it.
+        """
+        return [action for one in self._changed for action in self._revocation(*one)]
 
     def is_busy(self) -> bool:
         return any(self._is_busy(*one) for one in self._changed)
@@ -478,19 +485,26 @@ class Rollback:
 
     def _after_failed_return(self, entry: ChangedService, service: Service) -> Iterator[Action]:
         """If the restored version fails, restore the healthy one, or go back one more revision."""
-        is_first_return = self._has_returned(entry, service) and self._versions_since(service) == 1
-        if not (is_first_return and self._is_failing(service)):
-            return
-        if entry.was_healthy:
+        if entry.was_healthy and self._has_failed_return(entry, service):
             if number := self._stored(service, service.spec_version - 1).number:
                 yield from self._restore(service, number, _FAILED_TOO)
+        elif not self._has_data(service):
+            yield from self._revocation(entry, service)
+
+    def _has_failed_return(self, entry: ChangedService, service: Service) -> bool:
+        is_first_return = self._has_returned(entry, service) and self._versions_since(service) == 1
+        return is_first_return and self._is_failing(service)
+
+    def _revocation(self, entry: ChangedService, service: Service) -> Iterator[Action]:
+        """Fail a release that was replaced on probation, and has shown its flaw when restored."""
+        if entry.was_healthy or not self._has_failed_return(entry, service):
             return
         restored = self._stored(service, service.spec_version)
         original = self._target.version_on_probation(restored) if self._is_recent() else None
         # The original got past its start, so a failure to start has another cause.
         verdict = restored.verdict
         is_late = has_failed_probation(verdict) or verdict.crashed_after_ms >= DEFAULT_MONITOR_MS
-        if original is not None and is_late and not self._has_data(service):
+        if original is not None and is_late:
             yield SetVerdict(service.id, revoked(original.verdict, verdict.message))
 
     def _restore(self, service: Service, number: int, cause: str) -> Iterator[Action]:
