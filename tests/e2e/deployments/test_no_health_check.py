@@ -181,9 +181,12 @@ def test_a_bad_deployment_ends_with_the_previous_version_serving(stack, bad, rep
     previous = {(200, "version 1")}
     with stack.start(replicas=replicas, **bad.base).running() as load:
         result = stack.deploy(replicas=replicas, **(bad.base | bad.change))
-        assert result.returncode == bad.code
-        assert bad.message in result.stdout + result.stderr
-        if bad.code == 0:
+        output = result.stdout + result.stderr
+        # On a slow machine, the first late crash comes before the last replica is updated.
+        has_seen_late_crash = bad.code == 0 and "terminated with exit code 1" in output
+        assert result.returncode == (4 if has_seen_late_crash else bad.code)
+        assert bad.message in output
+        if result.returncode == 0:
             until(lambda: stack.outcomes()[-1] == "failed", TIMEOUT_S, "the probation fails")
         assert tuple(stack.outcomes()) == bad.outcomes
         until(lambda: load.next_responses() == previous, 90, "the previous version serves")
