@@ -50,16 +50,20 @@ def open_tab(browser: Browser, url: str, **options: Any) -> Iterator[Page]:
         page = context.new_page()
         page.on("pageerror", lambda error: errors.append(str(error)))
         page.on("console", lambda line: "Security Policy" in line.text and errors.append(line.text))
-        until(_addresses_have_settled, 60, "no new interface is waiting for its address")
+        wait_for_addresses()
         page.goto(url)
         yield page
     assert errors == [], errors
 
 
-def _addresses_have_settled() -> bool:
+def wait_for_addresses() -> None:
     """A new container's interface gets its IPv6 address a second later. Chromium then aborts all
     requests with ERR_NETWORK_CHANGED.
     """
+    until(_addresses_have_settled, 60, "no new interface is waiting for its address")
+
+
+def _addresses_have_settled() -> bool:
     listed = subprocess.run(["ip", "-j", "address"], capture_output=True, check=True).stdout
     return not any(
         address.get("tentative")

@@ -15,7 +15,7 @@ from swarmpy import SyncClient
 from swarmpy.pb.audit_pb2 import AUDIT_OUTCOME_DENIED, AuditQuery
 from tests.e2e.cluster import until
 from tests.e2e.dashboard.accounts import create_accounts
-from tests.e2e.dashboard.driver import check_page, go, open_tab
+from tests.e2e.dashboard.driver import check_page, go, open_tab, wait_for_addresses
 from tests.e2e.local_swarm import LocalSwarm, local_swarm
 
 pytestmark = [pytest.mark.engine, pytest.mark.timeout(300)]
@@ -325,8 +325,9 @@ def test_a_stack_has_logs_and_a_service_its_configuration(page, client) -> None:
 
 
 def submit(page: Page, label: str) -> None:
+    wait_for_addresses()
     page.get_by_role("dialog").get_by_role("button", name=label, exact=True).click()
-    expect(page.get_by_role("dialog")).to_have_count(0)
+    expect(page.get_by_role("dialog")).to_have_text([])  # a failure shows the dialog's error
 
 
 def test_a_config_is_uploaded_and_edited(page, client) -> None:
