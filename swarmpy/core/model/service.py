@@ -332,9 +332,9 @@ SETTLED_ROLLOUT_STATES = frozenset(
     {ROLLOUT_STATE_NONE, ROLLOUT_STATE_COMPLETED, ROLLOUT_STATE_ROLLED_BACK}
 )
 MANUAL_ROLLBACK = coded(CAUSE_MANUAL_ROLLBACK, "rollback requested")
+"""The message of a rollback that a user started."""
 PROBATION_MS = 300_000
 """For this long after its rollout has succeeded, a version can still fail."""
-"""The message of a rollback that a user started."""
 
 
 def reports_rollback(service: Service) -> bool:

@@ -98,14 +98,16 @@ def has_changed(revision: StackRevision, name: str, version: int) -> bool:
 
 
 def rollback_target(revisions: Sequence[StackRevision]) -> StackRevision | None:
-    """Return the newest good revision that differs from the current one. `revisions` are a
-    stack's, the oldest first.
+    """Return the newest good revision that differs from the current one and has not failed since.
+
+    `revisions` are a stack's, the oldest first.
     """
     for index in reversed(range(len(revisions) - 1)):
         revision, later = revisions[index], revisions[index + 1 :]
         if not is_good(revision) or revision.rolled_back:
             continue
-        if not (is_same_deployment(revision, later[-1]) or _has_failed_since(revision, later)):
+        is_current = is_same_deployment(revision, revisions[-1])
+        if not is_current and not _has_failed_since(revision, later):
             return revision
     return None
 

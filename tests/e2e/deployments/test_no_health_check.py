@@ -183,7 +183,8 @@ def test_a_bad_deployment_ends_with_the_previous_version_serving(stack, bad, rep
         result = stack.deploy(replicas=replicas, **(bad.base | bad.change))
         output = result.stdout + result.stderr
         # On a slow machine, the first late crash comes before the last replica is updated.
-        has_seen_late_crash = bad.code == 0 and "terminated with exit code 1" in output
+        may_crash_during_rollout = bad.code == 0 and replicas > 1
+        has_seen_late_crash = may_crash_during_rollout and "terminated with exit code 1" in output
         assert result.returncode == (4 if has_seen_late_crash else bad.code)
         assert bad.message in output
         if result.returncode == 0:
