@@ -199,9 +199,7 @@ class FakeVolumeData:
 
     async def location(self, volume: Volume) -> bytes:
         self._check_local(volume)
-        path = volume.host_path.path
-        exists = self._paths.exists(path) if path else self.key_of(engine_name(volume))
-        return self._engine_id.encode() if exists else b""
+        return self._engine_id.encode() if self._exists(volume) else b""
 
     async def in_use(self, volume: Volume) -> bool:
         self._check_available()
@@ -341,9 +339,16 @@ class FakeVolumeData:
 
     def _existing(self, volume: Volume) -> Files:
         self._check_local(volume)
-        if not (key := volume.host_path.path or self.key_of(engine_name(volume))):
+        if not self._exists(volume):
             raise NotFound(f"volume {volume.spec.name!r} has no data on this node")
-        return self._paths.with_record(key) if key.startswith("/") else self._files(key)
+        path = volume.host_path.path
+        return (
+            self._paths.with_record(path) if path else self._files(self.key_of(engine_name(volume)))
+        )
+
+    def _exists(self, volume: Volume) -> bool:
+        path = volume.host_path.path
+        return self._paths.exists(path) if path else bool(self.key_of(engine_name(volume)))
 
     @property
     def _paths(self) -> HostPaths:

@@ -2,6 +2,7 @@
 
 import asyncio
 import shutil
+from contextlib import nullcontext
 from itertools import count
 from pathlib import Path
 
@@ -10,7 +11,8 @@ from docker import APIClient
 
 from swarmpy.core.model.slots import SlotId
 from swarmpy.core.model.volumes import EXTERNAL_IDENTITY
-from swarmpy.errors import TaskRefused, WrongState
+from swarmpy.core.storage.backups.transfers import COPY_ID
+from swarmpy.errors import NotFound, TaskRefused, WrongState
 from swarmpy.interfaces import Dependencies
 from swarmpy.pb.binds_pb2 import (
     PATH_STATE_EMPTY,
@@ -326,6 +328,18 @@ async def a_volume_does_not_create_the_host_path_that_it_binds(host):
         await host.runtime.start(task.id)
     assert await host.states(path) == [PATH_STATE_MISSING]
     assert await host.runtime.volume_identity(volume.spec.name)
+
+
+@check
+async def a_missing_host_path_is_not_copied_as_an_empty_directory(host):
+    path = f"{host.root}/db"
+    volume = host.volume()
+    volume.host_path.path = path
+    with pytest.raises(NotFound, match="has no data on this node"):
+        await host.runtime.volume_data.size_bytes(volume, limit_s=10)
+    with pytest.raises(NotFound, match="has no data on this node"):
+        await host.runtime.volume_data.mirror(volume, COPY_ID, nullcontext)
+    assert await host.states(path) == [PATH_STATE_MISSING]
 
 
 @check
