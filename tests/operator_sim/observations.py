@@ -46,6 +46,11 @@ class Command:
     def stderr(self) -> str:
         return "\n".join(line.text for line in self.lines if line.is_stderr)
 
+    @property
+    def has_taken_effect(self) -> bool:
+        """`stack restore` also fails if it has replaced the data, but a service does not start."""
+        return not self.exit_code or any("restored the data of" in one.text for one in self.lines)
+
     def json(self):
         """Return the document that it printed, or None."""
         return json.loads(self.stdout) if self.stdout.strip() else None

@@ -114,7 +114,7 @@ def _requested_losses(history: History, data: Data) -> Iterator[Loss]:
         step, command = period.step, period.command
         if command is None or step.stack != data.stack:
             continue
-        if command.exit_code and history.is_undisturbed(period):
+        if not command.has_taken_effect and history.is_undisturbed(period):
             continue
         if step.action == "remove-volumes" and data.kind in {"volume", "anonymous"}:
             yield Loss(-math.inf, command.ended_s)
@@ -124,7 +124,7 @@ def _requested_losses(history: History, data: Data) -> Iterator[Loss]:
                 one.started_s
                 for one in history.between(0, period.started_s)
                 if one.step.action in {"stack-backup", "stack-restore"}
-                and not one.command.exit_code
+                and one.command.has_taken_effect
             ]
             yield Loss(max(saved_s, default=-math.inf), command.ended_s)
         elif step.action == "restore" and data.name in {f"{step.stack}_{step.name}", step.name}:

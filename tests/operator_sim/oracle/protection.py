@@ -48,7 +48,7 @@ def _undone_restores(history: History) -> Iterator[Violation]:
     for before, restore, undo in zip(periods, periods[1:], periods[2:], strict=False):
         if {restore.step.action, undo.step.action} != {"stack-restore"}:
             continue
-        if restore.command.exit_code or history.faults(restore.started_s, undo.ended_s):
+        if not restore.command.has_taken_effect or history.faults(restore.started_s, undo.ended_s):
             continue
         if missing := sorted(set(before.result.stored) - set(undo.result.stored)):
             message = f"undoing the restore did not bring back {', '.join(missing)}"
