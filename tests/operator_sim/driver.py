@@ -182,10 +182,22 @@ class Driver:
             argv = commands.command_line(step, index, result.node, directory)
             argv = [word.replace(commands.LOCATION, swarm.repository) for word in argv]
             result.command = await swarm.swarmpy(argv, user)
+            if "--node NODE" in result.command.stderr and (node := self._suggested_node(argv)):
+                result.command = await swarm.swarmpy([*argv, "--node", node], user)
         if step.action in {"deploy", "rollback"}:
             result.history_at_exit = await self._listing("stack", "history", step.stack)
         if step.action == "invite" and result.command.exit_code == 0:
             await swarm.accept(result.command.argv[-1], result.command.stdout)
+
+    def _suggested_node(self, argv: list[str]) -> str:
+        """Return the node that the last `node what-if` has named for this command, or ""."""
+        asked = [one.what_if for one in self._run.results if one.what_if]
+        lines = asked[-1].json().get("commands", ()) if asked and not asked[-1].exit_code else ()
+        start = ["swarmpy", *(word for word in argv if word != "--force")]
+        for words in map(str.split, lines):
+            if words[: len(start)] == start and "--node" in words:
+                return words[words.index("--node") + 1]
+        return ""
 
     async def _hang(self, step: Step) -> None:
         swarm = self._swarm
