@@ -16,6 +16,8 @@ KNOWN_FAILURES: dict[str, str] = {
     "errors-deployed-again-during-rollback": (
         "previous-version-down|false-history errors repeated-while-down"
     ),
+    "pause-in-traffic-delays-rollback": "previous-version-down|false-history errors paused-traffic",
+    "restart-delays-error-responses": "silent-failure errors replaced-during-errors",
     "rollback-to-a-release-that-has-not-crashed-yet": (
         "rollback-to-bad-version|previous-version-down not-failed-yet"
     ),

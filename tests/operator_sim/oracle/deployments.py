@@ -18,6 +18,7 @@ from tests.operator_sim.oracle.history import (
     Period,
     State,
     adds_writer,
+    lacks_dependency,
     last_result,
     volume_row,
     was_applied,
@@ -49,6 +50,8 @@ STEADY_S = 3
 """A version is serving if every request of this long succeeded."""
 RETURN_S, LATE_RETURN_S = 40, 120
 """How long after the command the previous version must be serving, and the same after exit 0."""
+BASELINE_S, PAUSE_S = 300, 12
+"""How long earlier traffic counts, and a pause in it that delays a verdict past `LATE_RETURN_S`."""
 
 
 def violations(history: History) -> Iterator[Violation]:
@@ -75,7 +78,8 @@ def _deployment(history: History, period: Period) -> Iterator[Violation]:
     elif period.step.action == "deploy" and not was_applied(period.command):
         is_left = period.result.commit and period.result.commit.state in {"held", "superseded"}
         is_left = is_left and (period.step.in_background or not period.step.approves)
-        yield from () if flawed or is_left or adds_writer(period) else _refused(history, period)
+        is_incomplete = adds_writer(period) or lacks_dependency(period)
+        yield from () if flawed or is_left or is_incomplete else _refused(history, period)
     elif period.step.in_background:
         history.cases["not judged: requests of overlapping deployments"] += 1
         yield from _superseded(period)
@@ -215,6 +219,7 @@ def _bad(history: History, period: Period, flawed: Service) -> Iterator[Violatio
             message = f"the history calls a deployment with the flaw {flaw} {outcome}"
             facts |= {outcome, last.step.action}
             facts |= circumstances(
+                paused_traffic=_has_paused_traffic(history, period, flawed),
                 repeated_while_down=_is_repeated_while_down(history, period, last),
                 second_flaw_on_data=has_second_flaw_on_data(_while_flawed(history, last, flawed)),
             )
@@ -268,6 +273,20 @@ def _has_not_failed_yet(history: History, period: Period, flawed: Service) -> bo
     return bool(earlier) and not any(task.exit_code == 1 for task in earlier)
 
 
+def _has_paused_traffic(history: History, period: Period, flawed: Service) -> bool:
+    """Return whether the routed requests to a task that a deployment replaces have had a pause."""
+    running = history.running(period.started_s)
+    replaced = {x.id for x in running if (x.stack, x.service) == (STACK, flawed.name)}
+    answered_s = sorted(
+        one.ended_s
+        for one in history.run.requests
+        if one.task_id in replaced
+        and not one.entry.isdigit()
+        and period.started_s - BASELINE_S < one.ended_s < period.started_s
+    )
+    return any(later_s - earlier_s > PAUSE_S for earlier_s, later_s in pairwise(answered_s))
+
+
 def _while_flawed(history: History, last: Period, flawed: Service) -> list[Period]:
     """Return the periods up to `last` since a service last had a version without a flaw."""
     found: list[Period] = []
@@ -313,6 +332,7 @@ def _previous_version_down(
                     last.step.action,
                     entry_removed=successor is None,
                     not_failed_yet=_has_not_failed_yet(history, period, flawed),
+                    paused_traffic=_has_paused_traffic(history, period, flawed),
                     repeated_while_down=_is_repeated_while_down(history, period, last),
                     second_flaw_on_data=has_second_flaw_on_data([period, last]),
                 ),

@@ -325,6 +325,17 @@ def _with_service(base: File, file: File, name: str) -> File:
     )
 
 
+def lacks_dependency(period: Period) -> bool:
+    """Return whether `--service` names a service that depends on one that is not deployed."""
+    step, deployed = period.step, period.before.file or File(())
+    selected = next((one for one in step.file.active if one.name == step.name), None)
+    if selected is None:
+        return False
+    migrations = {one.name for one in step.file.active if one.role == "migration"}
+    awaited = {selected.needs, *(migrations if selected.role == "server" else ())} - {""}
+    return not awaited <= {one.name for one in deployed.active}
+
+
 def adds_writer(period: Period) -> bool:
     """Return whether `--service` names a renamed service whose old version writes the same data."""
     step, deployed = period.step, period.before.file or File(())

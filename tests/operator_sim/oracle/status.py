@@ -17,6 +17,8 @@ from tests.operator_sim.scenario import CHECK_FLAWS, OTHER_STACK, STACK, File, S
 WITHIN_S = 60
 SLICE_S = 10
 """Requests keep failing if some fail in every period of this length."""
+REPLACEMENT_S = 40
+"""A task becomes ready, and the leader then takes two samples of the responses."""
 STANDBY_PROBLEMS = {"StandbyMissing", "StandbyStale", "FailoverUnavailable"}
 NO_BACKUP = "BackupServiceAmbiguous BackupServiceMissing PerNodeUnprotected BackupStopped"
 DOWN = {"NodeDown", "ManagerUnreachable", "QuorumAtRisk", "NodesUnconfirmed"}
@@ -40,8 +42,12 @@ FLAWS = {
 
 def violations(history: History) -> Iterator[Violation]:
     for check in (_failing_requests, _failed_nodes, _false_alarms):
-        found = (one for status in history.run.statuses for one in check(history, status))
-        yield from itertools.islice(found, 1)
+        # A known failure must not hide a later one with other circumstances.
+        first: dict[frozenset[str], Violation] = {}
+        for status in history.run.statuses:
+            for violation in check(history, status):
+                first.setdefault(violation.circumstances, violation)
+        yield from first.values()
     yield from _crashes(history)
 
 
@@ -107,11 +113,25 @@ def _failing_requests(history: History, status: Command) -> Iterator[Violation]:
                     *(state.flaw(state.file.serving(entry)) for state in states),
                     no_health_check=not service.has_health_check,
                     slow_start=service.start_s > 30,
+                    replaced_during_errors=_is_replaced_during_errors(
+                        history, service, entry, at_s
+                    ),
                 )
                 message = (
                     f"requests to {entry} have failed for a minute, and status does not say why"
                 )
                 yield Violation(4, "silent-failure", at_s, message, facts)
+
+
+def _is_replaced_during_errors(history: History, service: Service, entry: str, at_s: float) -> bool:
+    """Return whether a command that began after a recent 500 has just started a task."""
+    recent = history.requests(entry, at_s - WITHIN_S, at_s)
+    first_error_s = min((one.ended_s for one in recent if one.error == "500"), default=at_s)
+    later = (one for one in history.between(first_error_s, at_s) if one.started_s > first_error_s)
+    command_s = min((one.started_s for one in later), default=at_s)
+    from_s = max(command_s, at_s - REPLACEMENT_S)
+    own = (x for x in history.run.tasks if (x.stack, x.service) == (STACK, service.name))
+    return any(from_s < task.started_s < at_s for task in own)
 
 
 def _before_failure(history: History, state: State, at_s: float) -> File | None:
