@@ -182,6 +182,22 @@ async def test_a_replica_beside_a_healthy_one_is_replaced_after_one_more_check(s
     assert (len(scene.runs()), len(scene.runs() & before)) == (2, 1)
 
 
+@with_and_without_leader
+@simulated
+async def test_a_slow_replacement_beside_a_healthy_replica_completes_its_start(scene, has_leader):
+    await scene.deploy(web=service(replicas=2))
+    await scene.keep_leader(has_leader)
+    container, before = scene.running()[0], scene.runs()
+    scene.script(SHORT_IMPORT)
+    container._configure(SHORT_IMPORT)  # it fails its check now, and a restart in place is slow
+    container.changed.set()
+    await scene.run_for(20)
+    replaced = scene.runs()
+    assert len(replaced - before) == 1
+    await scene.run_for(70)
+    assert (scene.runs(), scene.served()) == (replaced, ["web:1"] * 2)
+
+
 @pytest.mark.sample(3)
 @with_and_without_leader
 @pytest.mark.parametrize(

@@ -1,7 +1,7 @@
 """Decides whether an unhealthy task gets traffic, and when it is replaced.
 
     the task                                         is replaced
-    has no data, and another replica is healthy      after one more check
+    has no data, and another replica is healthy      after one more check, but not twice in a row
     was healthy since it started                     after a wait, one replica at a time
     has no data, and its version was healthy         likewise, with a long back-off
     otherwise                                        never: it may be importing or wrongly checked
@@ -155,7 +155,9 @@ def _due_ms(task: Task, others: Sequence[ReplicaHealth], replicas_of: ReplicasOf
         return 0
     own = replica_health(task, can_restart=True)
     healthy = [one for one in others if one.is_healthy and one.spec_version == own.spec_version]
-    if healthy and not writes_data(task):
+    # A replacement that is not healthy either may only need longer to start than its check allows.
+    may_be_starting = own.is_failed_replacement and not own.was_healthy
+    if healthy and not (writes_data(task) or may_be_starting):
         # With a shared cause, the replicas fail and recover up to one interval apart.
         since_ms = max(own.unhealthy_since_ms, min(one.ready_since_ms for one in healthy))
         return since_ms + int(task.status.failing_checks[0].interval_s * 1000) + REPORT_MS
