@@ -471,6 +471,26 @@ async def test_overlapping_versions_each_restart_on_their_own_anonymous_volume(s
     assert list(scene.files()) == ["2"]
 
 
+@for_each("new 7", "new 20", "both 7", "both 12", "both 20", "both 33")
+async def test_a_failed_start_first_update_leaves_the_older_anonymous_volume_in_use(scene, case):
+    crashing, wait_s = case.split()
+    await scene.apply(user(ANONYMOUS))
+    runtime = scene.runtime(scene.fill())
+    images = {"new": {"demo:2"}, "both": {"demo:1", "demo:2"}}[crashing]
+    crash = {"exit_after_s": 0.5, "exit_code": 1}
+    runtime.settings_of = lambda spec: crash if spec.image in images else {}
+    if crashing == "both":
+        runtime.kill(scene.tasks()[0].id)
+        await scene.swarm.run_for(10)
+    update = user(ANONYMOUS, version=2)
+    update.update.order = t.UPDATE_ORDER_START_FIRST
+    update.update.failure_action = t.FAILURE_ACTION_PAUSE
+    await scene.apply(update, wait_s=int(wait_s))
+    assert len(scene.anonymous()) == 2
+    await scene.apply(user(ANONYMOUS, version=3), wait_s=30)
+    assert scene.files() == ROW
+
+
 @for_each("stack", "service")
 async def test_a_risk_is_repeated_for_replicas_that_an_update_has_not_reached(scene, command):
     await scene.apply(user("s_data", replicas=2))

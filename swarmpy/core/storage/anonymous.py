@@ -27,7 +27,7 @@ from swarmpy.core.model.node import is_down
 from swarmpy.core.model.pod import all_containers, follows_kubernetes_rules, mount_path
 from swarmpy.core.model.service import desired_slots, is_restored, is_stateful, rules_of
 from swarmpy.core.model.slots import oldest_first
-from swarmpy.core.model.task import is_live, occupies_slot, should_run
+from swarmpy.core.model.task import is_live, is_working, occupies_slot, should_run
 from swarmpy.core.model.volumes import (
     awaits_restore,
     data_kind,
@@ -95,9 +95,16 @@ def assign_volumes(task: Task, rows: Iterable[Volume], others: Iterable[Task]) -
     wanted = [one for one in in_slot if is_live(one) and should_run(one)]
     in_use = {name for one in wanted for name in (one.id, *one.anonymous_volumes.values())}
     # If both tasks of a start-first update restart at once, each version keeps its own volume.
+    # Any other version continues with the newest one whose task works, or else with the oldest.
     version = task.service_id, task.spec_version
     same = {one.id for one in in_slot if (one.service_id, one.spec_version) == version}
-    for row in sorted(own, key=lambda x: (x.anonymous.task_id in same, x.anonymous.task_sequence)):
+    working = {one.id for one in in_slot if is_working(one)}
+
+    def rank(row: Volume) -> tuple[bool, int]:
+        user_id = row.anonymous.task_id
+        return user_id in same, row.created_at_ms if user_id in working else -row.created_at_ms
+
+    for row in sorted(own, key=rank):
         target = row.anonymous.target
         if may_mount(task.spec, target):
             is_free = in_use.isdisjoint((row.engine_name, row.anonymous.task_id))
@@ -240,10 +247,7 @@ def reconcile(
     named = {
         name for one in by_id.values() if is_live(one) for name in one.anonymous_volumes.values()
     }
-    superseded, needed_slot = (
-        set(_superseded(rows, by_id.get)),
-        _needed_slot(workload, by_id.values()),
-    )
+    superseded, needed_slot = set(_superseded(rows, by_id)), _needed_slot(workload, by_id.values())
     for row in rows:
         one, task = row.anonymous, by_id.get(row.anonymous.task_id)
         node, changed = nodes.get(owner_id(row)), deepcopy(row)
@@ -299,23 +303,28 @@ def _update(
     one.optional = is_lost or one.superseded or one.disposable or not is_needed
 
 
-def _superseded(rows: Iterable[Volume], find_task: TaskById) -> Iterator[str]:
+def _superseded(rows: Iterable[Volume], tasks: Mapping[str, Task]) -> Iterator[str]:
     """Yield the ids of the volumes whose slot has gone on with another one.
 
-    While two tasks overlap, that is open. The older volume stays if its task outlasts the other.
+    While two tasks overlap, that is open. The older volume stays if its task outlasts the other,
+    or is going to be restarted on it.
     """
+    wanted = {key: task for key, task in tasks.items() if is_live(task) and should_run(task)}
     places: dict[tuple[str, int, str, str], list[Volume]] = {}
     for row in sorted(rows, key=lambda row: row.anonymous.task_sequence):
         if not row.anonymous.superseded:
             places.setdefault(_place(row), []).append(row)
     for older, newer in (found[:2] for found in places.values() if len(found) > 1):
-        old, new = (find_task(row.anonymous.task_id) for row in (older, newer))
-        is_over = new is None or not (is_live(new) and should_run(new))
-        if old is not None and is_live(old) and should_run(old):
-            yield from [newer.id] if is_over else ()
+        first, second = sorted((older, newer), key=lambda row: row.created_at_ms)
+        restarts = (task for task in wanted.values() if task.id != second.anonymous.task_id)
+        new = tasks.get(newer.anonymous.task_id)
+        if any(first.engine_name in task.anonymous_volumes.values() for task in restarts):
+            yield from () if second.anonymous.task_id in wanted else [second.id]
+        elif older.anonymous.task_id in wanted:
+            yield from () if newer.anonymous.task_id in wanted else [newer.id]
         elif new is None or new.status.started_at_ms:
             yield older.id
-        elif is_over:
+        elif new.id not in wanted:
             yield newer.id
 
 

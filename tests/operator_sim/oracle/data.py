@@ -201,6 +201,7 @@ def _not_inherited(history: History, uses: list[Use], losses: list[Loss]) -> Ite
         rivals = {x.task.version for x in before if x.task.ended_s > at_s} - {reader.task.version}
         if rivals and _is_restart(reader, uses[:index]):
             before = [one for one in before if one.task.version not in rivals]
+        before = _without_crashing_rivals(history, reader, before)
         if not before:
             continue
         # Of two tasks that overlap, an update keeps the later one unless that has ended first.
@@ -222,10 +223,12 @@ def _not_inherited(history: History, uses: list[Use], losses: list[Loss]) -> Ite
         heirs += (x for x in uses[:index] if earlier.file in x.found and x.task.ended_s > at_s)
         is_updated = any(one.task.version != earlier.task.version for one in (reader, *heirs))
         actions = {one.step.action for one in history.between(earlier.task.started_s, at_s)}
+        is_updated |= "deploy" in actions and earlier.task.exit_code == 1  # it repeats the update
         is_updated |= not actions.isdisjoint(RESTARTS) or _starts_beside_other_version(
             history, reader
         )
-        if (is_updated or has_new_ports) and "start-first" in facts:
+        is_updated |= has_new_ports
+        if is_updated and "start-first" in facts and not _continues_failure(reader, uses[:index]):
             codes.append("UpdateStartsEmpty")
         if reader.service.role == "cron" and any(_overlaps(one, uses) for one in (earlier, reader)):
             codes.append("OverlappingRunStartsEmpty")
@@ -238,6 +241,37 @@ def _not_inherited(history: History, uses: list[Use], losses: list[Loss]) -> Ite
                 codes.append("AnonymousVolume")
         message = f"{reader} found {found} of the {expected} records of {earlier}"
         yield _missing_data(history, earlier, reader, message, " ".join(codes))
+
+
+def _without_crashing_rivals(history: History, reader: Use, before: list[Use]) -> list[Use]:
+    """Omit the other task of a start-first update, if the two crash in turn on their own volumes.
+
+    A restart keeps its volume, and any other task continues with the older one.
+    """
+    if not (before and before[-1].task.exit_code == 1 and before[-1].service.flaw):
+        return before
+    last, at_s = before[-1], reader.task.started_s
+    if "start-first" not in _circumstances(history, last, at_s):
+        return before
+    volumes = {one.file: _first_record(one, before) for one in before}
+    newest = max(map(list(volumes).index, volumes.values()))
+    own = _first_record(reader, before)
+    is_restart = reader.service.flaw and len(history.between(last.task.started_s, at_s)) == 1
+    if own in volumes and (is_restart or own != before[newest].file):
+        return [one for one in before if volumes[one.file] == own]
+    return [one for one in before[newest:] if volumes[one.file] != before[newest].file] or before
+
+
+def _continues_failure(reader: Use, earlier: list[Use]) -> bool:
+    """Return whether a good stop-first version has a volume on which every task has crashed."""
+    writers = [one for one in earlier if one.file in reader.found]
+    has_failed = all(one.service.flaw == "crash" for one in writers)
+    return bool(writers) and has_failed and not (reader.service.flaw or reader.service.order)
+
+
+def _first_record(use: Use, earlier: list[Use]) -> str:
+    """Return the oldest record file of the volume that a task has mounted, which identifies it."""
+    return next((one.file for one in earlier if one.file in use.found), use.file)
 
 
 def _starts_beside_other_version(history: History, use: Use) -> bool:
