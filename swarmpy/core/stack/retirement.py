@@ -243,6 +243,11 @@ class Handover:
         """Return whether 5xx responses have failed the current version of a task's service."""
         return bool(self._verdict(task, self.stack[task.service_id].spec_version).response_failure)
 
+    def has_failed_version(self, task: Task) -> bool:
+        """Return whether a task has crashed, and the current version of its service has failed."""
+        verdict = self._verdict(task, self.stack[task.service_id].spec_version)
+        return task.status.state == TASK_STATE_FAILED and verdict.outcome == REVISION_OUTCOME_FAILED
+
     def _verdict(self, task: Task, version: int) -> Verdict:
         name = self.stack[task.service_id].spec.name
         return self.verdicts.get((name, version), Revision()).verdict
@@ -360,8 +365,9 @@ def _should_return(handover: Handover, revision: StackRevision, now_ms: int) -> 
     has_crashed = any(task.status.state == TASK_STATE_FAILED or fails_check(task) for task in tasks)
     has_working = any(is_serving(task) and not fails_check(task) for task in tasks)
     is_recent = now_ms < revision.updated_at_ms + RETURN_WITHIN_MS
-    has_failed = (has_crashed and not has_working) or any(map(handover.gives_errors, tasks))
-    return has_failed and is_recent
+    # Replicas that crash in turn are never all down, and those that give errors keep running.
+    has_verdict = any(handover.has_failed_version(x) or handover.gives_errors(x) for x in tasks)
+    return ((has_crashed and not has_working) or has_verdict) and is_recent
 
 
 def _make_way(handover: Handover, state: Retirement, place: TryPlacement) -> None:
