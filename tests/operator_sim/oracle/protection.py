@@ -192,7 +192,15 @@ def _manual_failover(history: History, period: Period) -> Iterator[Violation]:
         facts = _obstacles(history, file, volume) | circumstances(no_quorum=has_lost_quorum)
         message = f"the failover of {name} failed: {period.command.stderr.splitlines()[0]}"
         excuse = Excuse((name,), NO_FAILOVER)
-        yield Violation(3, "standby-unusable", lost[0].started_s, message, facts, excuse)
+        # After a failover, the volume no longer depends on the lost node.
+        earlier = history.between(lost[0].started_s, period.started_s)
+        has_left = any(
+            (one.step.action, one.step.name) == ("failover", period.step.name)
+            and one.command.exit_code == 0
+            for one in earlier
+        )
+        at_s = period.started_s if has_left else lost[0].started_s
+        yield Violation(3, "standby-unusable", at_s, message, facts, excuse)
 
 
 def _unannounced_loss(history: History, period: Period) -> Iterator[Violation]:
