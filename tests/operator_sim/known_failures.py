@@ -16,6 +16,9 @@ KNOWN_FAILURES: dict[str, str] = {
     "errors-deployed-again-during-rollback": (
         "previous-version-down|false-history errors repeated-while-down"
     ),
+    "failed-rename-deployed-again": (
+        "previous-version-down renamed writable-data repeated-while-down !automatic-rollback"
+    ),
     "pause-in-traffic-delays-rollback": "previous-version-down|false-history errors paused-traffic",
     "restart-delays-error-responses": "silent-failure errors replaced-during-errors",
     "rollback-to-a-release-that-has-not-crashed-yet": (
