@@ -24,6 +24,9 @@ KNOWN_FAILURES: dict[str, str] = {
     "rollback-to-a-release-that-has-not-crashed-yet": (
         "rollback-to-bad-version|previous-version-down not-failed-yet"
     ),
+    "service-rollback-after-two-bad-releases": (
+        "rollback-to-bad-version service second-flaw-on-data"
+    ),
     "slow-new-service-rolls-back-others": "no-recovery new-service others-rolled-back",
     "two-bad-releases-with-data": (
         "previous-version-down|incomplete-rollback|false-history second-flaw-on-data"

@@ -477,7 +477,14 @@ def _service_rollback(history: History, period: Period) -> Iterator[Violation]:
         is_new = period.started_s < task.started_s < period.ended_s
         if is_new and period.before.flaw(service) and service.flaw != "rare-crash":
             message = f"the rollback of {service.name} chose a version that had failed"
-            facts = circumstances("service", service.flaw, health_check=service.has_health_check)
+            facts = circumstances(
+                "service",
+                service.flaw,
+                health_check=service.has_health_check,
+                second_flaw_on_data=has_second_flaw_on_data(
+                    _while_flawed(history, period, service)
+                ),
+            )
             yield Violation(2, "rollback-to-bad-version", task.started_s, message, facts)
             return
 
