@@ -19,7 +19,7 @@ from functools import cached_property
 from typing import TypeAlias
 
 from swarmpy.core.findings.catalogue.fallback import STAYS_DOWN
-from swarmpy.core.findings.causes import coded
+from swarmpy.core.findings.causes import cause_of, coded
 from swarmpy.core.findings.finding import sentence
 from swarmpy.core.model.actions import (
     Action,
@@ -43,6 +43,7 @@ from swarmpy.core.model.task import (
 from swarmpy.core.model.volumes import VolumeLookup, mount_sources
 from swarmpy.core.scheduler.place import Placement
 from swarmpy.core.stack.outcome import Verdicts
+from swarmpy.core.status.crashes import is_from_outside
 from swarmpy.core.status.fallback import Fallback, assess_tasks, describe_changes
 from swarmpy.core.storage.model import data_keys, written_keys
 from swarmpy.core.storage.writers import shared_source
@@ -244,9 +245,9 @@ class Handover:
         return bool(self._verdict(task, self.stack[task.service_id].spec_version).response_failure)
 
     def has_failed_version(self, task: Task) -> bool:
-        """Return whether a task has crashed, and the current version of its service has failed."""
+        """Return whether the current version of a task's service has failed."""
         verdict = self._verdict(task, self.stack[task.service_id].spec_version)
-        return task.status.state == TASK_STATE_FAILED and verdict.outcome == REVISION_OUTCOME_FAILED
+        return verdict.outcome == REVISION_OUTCOME_FAILED
 
     def _verdict(self, task: Task, version: int) -> Verdict:
         name = self.stack[task.service_id].spec.name
@@ -359,15 +360,23 @@ def _describe_failure(name: str, stack: str, state: Retirement) -> str:
 
 def _should_return(handover: Handover, revision: StackRevision, now_ms: int) -> bool:
     """A successor that has started is kept, unless it fails as part of the failed deployment."""
-    tasks = handover.successors
+    tasks = [task for task in handover.successors if not handover.is_discarded(task)]
     if not any(map(may_have_started, tasks)):
         return True
-    has_crashed = any(task.status.state == TASK_STATE_FAILED or fails_check(task) for task in tasks)
-    has_working = any(is_serving(task) and not fails_check(task) for task in tasks)
-    is_recent = now_ms < revision.updated_at_ms + RETURN_WITHIN_MS
+    crashed = list(filter(_has_failed_by_itself, tasks))
+    has_working = any(is_serving(task) and not fails_check(task) for task in handover.successors)
+    is_down = not has_working and (bool(crashed) or any(map(fails_check, tasks)))
     # Replicas that crash in turn are never all down, and those that give errors keep running.
-    has_verdict = any(handover.has_failed_version(x) or handover.gives_errors(x) for x in tasks)
-    return ((has_crashed and not has_working) or has_verdict) and is_recent
+    has_verdict = any(map(handover.has_failed_version, crashed))
+    has_failed = is_down or has_verdict or any(map(handover.gives_errors, tasks))
+    return has_failed and now_ms < revision.updated_at_ms + RETURN_WITHIN_MS
+
+
+def _has_failed_by_itself(task: Task) -> bool:
+    """A task also fails when its host loses power, which says nothing about its version."""
+    status = task.status
+    is_interrupted = is_from_outside(cause_of(status), status.exit_code)
+    return status.state == TASK_STATE_FAILED and not is_interrupted
 
 
 def _make_way(handover: Handover, state: Retirement, place: TryPlacement) -> None:
