@@ -438,6 +438,8 @@ class Rollback:
             yield from data.requests
             if data.is_pending or (is_healthy and self._must_wait(service)):
                 return
+            if self._awaits_port(service):
+                return
             entry.was_healthy |= not cause and bool(self._new_tasks(service))
             is_trusted = service.spec.update.failure_action == FAILURE_ACTION_ROLLBACK
             if may_still_write(service, tasks) and not is_trusted:
@@ -458,6 +460,17 @@ class Rollback:
         left = (row for entry, row in self._changed if self._is_left(entry, row))
         return any(self._is_busy(*one) for one in self._dependents(service)) or any(
             assess(row, self._state.tasks[row.id], self._state.nodes).is_pending for row in left
+        )
+
+    def _awaits_port(self, service: Service) -> bool:
+        """Return whether its previous port belongs to a service that may yet have to stay."""
+        previous = self._previous(service) or Revision()
+        needed = {port.published for port in previous.spec.endpoint.ports} - {0}
+        return any(
+            assess(row, self._state.tasks[row.id], self._state.nodes).is_pending
+            for entry, row in self._changed
+            if self._is_left(entry, row)
+            and any(port.published in needed for port in row.spec.endpoint.ports)
         )
 
     def _stop_writers(
