@@ -27,6 +27,7 @@ KNOWN_FAILURES: dict[str, str] = {
     "service-rollback-after-two-bad-releases": (
         "rollback-to-bad-version service second-flaw-on-data"
     ),
+    "slow-new-service-removes-a-new-host": "silent-failure entry-removed others-start-slowly",
     "slow-new-service-rolls-back-others": "no-recovery new-service others-rolled-back",
     "two-bad-releases-with-data": (
         "previous-version-down|incomplete-rollback|false-history second-flaw-on-data"

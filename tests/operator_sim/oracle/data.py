@@ -466,6 +466,9 @@ def _changed_at_s(history: History, earlier: Use, use: Use) -> float:
     at_s = use.task.started_s
     periods = history.between(earlier.task.started_s, at_s) if use.service.role == "cron" else ()
     edits = [x for x in periods if has_mount(x.after.file) and not has_mount(x.before.file)]
+    # If the edit was rolled back before the earlier run, its repeat has changed the mount.
+    repeats = [x for x in periods if has_mount(x.file) and x.started_s > earlier.task.started_s]
+    edits = edits or repeats[:1]
     return min(at_s, edits[-1].ended_s) if edits else at_s
 
 
