@@ -159,7 +159,7 @@ def _causes_after_rollback(
     if own and own[-1].before.file and all(one.command.exit_code in {3, 4} for one in own):
         if owner := own[-1].before.file.serving(entry):
             yield f"{STACK}_{owner.name}", WAITING
-        elif not entry.isdigit():  # the rollback has removed the new route
+        else:  # the rollback has removed the new route or port
             flawed = (one for period in own for one in period.file.active if one.flaw)
             yield from ((f"{STACK}_{one.name}", FLAWS.get(one.flaw, FAILING)) for one in flawed)
             yield from ((f"{STACK}_{one.name}", {"RolledBack"}) for one in own[0].file.active)
