@@ -94,17 +94,7 @@ def assign_volumes(task: Task, rows: Iterable[Volume], others: Iterable[Task]) -
     in_slot = [one for one in others if one.slot == task.slot]
     wanted = [one for one in in_slot if is_live(one) and should_run(one)]
     in_use = {name for one in wanted for name in (one.id, *one.anonymous_volumes.values())}
-    # If both tasks of a start-first update restart at once, each version keeps its own volume.
-    # Any other version continues with the newest one whose task works, or else with the oldest.
-    version = task.service_id, task.spec_version
-    same = {one.id for one in in_slot if (one.service_id, one.spec_version) == version}
-    working = {one.id for one in in_slot if is_working(one)}
-
-    def rank(row: Volume) -> tuple[bool, int]:
-        user_id = row.anonymous.task_id
-        return user_id in same, row.created_at_ms if user_id in working else -row.created_at_ms
-
-    for row in sorted(own, key=rank):
+    for row in _by_preference(task, own, in_slot):
         target = row.anonymous.target
         if may_mount(task.spec, target):
             is_free = in_use.isdisjoint((row.engine_name, row.anonymous.task_id))
@@ -113,6 +103,30 @@ def assign_volumes(task: Task, rows: Iterable[Volume], others: Iterable[Task]) -
             task.anonymous_volumes[target] = row.engine_name if is_current else earlier
     if any(task.anonymous_volumes.values()):
         task.status.state = TASK_STATE_NEW
+
+
+def _by_preference(task: Task, rows: Sequence[Volume], in_slot: Sequence[Task]) -> list[Volume]:
+    """Sort a slot's volumes so that the best one for a new task is last.
+
+    If both tasks of a start-first update restart at once, each version keeps its own volume. Any
+    other version gets the newest one whose task works, or else the oldest on the slot's last node.
+    """
+    version = task.service_id, task.spec_version
+    same = {one.id for one in in_slot if (one.service_id, one.spec_version) == version}
+    working = {one.id for one in in_slot if is_working(one)}
+    last_node_id = owner_id(max(rows, key=lambda row: row.anonymous.task_sequence))
+
+    def rank(row: Volume) -> tuple[bool, int, bool, int]:
+        one = row.anonymous
+        works = one.task_id in working and not one.stranded  # a node that is down reports nothing
+        return (
+            one.task_id in same,
+            row.created_at_ms if works else 0,
+            owner_id(row) == last_node_id,
+            -row.created_at_ms,
+        )
+
+    return sorted(rows, key=rank)
 
 
 def required_volumes(
@@ -307,7 +321,7 @@ def _superseded(rows: Iterable[Volume], tasks: Mapping[str, Task]) -> Iterator[s
     """Yield the ids of the volumes whose slot has gone on with another one.
 
     While two tasks overlap, that is open. The older volume stays if its task outlasts the other,
-    or is going to be restarted on it.
+    or is going to be restarted beside it.
     """
     wanted = {key: task for key, task in tasks.items() if is_live(task) and should_run(task)}
     places: dict[tuple[str, int, str, str], list[Volume]] = {}
@@ -318,7 +332,8 @@ def _superseded(rows: Iterable[Volume], tasks: Mapping[str, Task]) -> Iterator[s
         first, second = sorted((older, newer), key=lambda row: row.created_at_ms)
         restarts = (task for task in wanted.values() if task.id != second.anonymous.task_id)
         new = tasks.get(newer.anonymous.task_id)
-        if any(first.engine_name in task.anonymous_volumes.values() for task in restarts):
+        is_named = any(first.engine_name in task.anonymous_volumes.values() for task in restarts)
+        if is_named and owner_id(first) == owner_id(second):
             yield from () if second.anonymous.task_id in wanted else [second.id]
         elif older.anonymous.task_id in wanted:
             yield from () if newer.anonymous.task_id in wanted else [newer.id]
