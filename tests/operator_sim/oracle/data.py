@@ -13,7 +13,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 
 from tests.operator_sim.observations import LEFTOVER, Records, Task, record_file
-from tests.operator_sim.oracle.history import Data, History, last_result, volume_row
+from tests.operator_sim.oracle.history import Data, History, State, last_result, volume_row
 from tests.operator_sim.oracle.violation import Excuse, Violation, circumstances
 from tests.operator_sim.scenario import STACK, File, Mount, Service
 
@@ -453,7 +453,10 @@ def _other_data(history: History, uses: list[Use]) -> Iterator[Violation]:
 
 
 def _changed_at_s(history: History, earlier: Use, use: Use) -> float:
-    """A cron job's first run with an edited mount or name may come after further revisions."""
+    """The first task with an edited mount or name may come after further revisions.
+
+    That happens to a cron job, and to a service that has no task at the time of the edit.
+    """
 
     def has_mount(file: File | None) -> bool:
         service = file and file.service(use.service.key)
@@ -464,12 +467,21 @@ def _changed_at_s(history: History, earlier: Use, use: Use) -> float:
         )
 
     at_s = use.task.started_s
-    periods = history.between(earlier.task.started_s, at_s) if use.service.role == "cron" else ()
+    periods = [
+        one
+        for one in history.between(earlier.task.started_s, at_s)
+        if use.service.role == "cron" or not _has_replicas(one.after, use.service)
+    ]
     edits = [x for x in periods if has_mount(x.after.file) and not has_mount(x.before.file)]
     # If the edit was rolled back before the earlier run, its repeat has changed the mount.
     repeats = [x for x in periods if has_mount(x.file) and x.started_s > earlier.task.started_s]
     edits = edits or repeats[:1]
     return min(at_s, edits[-1].ended_s) if edits else at_s
+
+
+def _has_replicas(state: State, service: Service) -> bool:
+    deployed = state.file and state.file.service(service.key)
+    return bool(deployed and state.replicas(deployed))
 
 
 def _leftover_ignored(history: History, data: Data, uses: list[Use]) -> Iterator[Violation]:
