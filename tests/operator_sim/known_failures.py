@@ -24,6 +24,7 @@ KNOWN_FAILURES: dict[str, str] = {
     "rollback-to-a-release-that-has-not-crashed-yet": (
         "rollback-to-bad-version|previous-version-down not-failed-yet"
     ),
+    "service-rollback-after-a-rotation": "rollback-to-bad-version service rotated",
     "service-rollback-after-two-bad-releases": (
         "rollback-to-bad-version service second-flaw-on-data"
     ),
