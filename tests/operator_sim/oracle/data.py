@@ -207,7 +207,7 @@ def _not_inherited(history: History, uses: list[Use], losses: list[Loss]) -> Ite
         # Of two tasks that overlap, an update keeps the later one unless that has ended first.
         earlier = max(before, key=lambda one: (min(one.task.ended_s, at_s), one.task.started_s))
         expected, found = _kept(earlier, at_s, losses), reader.found.get(earlier.file, 0)
-        if found >= expected:
+        if found >= expected or _is_withdrawn(reader.task, earlier.task, reader.service):
             continue
         facts = _circumstances(history, earlier, at_s)
         faults = history.faults(earlier.task.started_s, at_s)
@@ -241,6 +241,12 @@ def _not_inherited(history: History, uses: list[Use], losses: list[Loss]) -> Ite
                 codes.append("AnonymousVolume")
         message = f"{reader} found {found} of the {expected} records of {earlier}"
         yield _missing_data(history, earlier, reader, message, " ".join(codes))
+
+
+def _is_withdrawn(new: Task, old: Task, service: Service) -> bool:
+    """Return whether a replacement was stopped at once, and the old task has kept running."""
+    is_stopped = new.exit_code == 143 and new.ended_s < new.started_s + service.stop_s + 1
+    return is_stopped and new.version == old.version and old.ended_s > new.ended_s
 
 
 def _without_crashing_rivals(history: History, reader: Use, before: list[Use]) -> list[Use]:
