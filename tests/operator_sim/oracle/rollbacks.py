@@ -30,6 +30,7 @@ def violations(history: History) -> Iterator[Violation]:
             message = f"the rollback has not restored or named {', '.join(changes)}"
             facts = circumstances(
                 *(one.step.action for one in since),
+                only_new_services=all(one.startswith("- service ") for one in changes),
                 second_flaw_on_data=has_second_flaw_on_data(since),
             )
             yield Violation(2, "incomplete-rollback", plan.started_s, message, facts)
