@@ -15,7 +15,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 
 from swarmpy.core.model.actions import Action
-from swarmpy.core.model.events import node_name
+from swarmpy.core.model.events import lost_node_hint, node_name, removed_node_hint
 from swarmpy.core.model.node import is_down, is_ready
 from swarmpy.core.model.standby import has_standby_on, is_fenced
 from swarmpy.core.model.volumes import data_kind, describe, is_before_switch
@@ -141,7 +141,7 @@ def _standby_node(volume: Volume, state: ClusterState) -> Node:
         cause = f": {status.error}" if status.error else " yet"
         raise WrongState(
             f"volume {name!r} has no standby node{cause}",
-            remedy=status.remedy or "wait until swarmpy volume ls shows one",
+            remedy=status.remedy or _first_copy_remedy(owner_id(volume), state),
         )
     if not is_ready(node):
         where = state.name_of(node.id)
@@ -150,6 +150,16 @@ def _standby_node(volume: Volume, state: ClusterState) -> Node:
             remedy=f"start {where}, then repeat the command",
         )
     return node
+
+
+def _first_copy_remedy(source_id: str, state: ClusterState) -> str:
+    """Only the volume's own node can make the first copy, so waiting does not help without it."""
+    source = state.nodes.get(source_id)
+    if source is None:
+        return f"its node was removed; {removed_node_hint(source_id)}"
+    if is_down(source):
+        return f"start {state.name_of(source_id)}; {lost_node_hint(source, source_id)}"
+    return "wait until swarmpy volume ls shows one"
 
 
 def _check_safe(plan: MovePlan, state: ClusterState, *, is_reachable: bool) -> None:

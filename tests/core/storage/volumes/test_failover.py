@@ -41,6 +41,21 @@ def test_even_a_forced_failover_is_refused(change, error):
         fail_over(made, force=True)
 
 
+@pytest.mark.parametrize(
+    ("changes", "remedy"),
+    [
+        ((), "wait until"),
+        ((down("a"),), "node what-if"),
+        ((removed("a"),), "machine add --replace"),
+    ],
+)
+def test_without_a_standby_the_remedy_depends_on_the_source(changes, remedy):
+    made = cluster(with_status(node_id="", snapshot=None), *changes)
+    with pytest.raises(WrongState, match="no standby node") as refusal:
+        fail_over(made, force=True)
+    assert remedy in refusal.value.remedy
+
+
 def test_copies_from_different_times_need_force():
     made = cluster(mounted("data", "log"), down("a"), armed)
     data, log = made.volumes
