@@ -186,6 +186,8 @@ def _manual_failover(history: History, period: Period) -> Iterator[Violation]:
         return  # a second node has failed, which no standby is promised to survive
     file = _with_kept_protection(state)
     volume = file.volume(period.step.name)
+    if not _with_kept_protection(history.state_at(lost[0].started_s)).volume(volume.name).standby:
+        return  # it was requested after the data had been lost
     row = volume_row(last_result(history.run, lost[0].started_s), name)
     if volume.standby and not state.drained and row and row["node_ids"]:
         has_lost_quorum = history.run.scenario.managers < 3 and lost[0].node.startswith("m")
