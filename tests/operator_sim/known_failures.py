@@ -24,9 +24,8 @@ KNOWN_FAILURES: dict[str, str] = {
     "rollback-to-a-release-that-has-not-crashed-yet": (
         "rollback-to-bad-version|previous-version-down not-failed-yet"
     ),
-    "service-rollback-after-a-rotation": "rollback-to-bad-version service rotated",
-    "service-rollback-after-two-bad-releases": (
-        "rollback-to-bad-version service second-flaw-on-data"
+    "service-rollback-after-a-command": (
+        "rollback-to-bad-version service updated|second-flaw-on-data"
     ),
     "slow-new-service-removes-a-new-host": "silent-failure entry-removed others-start-slowly",
     "slow-new-service-rolls-back-others": "no-recovery new-service others-rolled-back",

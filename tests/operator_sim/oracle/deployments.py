@@ -482,7 +482,7 @@ def _service_rollback(history: History, period: Period) -> Iterator[Violation]:
                 "service",
                 service.flaw,
                 health_check=service.has_health_check,
-                rotated=any(one.step.action == "rotate" for one in flawed),
+                updated=any(one.step.action in {"rotate", "service-update"} for one in flawed),
                 second_flaw_on_data=has_second_flaw_on_data(flawed),
             )
             yield Violation(2, "rollback-to-bad-version", task.started_s, message, facts)
