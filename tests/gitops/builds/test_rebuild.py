@@ -209,6 +209,7 @@ async def test_a_rebuild_undoes_no_manual_change(team):
     await team.run(f"{REBUILD} --detach")
     await team.run("service update shop_web --image hotfix")
     await team.sleep(320)
+    assert team.images() == ["hotfix"]
     assert "shop_web no longer runs" in (await team.problems())[0]["cause"]
     assert "shop_web no longer runs" in await team.run(REBUILD, 6)
     assert team.images() == ["hotfix"]
