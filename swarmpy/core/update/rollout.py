@@ -200,7 +200,9 @@ def _await_node(update: Update, fit: Fit, cleanup: Iterable[tuple[Action, ...]])
     if is_failure and not is_stalled(update.status):
         cause = f"the new version cannot be placed: {fit.obstacle}"
         return batch_steps((*cleanup, fail_update(update, cause)))
-    due_ms = update.now_ms + (RECHECK_MS if waited_ms < UNPLACEABLE_MS else UNPLACEABLE_MS)
+    recheck_ms = RECHECK_MS if waited_ms < UNPLACEABLE_MS else UNPLACEABLE_MS
+    limits_ms = (waited_ms + recheck_ms, UNPLACEABLE_MS, deadline_ms(update.config))
+    due_ms = since_ms + min(limit_ms for limit_ms in limits_ms if limit_ms > waited_ms)
     due_ms = min(due_ms, update.progress.next_ms or due_ms)
     return batch_steps((*cleanup, *_record_status(update)), due_ms)
 
