@@ -10,7 +10,7 @@ import random
 
 import pytest
 
-from swarmpy.core.model.task import is_live
+from swarmpy.core.model.task import is_live, is_running
 from swarmpy.errors import InvalidInput, NotFound, WrongState
 from swarmpy.manager.controllers.orchestrators import JobController
 from swarmpy.pb import control_pb2 as api
@@ -157,6 +157,29 @@ def test_no_controller_has_work_left_when_the_swarm_is_at_rest(seed):
         assert applied > CHANGES // 3
 
     simulate(scenario, seed)
+
+
+def test_a_task_preempts_once_the_end_of_another_makes_that_enough():
+    def reserving(name, cpus, priority):
+        spec = spec_of(name, {"replicated": {"replicas": 1}}, {})
+        spec.task.reservations.nano_cpus, spec.task.priority = cpus * 10**9, priority
+        return spec
+
+    async def running(swarm):
+        await swarm.run_for(5)
+        return {task.service_name for task in swarm.stores()["m1"].view.tasks if is_running(task)}
+
+    async def scenario(swarm):
+        # Only one node is free of taints, and it has four CPUs.
+        low, equal, large = reserving("s_a", 2, 0), reserving("s_b", 2, 1), reserving("s_c", 4, 1)
+        await deploy(swarm, low, equal)
+        assert await running(swarm) == {"s_a", "s_b"}
+        await deploy(swarm, low, equal, large)
+        assert await running(swarm) == {"s_a", "s_b"}
+        await swarm.client().ScaleService(api.ScaleServiceRequest(service="s_b", replicas=0))
+        assert await running(swarm) == {"s_c"}
+
+    simulate(scenario)
 
 
 async def deploy_failing_job(swarm):

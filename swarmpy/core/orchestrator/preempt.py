@@ -61,6 +61,11 @@ def is_preemptible(task: Task, services: Mapping[str, Service]) -> bool:
     return is_movable and not keeps_data_on_node(task)
 
 
+def keeps_room(task: Task) -> bool:
+    """Return whether the task uses a node's resources and is not about to free them."""
+    return has_node(task) and is_live(task) and not _is_departing(task)
+
+
 def reconcile(
     nodes: Iterable[Node], services: Mapping[str, Service], tasks: Iterable[Task], now_ms: int
 ) -> Decision:
@@ -97,8 +102,7 @@ class _Preemptor:
             if (
                 is_preemptible(task, services)
                 and task.node_id in self._preemptible
-                and has_node(task)
-                and is_live(task)
+                and keeps_room(task)
             ):
                 self._preemptible[task.node_id].append(task)
 

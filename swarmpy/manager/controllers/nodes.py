@@ -12,7 +12,7 @@ from swarmpy.core.model.actions import NO_ACTION, Decision, Evict, batch_steps
 from swarmpy.core.model.node import can_replace_tasks
 from swarmpy.core.model.task import awaits_restart
 from swarmpy.core.orchestrator.maintenance import reconcile as reconcile_maintenance
-from swarmpy.core.orchestrator.preempt import may_preempt, reconcile
+from swarmpy.core.orchestrator.preempt import keeps_room, may_preempt, reconcile
 from swarmpy.core.orchestrator.rebalance import (
     REBALANCE_REASON,
     first_moves,
@@ -114,7 +114,8 @@ PREEMPTION_KEY = "room"
 class PreemptionController(Controller):
     """Preempts tasks for pending tasks of higher priority.
 
-    It runs when a task becomes unschedulable or a node changes.
+    It runs when a task becomes unschedulable, and while one is, when a node changes or a task
+    takes or frees room.
     """
 
     tables: ClassVar[tuple[str, ...]] = ("tasks", "nodes")
@@ -141,6 +142,8 @@ class PreemptionController(Controller):
                 is_relevant |= not _is_unschedulable(old)
             else:
                 self._unschedulable.discard(task_id)
+        if self._unschedulable and not is_relevant:
+            is_relevant = any(_keeps_room(old) != _keeps_room(new) for _, _, old, new in changes)
         return (PREEMPTION_KEY,) if is_relevant else ()
 
     def decide(self, view: View, key: str, now_ms: int) -> Decision:
@@ -153,3 +156,7 @@ class PreemptionController(Controller):
 
 def _is_unschedulable(task: Task | None) -> bool:
     return task is not None and bool(task.pending_reason) and is_pending(task)
+
+
+def _keeps_room(task: Task | None) -> bool:
+    return task is not None and keeps_room(task)
