@@ -108,6 +108,8 @@ async def _run_scenario(swarm: Swarm, trouble_s: float, quiet_s: float) -> None:
             swarm.heal()
             swarm.story.tell("QUIET", seconds=quiet_s)
             await asyncio.sleep(quiet_s)
+            if plain is not None and await plain.finish_removal():
+                await asyncio.sleep(quiet_s)
             if unsettled(swarm, workload):
                 await asyncio.sleep(RUN_S)
             for watcher in watchers:

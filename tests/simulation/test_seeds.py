@@ -50,3 +50,8 @@ def test_different_seeds_have_different_traces() -> None:
 @pytest.mark.parametrize("seed", [163, 270])
 def test_a_task_with_times_from_a_fast_clock_still_becomes_a_problem(seed: int) -> None:
     assert not run_seed(seed).fault
+
+
+@pytest.mark.long
+def test_a_removal_that_a_fault_has_interrupted_ends_with_the_next_deployment() -> None:
+    assert not run_seed(576602161).fault

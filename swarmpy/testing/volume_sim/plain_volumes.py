@@ -152,6 +152,17 @@ class PlainVolumes:
                 self._swarm.story.tell("operator_failed", error=error)
         await self._finish()
 
+    async def finish_removal(self) -> bool:
+        """Follow the remedy of `RemovalWaiting`, and return whether that was needed.
+
+        A fault can fail the last deployment, which then keeps the services that it would remove.
+        """
+        stores = self._swarm.stores().values()
+        if not any(row.retirement.obstacle for store in stores for row in store.view.services):
+            return False
+        await self._insist(self._deploy_again)
+        return True
+
     # --- before and after the random commands
 
     async def _run_on_two_nodes_in_turn(self) -> None:
