@@ -268,6 +268,26 @@ async def test_a_pool_grows_while_it_is_written_and_a_full_host_does_not_harm_it
         assert (pools.open("volume1").mounted / "file").read_bytes() == b"1" * 100 * MIB
 
 
+@pytest.mark.long
+@pytest.mark.usefixtures("engine_pools")
+def test_a_pool_that_was_full_accepts_new_files_after_it_has_grown(tmp_path):
+    with pools_in(tmp_path) as pools:
+        for attempt in range(4):  # the kernel's refusal depends on timing
+            pool = pools.create(f"volume{attempt}", 256 * MIB)
+            partial = pool.snapshots / "partial"
+            subvolumes.create(partial)
+            fill(partial / "large")
+            pool.remove_incomplete()
+            pool.write_marker(Marker(f"volume{attempt}", "node1", 512 * MIB))
+            pool.grow()
+            subvolumes.create(pool.snapshots / "s1")
+            (pool.snapshots / "s1/large").write_bytes(bytes(300 * MIB))
+            subvolumes.commit(pool.mounted)
+            pool.mark_complete("s1")
+            assert pool.snapshot_ids() == ["s1"]
+            pool.destroy()
+
+
 @pytest.mark.usefixtures("engine_pools")
 async def test_a_host_with_btrfs_needs_no_pool_file(tmp_path):
     with host_disk(tmp_path, "btrfs", 256 * MIB) as root, pools_in(root / "pools") as pools:

@@ -199,6 +199,8 @@ class Pool:
                 if not (size_bytes := self._next_size_bytes()):
                     return
                 pool_file.resize(self._file, self.mounted, size_bytes)
+            # Otherwise a file system that was full can still refuse a new file with ENOSPC.
+            subvolumes.commit(self.mounted)
         log.info("pool_enlarged", path=str(self.path), bytes=size_bytes)
 
     def check(self) -> None:
