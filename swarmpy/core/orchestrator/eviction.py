@@ -227,18 +227,20 @@ def eviction_steps(
 
 def _unneeded_replacements(
     service: Service, slots: Iterable[Slot], evicted: set[str]
-) -> Iterator[Task]:
-    """Yield the surge replacements whose eviction was cancelled, unless they are on another node.
+) -> list[Task]:
+    """Return the surge replacements whose eviction was cancelled, unless they are on another node.
 
     The scheduler may be the first to see that the node is available again.
     """
+    unneeded: dict[str, Task] = {}
     for slot in slots:
         for task in slot.holders[:-1]:
             if task.id not in evicted and is_serving(task) and is_current_version(service, task):
                 for replacement in surge_replacements(slot, task):
                     is_beside = replacement.node_id == task.node_id and not is_serving(replacement)
                     if is_beside or is_unschedulable(replacement):
-                        yield replacement
+                        unneeded[replacement.id] = replacement
+    return [task for task in unneeded.values() if task.id not in evicted]
 
 
 def _evict_within_budget(

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from swarmpy.core.model.actions import removal_steps
+from swarmpy.core.model.actions import SetDesiredState, removal_steps
 from swarmpy.core.model.task import is_live
 from swarmpy.core.orchestrator.replicated import reconcile
 from swarmpy.core.update.strategies import budgets
@@ -13,7 +14,10 @@ from swarmpy.pb.types_pb2 import (
     AVAILABILITY_ACTIVE,
     AVAILABILITY_DRAIN,
     TASK_STATE_PENDING,
+    TASK_STATE_REMOVE,
     TASK_STATE_RUNNING,
+    TASK_STATE_SHUTDOWN,
+    TASK_STATE_STARTING,
     UPDATE_ORDER_START_FIRST,
     UPDATE_ORDER_STOP_FIRST,
     Budget,
@@ -79,3 +83,15 @@ def test_a_cancelled_drain_removes_the_replacement_that_found_no_node() -> None:
     for availability, actions in ((AVAILABILITY_DRAIN, ()), (AVAILABILITY_ACTIVE, removal)):
         node.spec.availability = availability
         assert reconcile(service, [old, new], {"n1": node}, 0).actions == actions
+
+
+@pytest.mark.parametrize("is_evicted", [False, True])
+def test_a_replacement_beside_two_running_tasks_is_stopped_once(is_evicted: bool) -> None:
+    service, nodes = builders.service(), {"n1": builders.node("n1")}
+    old = [builders.task(x, of=service, on="n1", state=TASK_STATE_RUNNING) for x in ("t1", "t2")]
+    new = builders.task("t3", of=service, on="n1", state=TASK_STATE_STARTING)
+    if is_evicted:
+        new.eviction.reason = "was evicted through the API"
+    actions = reconcile(service, [*old, new], nodes, 0).actions
+    state = TASK_STATE_SHUTDOWN if is_evicted else TASK_STATE_REMOVE
+    assert [x for x in actions if isinstance(x, SetDesiredState)] == [SetDesiredState("t3", state)]
