@@ -1,6 +1,7 @@
 """Real pools under faults: reboots, full disks, lost and damaged files, and stalled transfers."""
 
 import asyncio
+import fcntl
 import json
 import os
 import subprocess
@@ -15,7 +16,8 @@ from swarmpy.errors import InUse, StorageFull, TaskRefused, WrongState
 from swarmpy.interfaces import Dependencies
 from swarmpy.runtime.storage.btrfs import streams, subvolumes
 from swarmpy.runtime.storage.btrfs.pool import DATA, Marker
-from swarmpy.runtime.storage.btrfs.pools import Pools
+from swarmpy.runtime.storage.btrfs.pools import GROWTH_CHECK_S, Pools
+from swarmpy.runtime.storage.volume_data.staging import opened
 from swarmpy.task_group import TaskGroup
 from swarmpy.testing.conformance.behaviour import Behaviour, as_shell
 from swarmpy.testing.conformance.runtime import Bench
@@ -286,6 +288,20 @@ def test_a_pool_that_was_full_accepts_new_files_after_it_has_grown(tmp_path):
             pool.mark_complete("s1")
             assert pool.snapshot_ids() == ["s1"]
             pool.destroy()
+
+
+@pytest.mark.usefixtures("engine_pools")
+async def test_a_pool_grows_while_another_is_busy(tmp_path):
+    with pools_in(tmp_path) as pools:
+        busy, other = pools.create("busy", 256 * MIB), pools.create("other", 256 * MIB)
+        with opened(busy.path) as descriptor:
+            fcntl.flock(descriptor, fcntl.LOCK_EX)
+            await asyncio.sleep(5 * GROWTH_CHECK_S)
+            other.write_marker(Marker("other", "node1", 384 * MIB))
+            async with asyncio.timeout(30):
+                while other.usage().total_bytes == 256 * MIB:
+                    await asyncio.sleep(0.1)
+        assert other.file_bytes() == 384 * MIB
 
 
 @pytest.mark.usefixtures("engine_pools")

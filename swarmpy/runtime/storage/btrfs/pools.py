@@ -26,8 +26,7 @@ class Pools:
         self.root = root
         self._node_id = node_id
         self._lock = threading.Lock()
-        self._watched: set[Path] = set()
-        self._thread: threading.Thread | None = None
+        self._watchers: dict[Path, threading.Thread] = {}
         self._closed = threading.Event()
 
     def volume_ids(self) -> list[str]:
@@ -50,10 +49,12 @@ class Pools:
             return False
         pool.mount()
         with self._lock:
-            self._watched.add(pool.path)
-            if self._thread is None:
-                self._thread = threading.Thread(target=self._watch, name="pools", daemon=True)
-                self._thread.start()
+            if pool.path not in self._watchers:
+                thread = threading.Thread(
+                    target=self._watch, args=(pool,), name="pool", daemon=True
+                )
+                thread.start()
+                self._watchers[pool.path] = thread
         return True
 
     def create(self, volume_id: str, pool_bytes: int) -> Pool:
@@ -76,7 +77,9 @@ class Pools:
     def close(self) -> None:
         """Stop enlarging the pools. They stay mounted."""
         self._closed.set()
-        if (thread := self._thread) is not None:
+        with self._lock:
+            threads = list(self._watchers.values())
+        for thread in threads:
             thread.join()
 
     def _owner(self, path: Path) -> str:
@@ -88,26 +91,24 @@ class Pools:
             return path.stem if pool.has_storage() else ""
         return marker.volume_id if marker.node_id == self._node_id else ""
 
-    def _watch(self) -> None:
-        """A pool must grow between rounds too, and without a manager."""
-        checks_to_skip: dict[Path, int] = {}
-        while not self._closed.wait(GROWTH_CHECK_S):
+    def _watch(self, pool: Pool) -> None:
+        """A pool must grow between rounds too, and without a manager.
+
+        Each pool has its own thread, because enlarging one takes seconds under heavy writes.
+        """
+        delay_s = GROWTH_CHECK_S
+        while not self._closed.wait(delay_s):
             with self._lock:
-                self._watched = set(filter(Path.exists, self._watched))
-                paths = list(self._watched)
-                if not paths:
-                    self._thread = None
+                if not pool.path.exists():
+                    del self._watchers[pool.path]
                     return
-            for path in paths:
-                if skipped := checks_to_skip.pop(path, 0):
-                    checks_to_skip[path] = skipped - 1
-                    continue
-                try:
-                    Pool(path).grow()
-                except (OSError, SwarmPyError) as error:
-                    if path.exists():
-                        log.warning("pool_not_enlarged", path=str(path), error=str(error))
-                    checks_to_skip[path] = round(GROWTH_RETRY_S / GROWTH_CHECK_S)
+            try:
+                pool.grow()
+                delay_s = GROWTH_CHECK_S
+            except (OSError, SwarmPyError) as error:
+                if pool.path.exists():
+                    log.warning("pool_not_enlarged", path=str(pool.path), error=str(error))
+                delay_s = GROWTH_RETRY_S
 
 
 def _claim(path: Path) -> bool:
