@@ -156,9 +156,15 @@ class PlainVolumes:
         """Follow the remedy of `RemovalWaiting`, and return whether that was needed.
 
         A fault can fail the last deployment, which then keeps the services that it would remove.
+        A removal that waits for a successor without a node, or for changed data, is left stuck.
         """
         stores = self._swarm.stores().values()
-        if not any(row.retirement.obstacle for store in stores for row in store.view.services):
+        states = (row.retirement for store in stores for row in store.view.services)
+        if not any(
+            state.obstacle
+            and not (state.successor_is_unplaceable or state.HasField("data_changes"))
+            for state in states
+        ):
             return False
         await self._insist(self._deploy_again)
         return True
