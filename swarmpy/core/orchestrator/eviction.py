@@ -230,7 +230,8 @@ def _unneeded_replacements(
 ) -> list[Task]:
     """Return the surge replacements whose eviction was cancelled, unless they are on another node.
 
-    The scheduler may be the first to see that the node is available again.
+    The scheduler may be the first to see that the node is available again. An evicted replacement
+    is omitted, because its eviction shuts it down, and a task cannot also be marked for removal.
     """
     unneeded: dict[str, Task] = {}
     for slot in slots:
