@@ -12,6 +12,7 @@ import pytest
 
 from swarmpy.core.model.task import is_live, is_running
 from swarmpy.errors import InvalidInput, NotFound, WrongState
+from swarmpy.manager.controllers import nodes
 from swarmpy.manager.controllers.orchestrators import JobController
 from swarmpy.pb import control_pb2 as api
 from swarmpy.pb import types_pb2 as t
@@ -159,12 +160,13 @@ def test_no_controller_has_work_left_when_the_swarm_is_at_rest(seed):
     simulate(scenario, seed)
 
 
-def test_a_task_preempts_once_the_end_of_another_makes_that_enough():
-    def reserving(name, cpus, priority):
-        spec = spec_of(name, {"replicated": {"replicas": 1}}, {})
-        spec.task.reservations.nano_cpus, spec.task.priority = cpus * 10**9, priority
-        return spec
+def reserving(name, cpus, priority):
+    spec = spec_of(name, {"replicated": {"replicas": 1}}, {})
+    spec.task.reservations.nano_cpus, spec.task.priority = cpus * 10**9, priority
+    return spec
 
+
+def test_a_task_preempts_once_the_end_of_another_makes_that_enough():
     async def running(swarm):
         await swarm.run_for(5)
         return {task.service_name for task in swarm.stores()["m1"].view.tasks if is_running(task)}
@@ -178,6 +180,26 @@ def test_a_task_preempts_once_the_end_of_another_makes_that_enough():
         assert await running(swarm) == {"s_a", "s_b"}
         await swarm.client().ScaleService(api.ScaleServiceRequest(service="s_b", replicas=0))
         assert await running(swarm) == {"s_c"}
+
+    simulate(scenario)
+
+
+def test_preemption_is_evaluated_less_often_the_more_tasks_there_are(monkeypatch):
+    passes, reconcile = [], nodes.reconcile
+    monkeypatch.setattr(nodes, "reconcile", lambda *args: passes.append(1) or reconcile(*args))
+    monkeypatch.setattr(nodes, "PREEMPTION_DELAY_PER_TASK_S", 1.0)
+
+    async def scenario(swarm):
+        await deploy(swarm, reserving("s_a", 0, 0), reserving("s_b", 100, 1))
+        await swarm.run_for(10)
+        passes.clear()
+        for replicas in range(2, 12):
+            await swarm.client().ScaleService(
+                api.ScaleServiceRequest(service="s_a", replicas=replicas)
+            )
+            await swarm.run_for(0.5)
+        await swarm.run_for(30)
+        assert 1 <= len(passes) <= 3
 
     simulate(scenario)
 

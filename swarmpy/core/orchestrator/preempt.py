@@ -61,7 +61,7 @@ def is_preemptible(task: Task, services: Mapping[str, Service]) -> bool:
     return is_movable and not keeps_data_on_node(task)
 
 
-def keeps_room(task: Task) -> bool:
+def holds_resources(task: Task) -> bool:
     """Return whether the task uses a node's resources and is not about to free them."""
     return has_node(task) and is_live(task) and not _is_departing(task)
 
@@ -102,7 +102,7 @@ class _Preemptor:
             if (
                 is_preemptible(task, services)
                 and task.node_id in self._preemptible
-                and keeps_room(task)
+                and holds_resources(task)
             ):
                 self._preemptible[task.node_id].append(task)
 

@@ -12,7 +12,7 @@ from swarmpy.core.model.actions import NO_ACTION, Decision, Evict, batch_steps
 from swarmpy.core.model.node import can_replace_tasks
 from swarmpy.core.model.task import awaits_restart
 from swarmpy.core.orchestrator.maintenance import reconcile as reconcile_maintenance
-from swarmpy.core.orchestrator.preempt import keeps_room, may_preempt, reconcile
+from swarmpy.core.orchestrator.preempt import holds_resources, may_preempt, reconcile
 from swarmpy.core.orchestrator.rebalance import (
     REBALANCE_REASON,
     first_moves,
@@ -108,6 +108,10 @@ class RebalanceController(Controller):
 
 
 PREEMPTION_KEY = "room"
+PREEMPTION_DELAY_PER_TASK_S = 0.0002
+"""A pass reads every task. The next one waits several times as long as that takes, so that a large
+swarm's leader stays responsive while tasks keep changing.
+"""
 """The only key: a task that is preempted for one pending task may also free room for another."""
 
 
@@ -115,7 +119,7 @@ class PreemptionController(Controller):
     """Preempts tasks for pending tasks of higher priority.
 
     It runs when a task becomes unschedulable, and while one is, when a node changes or a task
-    takes or frees room.
+    takes or frees resources.
     """
 
     tables: ClassVar[tuple[str, ...]] = ("tasks", "nodes")
@@ -143,20 +147,31 @@ class PreemptionController(Controller):
             else:
                 self._unschedulable.discard(task_id)
         if self._unschedulable and not is_relevant:
-            is_relevant = any(_keeps_room(old) != _keeps_room(new) for _, _, old, new in changes)
+            is_relevant = any(
+                _holds_resources(old) != _holds_resources(new) for _, _, old, new in changes
+            )
         return (PREEMPTION_KEY,) if is_relevant else ()
 
     def decide(self, view: View, key: str, now_ms: int) -> Decision:
         assert key == PREEMPTION_KEY
-        has_priorities = view.services.among("prioritized", ["yes"])
-        if not (self._unschedulable and has_priorities and may_preempt(view.services)):
+        if not self._may_preempt(view):
             return NO_ACTION
         return reconcile(view.nodes, view.services.by_id(), view.tasks, now_ms)
+
+    async def _reconcile_due(self) -> None:
+        await super()._reconcile_due()
+        if self._may_preempt(view := self.store.view):
+            await self._clock.sleep(len(view.tasks) * PREEMPTION_DELAY_PER_TASK_S)
+
+    def _may_preempt(self, view: View) -> bool:
+        if not self._unschedulable:
+            return False
+        return bool(view.services.among("prioritized", ["yes"])) and may_preempt(view.services)
 
 
 def _is_unschedulable(task: Task | None) -> bool:
     return task is not None and bool(task.pending_reason) and is_pending(task)
 
 
-def _keeps_room(task: Task | None) -> bool:
-    return task is not None and keeps_room(task)
+def _holds_resources(task: Task | None) -> bool:
+    return task is not None and holds_resources(task)
