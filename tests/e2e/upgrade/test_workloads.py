@@ -30,7 +30,10 @@ spec:
           env:
             - {name: VERSION, value: v1}
             - {name: PASSWORD, valueFrom: {secretKeyRef: {name: db, key: password}}}
-          readinessProbe: {exec: {command: [sh, -c, "cat /gate/$VERSION"]}, periodSeconds: 2}
+          readinessProbe:
+            exec: {command: [sh, -c, "cat /gate/$VERSION"]}
+            periodSeconds: 2
+            timeoutSeconds: 30  # on a busy host, an exec takes longer than the default of 1
           volumeMounts: [{name: gate, mountPath: /gate}, {name: info, mountPath: /info}]
       volumes:
         - {name: gate, configMap: {name: gate}}
