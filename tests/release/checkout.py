@@ -16,6 +16,7 @@ RELEASES = {
     "0.3.0": "629514db",
     "0.4.0": "62900958",
     "0.5.0": "dcce9133",
+    "0.6.0": "1b6d0f0f",
 }
 """The commit of each release, oldest first."""
 FIRST, *_, LATEST = RELEASES

@@ -478,6 +478,10 @@ RELEASE_0_5: Final = RELEASE_0_4 | {
     "data-watch", "delivered-files", "deployment-messages", "git-builds", "git-settings",
     "planned-reboots", "public-addresses", "route-claims", "stack-backups",
 }  # fmt: skip
+RELEASE_0_6: Final = RELEASE_0_5 | {
+    "fail-on", "git-rebuilds", "maintenance-pages", "node-waits", "restore-points",
+    "restricted-parts", "stack-restores", "stack-variables", "task-prefixes", "unhealthy-policies",
+}  # fmt: skip
 """What the later releases advertise. These sets never change either."""
 MINIMUM: Final = RELEASE_0_5
 """What the oldest release has that may be in a swarm with this version.

@@ -75,6 +75,7 @@ TABLES["0.2.0"] = TABLES["0.1.0"] | {"kubernetes_object", "pushed_image"}
 TABLES["0.3.0"] = TABLES["0.2.0"] | {"receiver", "repository"}
 TABLES["0.4.0"] = TABLES["0.3.0"] | {"git_source"}
 TABLES["0.5.0"] = TABLES["0.4.0"]
+TABLES["0.6.0"] = TABLES["0.5.0"] | {"stack_variables"}
 
 
 @dataclass
