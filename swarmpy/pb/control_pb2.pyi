@@ -5452,10 +5452,13 @@ class UrlExplanation(_message.Message):
     UPSTREAMS_FIELD_NUMBER: _builtins.int
     TASKS_FIELD_NUMBER: _builtins.int
     CERTIFICATE_FIELD_NUMBER: _builtins.int
+    REFUSAL_FIELD_NUMBER: _builtins.int
     summary: _builtins.str
     """one sentence"""
     certificate: _builtins.str
     """hosts of the certificate served for an https URL"""
+    refusal: _builtins.str
+    """why a router refuses the request, as a code; `routes` is then empty"""
     @_builtins.property
     def routes(self) -> _containers.RepeatedCompositeFieldContainer[_http_pb2.HttpRoute]:
         """all matching routes; the first one is used"""
@@ -5481,10 +5484,11 @@ class UrlExplanation(_message.Message):
         upstreams: _abc.Iterable[_http_pb2.UpstreamReport] | None = ...,
         tasks: _abc.Iterable[_objects_pb2.Task] | None = ...,
         certificate: _builtins.str = ...,
+        refusal: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["certificate", b"certificate", "pools", b"pools", "routes", b"routes", "summary", b"summary", "tasks", b"tasks", "upstreams", b"upstreams"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["certificate", b"certificate", "pools", b"pools", "refusal", b"refusal", "routes", b"routes", "summary", b"summary", "tasks", b"tasks", "upstreams", b"upstreams"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -76,13 +76,13 @@ class _HttpVersionEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_HttpVersi
     DESCRIPTOR: _descriptor.EnumDescriptor
     HTTP_VERSION_1: _HttpVersion.ValueType  # 0
     HTTP_VERSION_2: _HttpVersion.ValueType  # 1
-    """without TLS: gRPC"""
+    """as for gRPC"""
 
 class HttpVersion(_HttpVersion, metaclass=_HttpVersionEnumTypeWrapper): ...
 
 HTTP_VERSION_1: HttpVersion.ValueType  # 0
 HTTP_VERSION_2: HttpVersion.ValueType  # 1
-"""without TLS: gRPC"""
+"""as for gRPC"""
 Global___HttpVersion: _TypeAlias = HttpVersion  # noqa: Y015
 
 class _GatewayError:
@@ -610,9 +610,9 @@ class BackendPolicy(_message.Message):
     """name of the session affinity cookie; empty: no affinity"""
     version: Global___HttpVersion.ValueType
     max_in_flight: _builtins.int
-    """per task; 0 means 1,024"""
+    """requests per task, without WebSockets and streams; 0 means 16,384"""
     timeout_s: _builtins.float
-    """time to the first response byte; 0 means 60"""
+    """time to the first response byte; 0 means 600"""
     max_body_bytes: _builtins.int
     """request body limit; 0: unlimited"""
     send_proxy_protocol: _builtins.bool
@@ -651,6 +651,7 @@ class RouteBackend(_message.Message):
     WEIGHT_FIELD_NUMBER: _builtins.int
     MIRROR_PERCENT_FIELD_NUMBER: _builtins.int
     FALLBACK_PORT_FIELD_NUMBER: _builtins.int
+    TLS_FIELD_NUMBER: _builtins.int
     service: _builtins.str
     """name of a service or a load balancer"""
     port: _builtins.int
@@ -665,6 +666,10 @@ class RouteBackend(_message.Message):
     """Set if `port` is 80 only by default. A task that does not listen there is reached at the lowest
     of this port (0: none) and the TCP ports that its image exposes.
     """
+    @_builtins.property
+    def tls(self) -> Global___BackendTls:
+        """set if the port expects TLS"""
+
     def __init__(
         self,
         *,
@@ -674,16 +679,43 @@ class RouteBackend(_message.Message):
         weight: _builtins.int = ...,
         mirror_percent: _builtins.int = ...,
         fallback_port: _builtins.int | None = ...,
+        tls: Global___BackendTls | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_fallback_port", b"_fallback_port", "fallback_port", b"fallback_port"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_fallback_port", b"_fallback_port", "fallback_port", b"fallback_port", "tls", b"tls"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_fallback_port", b"_fallback_port", "fallback_port", b"fallback_port", "mirror_percent", b"mirror_percent", "port", b"port", "port_name", b"port_name", "service", b"service", "weight", b"weight"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_fallback_port", b"_fallback_port", "fallback_port", b"fallback_port", "mirror_percent", b"mirror_percent", "port", b"port", "port_name", b"port_name", "service", b"service", "tls", b"tls", "weight", b"weight"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__fallback_port: _TypeAlias = _typing.Literal["fallback_port"]  # noqa: Y015
     _WhichOneofArgType__fallback_port: _TypeAlias = _typing.Literal["_fallback_port", b"_fallback_port"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType__fallback_port) -> _WhichOneofReturnType__fallback_port | None: ...
 
 Global___RouteBackend: _TypeAlias = RouteBackend  # noqa: Y015
+
+@_typing.final
+class BackendTls(_message.Message):
+    """How the router checks a task that expects TLS. If empty, it accepts any certificate."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    CA_PEM_FIELD_NUMBER: _builtins.int
+    SERVER_NAME_FIELD_NUMBER: _builtins.int
+    ca_pem: _builtins.str
+    """if set, the task's certificate must be one of these, or be signed by one"""
+    server_name: _builtins.str
+    """sent with SNI; with `ca_pem`, the certificate must be valid for it"""
+    def __init__(
+        self,
+        *,
+        ca_pem: _builtins.str = ...,
+        server_name: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["ca_pem", b"ca_pem", "server_name", b"server_name"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___BackendTls: _TypeAlias = BackendTls  # noqa: Y015
 
 @_typing.final
 class RouteTls(_message.Message):
@@ -765,6 +797,7 @@ class RouteSpec(_message.Message):
     COMPRESS_FIELD_NUMBER: _builtins.int
     CORS_FIELD_NUMBER: _builtins.int
     MAINTENANCE_PAGE_FIELD_NUMBER: _builtins.int
+    TRUSTED_HEADERS_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """unique; in a stack "stack_name" """
     priority: _builtins.int
@@ -790,6 +823,10 @@ class RouteSpec(_message.Message):
     def compress(self) -> Global___Compression: ...
     @_builtins.property
     def cors(self) -> Global___Cors: ...
+    @_builtins.property
+    def trusted_headers(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Identity headers that only a trusted proxy may send. They are removed from other requests."""
+
     def __init__(
         self,
         *,
@@ -805,10 +842,11 @@ class RouteSpec(_message.Message):
         compress: Global___Compression | None = ...,
         cors: Global___Cors | None = ...,
         maintenance_page: _builtins.bytes = ...,
+        trusted_headers: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["compress", b"compress", "cors", b"cors", "policy", b"policy", "tls", b"tls"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["backends", b"backends", "compress", b"compress", "cors", b"cors", "filters", b"filters", "labels", b"labels", "maintenance_page", b"maintenance_page", "matches", b"matches", "name", b"name", "policy", b"policy", "preserve_path", b"preserve_path", "priority", b"priority", "tls", b"tls"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["backends", b"backends", "compress", b"compress", "cors", b"cors", "filters", b"filters", "labels", b"labels", "maintenance_page", b"maintenance_page", "matches", b"matches", "name", b"name", "policy", b"policy", "preserve_path", b"preserve_path", "priority", b"priority", "tls", b"tls", "trusted_headers", b"trusted_headers"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -855,6 +893,7 @@ class HttpRoute(_message.Message):
     CORS_FIELD_NUMBER: _builtins.int
     TASK_PREFIXES_FIELD_NUMBER: _builtins.int
     MAINTENANCE_PAGE_FIELD_NUMBER: _builtins.int
+    TRUSTED_HEADERS_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     name: _builtins.str
     redirect_to_tls: _builtins.bool
@@ -885,6 +924,8 @@ class HttpRoute(_message.Message):
     def cors(self) -> Global___Cors: ...
     @_builtins.property
     def task_prefixes(self) -> _containers.RepeatedCompositeFieldContainer[Global___TaskPrefixes]: ...
+    @_builtins.property
+    def trusted_headers(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
         self,
         *,
@@ -903,10 +944,11 @@ class HttpRoute(_message.Message):
         cors: Global___Cors | None = ...,
         task_prefixes: _abc.Iterable[Global___TaskPrefixes] | None = ...,
         maintenance_page: _builtins.bytes = ...,
+        trusted_headers: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["compress", b"compress", "cors", b"cors"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["auth_pools", b"auth_pools", "compress", b"compress", "cors", b"cors", "filters", b"filters", "hsts_s", b"hsts_s", "id", b"id", "maintenance_page", b"maintenance_page", "matches", b"matches", "mirrors", b"mirrors", "name", b"name", "preserve_path", b"preserve_path", "redirect_to_tls", b"redirect_to_tls", "shares", b"shares", "task_prefixes", b"task_prefixes", "text", b"text"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["auth_pools", b"auth_pools", "compress", b"compress", "cors", b"cors", "filters", b"filters", "hsts_s", b"hsts_s", "id", b"id", "maintenance_page", b"maintenance_page", "matches", b"matches", "mirrors", b"mirrors", "name", b"name", "preserve_path", b"preserve_path", "redirect_to_tls", b"redirect_to_tls", "shares", b"shares", "task_prefixes", b"task_prefixes", "text", b"text", "trusted_headers", b"trusted_headers"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1073,11 +1115,16 @@ class Upstream(_message.Message):
     TASK_ID_FIELD_NUMBER: _builtins.int
     HOST_FIELD_NUMBER: _builtins.int
     PORT_FIELD_NUMBER: _builtins.int
+    TLS_FIELD_NUMBER: _builtins.int
     id: _builtins.str
-    """stable while the task serves at this address"""
+    """stable while the task serves at this address, with these TLS settings"""
     task_id: _builtins.str
     host: _builtins.str
     port: _builtins.int
+    @_builtins.property
+    def tls(self) -> Global___BackendTls:
+        """set if the task expects TLS"""
+
     def __init__(
         self,
         *,
@@ -1085,10 +1132,11 @@ class Upstream(_message.Message):
         task_id: _builtins.str = ...,
         host: _builtins.str = ...,
         port: _builtins.int = ...,
+        tls: Global___BackendTls | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["tls", b"tls"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["host", b"host", "id", b"id", "port", b"port", "task_id", b"task_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["host", b"host", "id", b"id", "port", b"port", "task_id", b"task_id", "tls", b"tls"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1359,12 +1407,33 @@ class IngressReport(_message.Message):
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
+    @_typing.final
+    class RefusalsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.int
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.int = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     TABLE_VERSION_FIELD_NUMBER: _builtins.int
     UPSTREAMS_FIELD_NUMBER: _builtins.int
     ROUTES_FIELD_NUMBER: _builtins.int
     CONNECTIONS_FIELD_NUMBER: _builtins.int
     CLOSED_FIELD_NUMBER: _builtins.int
     SERVICES_FIELD_NUMBER: _builtins.int
+    REFUSALS_FIELD_NUMBER: _builtins.int
     table_version: _builtins.int
     """the version that all workers have applied"""
     connections: _builtins.int
@@ -1378,6 +1447,10 @@ class IngressReport(_message.Message):
 
     @_builtins.property
     def services(self) -> _containers.RepeatedCompositeFieldContainer[Global___ServedReport]: ...
+    @_builtins.property
+    def refusals(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]:
+        """code of core/routes/refusals.py -> refused requests"""
+
     def __init__(
         self,
         *,
@@ -1387,10 +1460,11 @@ class IngressReport(_message.Message):
         connections: _builtins.int = ...,
         closed: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         services: _abc.Iterable[Global___ServedReport] | None = ...,
+        refusals: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["closed", b"closed", "connections", b"connections", "routes", b"routes", "services", b"services", "table_version", b"table_version", "upstreams", b"upstreams"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["closed", b"closed", "connections", b"connections", "refusals", b"refusals", "routes", b"routes", "services", b"services", "table_version", b"table_version", "upstreams", b"upstreams"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -388,6 +388,7 @@ class IngressRequest(_message.Message):
     UPSTREAM_FIELD_NUMBER: _builtins.int
     TRIES_FIELD_NUMBER: _builtins.int
     CAUSE_FIELD_NUMBER: _builtins.int
+    REFUSAL_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     client: _builtins.str
     method: _builtins.str
@@ -402,7 +403,9 @@ class IngressRequest(_message.Message):
     """id; empty: the router generated the response"""
     tries: _builtins.int
     cause: _builtins.str
-    """of a 5xx status; always set for 502 and 504"""
+    """of a refusal or a 5xx status; always set for 502 and 504"""
+    refusal: _builtins.str
+    """its code, if the router refused the request"""
     def __init__(
         self,
         *,
@@ -418,10 +421,11 @@ class IngressRequest(_message.Message):
         upstream: _builtins.str = ...,
         tries: _builtins.int = ...,
         cause: _builtins.str = ...,
+        refusal: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["bytes_in", b"bytes_in", "bytes_out", b"bytes_out", "cause", b"cause", "client", b"client", "id", b"id", "method", b"method", "route", b"route", "status", b"status", "took_s", b"took_s", "tries", b"tries", "upstream", b"upstream", "url", b"url"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bytes_in", b"bytes_in", "bytes_out", b"bytes_out", "cause", b"cause", "client", b"client", "id", b"id", "method", b"method", "refusal", b"refusal", "route", b"route", "status", b"status", "took_s", b"took_s", "tries", b"tries", "upstream", b"upstream", "url", b"url"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -131,6 +131,9 @@ APPEND_ONLY_REPOSITORIES: Final = _register(
     "set whether a repository is append-only",
     fields=("Repository.append_only", "AddRepositoryRequest.append_only"),
 )
+BACKEND_TLS: Final = _register(
+    "backend-tls", "route to a backend that expects TLS", fields=("RouteBackend.tls",)
+)
 BIND_DIRECTORIES: Final = _register(
     "bind-directories",
     "look for or create the source of a bind mount",
@@ -397,6 +400,9 @@ TMPFS_OPTIONS: Final = _register_for_tasks(
     fields=("Mount.tmpfs_options",),
 )
 TRANSFERS: Final = _register("transfers", "transfer images or volumes")
+TRUSTED_HEADERS: Final = _register(
+    "trusted-headers", "accept identity headers from a proxy", fields=("RouteSpec.trusted_headers",)
+)
 TRUSTED_PROXIES: Final = _register(
     "trusted-proxies", "trust an HTTP proxy", fields=("ClusterSpec.trusted_proxies",)
 )
