@@ -1,4 +1,4 @@
-"""Response heads may end their lines in LF, and the access log has the cause of every 502."""
+"""Untidy responses are repaired, and the access log has the cause of every 502."""
 
 import time
 
@@ -74,11 +74,54 @@ def test_an_empty_lf_line_ends_the_head_for_the_client_too(exchange):
 
 
 @pytest.mark.parametrize(
-    "body", [b"1\nz\r\n0\r\n\r\n", b"1\r\na\nz", b"0\r\nz: 1\n\r\n", b"0\r\n\nz"]
+    ("received", "sent"),
+    [
+        (b"1\nz\n0\n\n", b"1\r\nz\r\n0\r\n\r\n"),
+        (b"01 \t;a=\x01\r\nz\r\n0\r\n\r\n", b"1\r\nz\r\n0\r\n\r\n"),
+        (b"0\r\nA: 1\n 2\nSet-Cookie: a\nno colon\nContent-Length: 1\n\n", b"0\r\nA: 1 2\r\n\r\n"),
+    ],
 )
-def test_chunks_and_trailers_stay_strict(exchange, body):
+def test_chunks_and_trailers_are_repaired(exchange, received, sent):
+    assert exchange([CHUNKED, received], LAST, closes=True).partition(b"\r\n\r\n")[2] == sent
+
+
+@pytest.mark.parametrize("body", [b"1\r\naz\r\n0\r\n\r\n", b"0x1\r\nz\r\n0\r\n\r\n"])
+def test_an_invalid_chunk_truncates_the_response(exchange, body):
     assert b"z" not in exchange([CHUNKED, body], LAST, closes=True)
-    assert exchange([CHUNKED, b"1\r\nz\r\n0\r\n\r\n"], LAST).endswith(b"\r\nz\r\n0\r\n\r\n")
+
+
+LENGTH = b"Content-Length: 2\r\n"
+CHUNKS = b"Transfer-Encoding: chunked\r\n"
+REPAIRS = {
+    "a folded header": (OK + b"A: 1;\r\n\t 2\r\n" + LENGTH, OK + b"A: 1; 2\r\n" + LENGTH),
+    "a space before the colon": (OK + b"A : 1\r\n" + LENGTH, OK + b"A: 1\r\n" + LENGTH),
+    "an invalid name": (OK + b"A B: 1\r\nno colon\r\n" + LENGTH, OK + LENGTH),
+    "a bare CR": (OK + b"A: 1\rB: 2\r\n" + LENGTH, OK + b"A: 1 B: 2\r\n" + LENGTH),
+    "an odd status line": (b"HTTP/2.0  200 OK\r\n" + LENGTH, OK + LENGTH),
+    "a repeated length": (OK + LENGTH + LENGTH, OK + LENGTH),
+    "a length beside chunks": (OK + LENGTH + CHUNKS, OK + CHUNKS),
+    "a length beside hidden chunks": (
+        OK + LENGTH + b"Transfer-Encoding : chunked\r\n",
+        OK + CHUNKS,
+    ),
+    "a length with 204": (b"HTTP/1.1 204 X\r\n" + LENGTH, b"HTTP/1.1 204 X\r\n"),
+}
+
+
+@pytest.mark.parametrize(("received", "sent"), REPAIRS.values(), ids=REPAIRS.keys())
+def test_an_untidy_head_is_repaired_and_its_connection_is_not_reused(received, sent):
+    body = b"2\r\nok\r\n0\r\n\r\n" if CHUNKS in sent else b"ok" if LENGTH in sent else b""
+    peers = []
+
+    def respond(_seen, sock):
+        peers.append(sock.getpeername())
+        sock.sendall(received + b"\r\n" + body)
+        return True
+
+    with backend({"/": respond}) as task, run_worker(table(task.port)) as router:
+        output = router.send(KEEP + LAST)
+    assert output == sent + b"\r\n" + body + sent + b"Connection: close\r\n\r\n" + body
+    assert len(set(peers)) == 2
 
 
 def logged_cause(first):
@@ -92,11 +135,11 @@ def logged_cause(first):
 
 
 CAUSES = {
-    "bare CR": [OK + b"X: 1\rContent-Length: 0\r\n\r\n", b"HTTP/1.1 200 OK\nX: 1\r\r\n\n"],
-    "duplicate framing": [OK + b"Content-Length: 1\nContent-Length: 2\r\n\r\nab"],
-    "ambiguous": [OK + b"X: 1\nContent-Length: 1\nTransfer-Encoding: chunked\r\n\r\n"],
+    "different lengths": [OK + b"Content-Length: 1\nContent-Length: 2\r\n\r\nab"],
+    "not chunked": [OK + b"Transfer-Encoding: gzip\r\n\r\n"],
+    "protocol: https": [b"\x15\x03\x01\x00\x02\x02\x46"],
     "status line": [b"SSH-2.0\n\n", b"\n" + HEAD],
-    "too long": [OK + b"X: 1\n" * 20000],
+    "too long": [OK + b"X: " + bytes(11 << 20)],
     "without Upgrade": [b"HTTP/1.1 101 OK\n\n"],
     "closed the connection": [b"", HEAD],
     "the task sent this status": [b"HTTP/1.1 502 No\r\nContent-Length: 0\r\n\r\n"],
@@ -130,7 +173,7 @@ def reported_replies(first, status=502):
     ("response", "expected"),
     [
         (b"garbage\n\n", {http.GATEWAY_ERROR_INVALID_RESPONSE: 1}),
-        (b"\x15\x03\x01\x00\x02\x02\x46", {http.GATEWAY_ERROR_DROPPED: 1}),  # a TLS alert
+        (b"\x15\x03\x01\x00\x02\x02\x46", {http.GATEWAY_ERROR_INVALID_RESPONSE: 1}),  # a TLS alert
         (b"", {http.GATEWAY_ERROR_DROPPED: 1}),
         (b"HTTP/1.1 502 No\r\nContent-Length: 0\r\n\r\n", {}),
     ],

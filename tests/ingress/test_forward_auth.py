@@ -11,7 +11,7 @@ from dataclasses import replace
 import pytest
 
 from swarmpy.ingress.worker import auth_request
-from swarmpy.ingress.worker.tls import client_context
+from swarmpy.ingress.worker.tls import _client_context
 from swarmpy.pb.http_pb2 import IngressSettings
 from tests.ingress.support.backend import backend, sends
 from tests.ingress.support.certificates import certificate
@@ -135,8 +135,8 @@ FAULTS = {
     "upgrades": sends(UPGRADE),
     "truncated": sends(OK + b"Content-Length: 99999\r\n\r\nok", close_after=True),
     "bare CR": sends(OK + b"Remote-User: a\rAdmin: 1\r\nContent-Length: 0\r\n\r\n"),
-    "large body": sends(OK + b"Content-Length: 300000\r\n\r\n" + b"x" * 300_000),
-    "large head": sends(OK + b"A: " + b"x" * 300_000),
+    "large body": sends(OK + b"Content-Length: 5000000\r\n\r\n" + b"x" * 5_000_000),
+    "large head": sends(OK + b"A: " + b"x" * 11_000_000),
 }
 
 
@@ -213,12 +213,12 @@ def test_status_401_becomes_a_redirect_to_the_sign_in_page(url, location):
 def test_an_outside_service_is_resolved_and_its_certificate_verified(monkeypatch, tmp_path, name):
     (tmp_path / "ca.pem").write_bytes(certificate(name).chain_pem)
     monkeypatch.setenv("SSL_CERT_FILE", str(tmp_path / "ca.pem"))
-    client_context.cache_clear()
+    _client_context.cache_clear()
     with backend() as web, backend({"/verify": verify}, certificate(name)) as auth:
         origin = f"https://localhost:{auth.port}"
         with run_worker(routed(f"{{forward_auth: '{origin}/verify'}}", web=web.port)) as worker:
             admitted, denied = worker.send(get("/", COOKIE)), worker.send(get("/"))
-    client_context.cache_clear()
+    _client_context.cache_clear()
     if name == "localhost":
         assert (status_of(admitted), status_of(denied)) == (200, 401)
         assert f"Location: {origin}/login\r\n".encode() in denied

@@ -11,6 +11,7 @@ from collections.abc import Iterator
 
 import pytest
 
+from swarmpy.core.routes.refusals import FIELDS_MAX, HEAD_MAX_BYTES
 from tests.ingress.support.backend import Backend, backend
 from tests.ingress.support.harness import Harness, run_worker, table
 from tests.ingress.support.proxies import PROXIES, is_installed, proxy
@@ -86,6 +87,8 @@ REFUSED = {
     "a space before the name": post(HOST, b" Content-Length: 5"),
     "a folded line": post(HOST, b"X: 1", b" Content-Length: 5"),
     "a line feed alone": post(HOST, b"X: 1\nContent-Length: 5"),
+    "a line feed after a length": post(HOST, b"Content-Length: 5\nX: 1"),
+    "a folded length": post(HOST, b"Content-Length:", b" 5"),
     "a carriage return alone": post(HOST, b"X: 1\rContent-Length: 5"),
     "a zero": post(HOST, b"X: a\0b", LENGTH),
     "a vertical tab": post(HOST, b"X: \x0b", LENGTH),
@@ -96,27 +99,22 @@ REFUSED = {
     "no headers at all": b"GET /first HTTP/1.1\r\n\r\n",
     "no host": post(LENGTH),
     "two hosts": post(HOST, b"Host: y", LENGTH),
-    "an empty host": post(b"Host:", LENGTH),
     "a host with a path": post(b"Host: x/y", LENGTH),
     "a host with a user": post(b"Host: a@x", LENGTH),
     "a host with a space": post(b"Host: x y", LENGTH),
-    "another host in the first line": post(HOST, LENGTH, first=b"POST http://y/first HTTP/1.1"),
     "another protocol": post(HOST, LENGTH, first=b"POST /first HTTP/2.0"),
     "an old protocol": post(HOST, LENGTH, first=b"POST /first HTTP/0.9"),
     "no protocol": post(HOST, LENGTH, first=b"POST /first"),
     "a protocol in small letters": post(HOST, LENGTH, first=b"POST /first http/1.1"),
     "a space in the path": post(HOST, LENGTH, first=b"POST /fir st HTTP/1.1"),
     "a tab in the first line": post(HOST, LENGTH, first=b"POST\t/first HTTP/1.1"),
-    "a fragment": post(HOST, LENGTH, first=b"POST /first#x HTTP/1.1"),
     "a path without a slash": post(HOST, LENGTH, first=b"POST first HTTP/1.1"),
     "a method with a colon": post(HOST, LENGTH, first=b"PO:ST /first HTTP/1.1"),
     "two spaces": post(HOST, LENGTH, first=b"POST  /first HTTP/1.1"),
     "a tunnel": post(b"Host: x:1", first=b"CONNECT x:1 HTTP/1.1"),
     "trace": post(HOST, LENGTH, first=b"TRACE /first HTTP/1.1"),
-    "an unsupported expectation": post(HOST, LENGTH, b"Expect: the best"),
     "a size with 0x": post(HOST, CHUNKED, body=b"0x5\r\nhello\r\n0\r\n\r\n"),
     "a size with a sign": post(HOST, CHUNKED, body=b"+5\r\nhello\r\n0\r\n\r\n"),
-    "a size with a space": post(HOST, CHUNKED, body=b"5 \r\nhello\r\n0\r\n\r\n"),
     "an endless size": post(HOST, CHUNKED, body=b"5" * 20 + b"\r\nhello\r\n0\r\n\r\n"),
     "no size": post(HOST, CHUNKED, body=b"\r\nhello\r\n0\r\n\r\n"),
     "a size that wraps around": post(
@@ -129,15 +127,14 @@ REFUSED = {
     "a carriage return in an extension": post(HOST, CHUNKED, body=b"5;\ra\r\nhello\r\n0\r\n\r\n"),
     "a chunk that is too long": post(HOST, CHUNKED, body=b"4\r\nhello\r\n0\r\n\r\n"),
     "a chunk that is too short": post(HOST, CHUNKED, body=b"6\r\nhello\r\n0\r\n\r\n"),
-    "an extension without an end": post(HOST, CHUNKED, body=b"5;" + b"a" * 5000),
+    "an extension without an end": post(HOST, CHUNKED, body=b"5;" + b"a" * 70_000),
     "a length as a trailer": post(HOST, CHUNKED, body=b"0\r\nContent-Length: 9\r\n\r\n"),
     "an encoding as a trailer": post(
         HOST, CHUNKED, body=b"0\r\nTransfer-Encoding: chunked\r\n\r\n"
     ),
     "a trailer without a name": post(HOST, CHUNKED, body=b"0\r\nnonsense\r\n\r\n"),
-    "a vertical tab in a trailer": post(HOST, CHUNKED, body=b"0\r\nX: \x0b\r\n\r\n"),
-    "too many fields": post(HOST, LENGTH, *(b"X-%d: 1" % n for n in range(100))),
-    "too long a head": post(HOST, LENGTH, b"X: " + b"a" * 33_000),
+    "too many fields": post(HOST, LENGTH, *(b"X-%d: 1" % n for n in range(FIELDS_MAX))),
+    "too long a head": post(HOST, LENGTH, b"X: " + b"a" * HEAD_MAX_BYTES),
 }
 
 
@@ -199,6 +196,15 @@ ACCEPTED = {
         b"hello",
     ),
     "a body that is asked for": (post(HOST, LENGTH, b"Expect: 100-continue"), b"hello"),
+    "another host in the first line": (
+        post(HOST, LENGTH, first=b"POST http://y/first HTTP/1.1"),
+        b"hello",
+    ),
+    "an empty host": (post(b"Host:", LENGTH), b"hello"),
+    "a later version": (post(HOST, LENGTH, first=b"POST /first HTTP/1.2"), b"hello"),
+    "an unsupported expectation": (post(HOST, LENGTH, b"Expect: the best"), b"hello"),
+    "a size with a space": (post(HOST, CHUNKED, body=b"5 \r\nhello\r\n0\r\n\r\n"), b"hello"),
+    "a vertical tab in a trailer": (post(HOST, CHUNKED, body=b"0\r\nX: \x0b\r\n\r\n"), b""),
     "a whole URL": (post(HOST, LENGTH, first=b"POST http://x/first HTTP/1.1"), b"hello"),
 }
 
@@ -214,6 +220,22 @@ def test_valid_request_arrives_intact(
         ("/next", b""),
     ]
     assert origin.errors == []
+
+
+UNTIDY = {
+    "line feeds": b"POST /first HTTP/1.1\nHost: x\nContent-Length: 5\n\nhello",
+    "one line feed": post(b"Host: x\nX: 1", LENGTH),
+    "a folded header": post(HOST, b"X: 1;", b"\t2", LENGTH),
+}
+
+
+@pytest.mark.parametrize("request_", UNTIDY.values(), ids=UNTIDY.keys())
+def test_untidy_request_is_repaired_and_is_the_last_of_its_connection(
+    request_: bytes, router: Harness, origin: Backend
+) -> None:
+    answer = router.send(request_ + NEXT)
+    assert answer.count(b"HTTP/1.1 ") == answer.count(b"HTTP/1.1 200 OK") == 1
+    assert [(seen.target, seen.body) for seen in origin.requests] == [("/first", b"hello")]
 
 
 @pytest.mark.parametrize("name", ["a length", "many chunks", "a trailer"])

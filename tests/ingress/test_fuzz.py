@@ -7,12 +7,14 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+import h11
 import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from swarmpy.core.routes.errors import MalformedMessage
-from swarmpy.ingress.http1.response import parse_response_head
+from swarmpy.ingress.http1.head import PartialHead
+from swarmpy.ingress.http1.response_repair import repaired_head
 from tests.examples import examples
 from tests.ingress.support.backend import Backend, backend
 from tests.ingress.support.harness import Harness, run_worker, table
@@ -24,6 +26,7 @@ PIECES = st.sampled_from(
         b"Content-Length: 5", b"Content-Length:0", b"Content-Length: 5, 5", b"hello",
         b"Transfer-Encoding: chunked", b"transfer-encoding:  Chunked", b"Transfer-Encoding: x",
         b"5\r\nhello\r\n", b"0\r\n\r\n", b"0", b"Connection: close", b"Connection: Upgrade, X",
+        b"Transfer-Encoding : chunked", b" Content-Length: 5", b"GET http://y?a HTTP/1.2",
         b"Upgrade: h2c", b"Expect: 100-continue", b"X: 1", b":", b" ", b"\t", b"\r", b"\n",
         b"\r\n", b"\r\n\r\n", b"\0", b"\xff", b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n",
     ]
@@ -45,17 +48,21 @@ def test_parsing_does_not_depend_on_how_input_is_split(data: bytes, cuts: list[i
     lines=st.lists(PIECES | st.binary(max_size=9), max_size=12).map(b"\r\n".join),
     has_body=st.booleans(),
 )
-def test_response_is_parsed_or_rejected(lines: bytes, *, has_body: bool) -> None:
-    head = b"HTTP/1.1 200 OK\r\n" + lines + b"\r\n"
+def test_response_is_repaired_or_rejected(lines: bytes, *, has_body: bool) -> None:
+    found = PartialHead().add(b"HTTP/1.1 200 OK\r\n" + lines + b"\r\n\r\n")
+    assert found is not None
     try:
-        response = parse_response_head(head, has_body=has_body)
+        response, head = repaired_head(found[0], has_body=has_body)
     except MalformedMessage:
         return
-    if response is None:
-        assert b"\n" in head.replace(b"\r\n", b"")
-    else:
-        assert response.size == len(head) + 2
-        assert head.count(b"\r") == head.count(b"\n") == head.count(b"\r\n")
+    assert response.size == len(head)
+    assert head.count(b"\r") == head.count(b"\n") == head.count(b"\r\n")
+    assert head == found[0] or not response.keep_alive
+    client = h11.Connection(h11.CLIENT)
+    client.send(h11.Request(method="GET", target="/", headers=[("Host", "x")]))
+    client.receive_data(head)
+    names = [name for name, _ in client.next_event().headers]
+    assert names.count(b"content-length") + names.count(b"transfer-encoding") <= 1
 
 
 @pytest.fixture(scope="module")

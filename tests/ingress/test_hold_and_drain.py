@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import resource
 import socket
 import time
 from collections.abc import Callable, Iterator
@@ -14,7 +13,7 @@ from swarmpy.core.routes.table import IngressTable
 from swarmpy.ingress.table_diff import diff_tables
 from swarmpy.ingress.worker.control import ControlConnection
 from swarmpy.ingress.worker.loop import IN
-from swarmpy.ingress.worker.pool import HELD_MAX, QUEUE_TIMEOUT_S, RELEASE_FIRST
+from swarmpy.ingress.worker.pool import QUEUE_TIMEOUT_S, RELEASE_FIRST
 from swarmpy.ingress.worker.report import draining_traffic
 from swarmpy.pb.http_pb2 import BackendPolicy, PoolShare, UpstreamPool
 from tests.ingress.support.backend import backend, sends
@@ -113,11 +112,11 @@ def test_a_body_that_arrives_during_the_hold_is_forwarded() -> None:
         assert worker.response(client).endswith(b"\r\n\r\nhi")
 
 
-def test_the_number_is_bounded_and_all_get_503_when_the_hold_ends() -> None:
-    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (max(soft, min(hard, 4 * HELD_MAX)), hard))
+@pytest.mark.interpreted
+def test_the_number_is_bounded_and_all_get_503_when_the_hold_ends(monkeypatch) -> None:
+    monkeypatch.setattr("swarmpy.ingress.worker.pool.HELD_MAX", 300)
     with stepped(held()) as worker:
-        clients = [worker.request() for _ in range(HELD_MAX)]
+        clients = [worker.request() for _ in range(300)]
         assert worker.response(worker.request())[9:12] == b"503"
         assert not any(map(peek, clients))
         worker.install(table())

@@ -185,6 +185,7 @@ def test_forwarding_headers_are_set_and_cannot_be_forged(router: Harness, origin
     assert dict(seen.headers) == {
         "host": "x",
         "accept": "a",
+        "te": "trailers",
         "x-forwarded-for": "127.0.0.1",
         "x-forwarded-proto": "http",
         "x-forwarded-host": "x",
@@ -199,7 +200,7 @@ def test_local_reply_includes_the_request_id(router: Harness) -> None:
     output = router.send(b"GET / HTTP/1.1\r\nHost: y\r\nConnection: close\r\n\r\n")
     assert output.startswith(b"HTTP/1.1 404 Not Found\r\n")
     name = output.partition(b"X-Request-Id: ")[2].partition(b"\r\n")[0]
-    assert output.endswith(b"404 Not Found\nrequest " + name + b"\n")
+    assert b"\r\n\r\n404 Not Found\nrequest " + name + b"\n" in output
 
 
 def test_upstream_failure_between_head_and_small_body_is_retried() -> None:

@@ -149,7 +149,7 @@ def test_event_streams_and_tunnels_stay_open_while_active(
 def test_stalled_stream_releases_its_upstream(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(downstream, "STALL_TIMEOUT_S", 0.2)
+    monkeypatch.setattr(downstream, "DOWNLOAD_TIMEOUT_S", 0.2)
     monkeypatch.setattr(downstream, "QUEUE_TIMEOUT_S", 0.2)
     is_free = threading.Event()
 

@@ -1,12 +1,21 @@
-"""The error for HTTP messages that are invalid or exceed a limit."""
+"""The errors for HTTP messages that are invalid or exceed a limit."""
 
 from __future__ import annotations
 
+from swarmpy.core.routes.refusals import Refusal
+
 
 class MalformedMessage(Exception):
-    """The client receives `status`, and the message must not be forwarded."""
+    """The message must not be forwarded."""
 
-    def __init__(self, reason: str, status: int = 400) -> None:
+    def __init__(self, reason: str) -> None:
         super().__init__(reason)
         self.reason = reason
-        self.status = status
+
+
+class RefusedRequest(Exception):
+    """The request must not be forwarded, and the client is told why."""
+
+    def __init__(self, refusal: Refusal) -> None:
+        super().__init__(refusal.reason)
+        self.refusal = refusal

@@ -7,7 +7,8 @@ import re
 from collections.abc import Callable, Iterable, Mapping
 from typing import Final
 
-from swarmpy.core.routes.filter import Filter, LocalReply
+from swarmpy.core.routes import refusals
+from swarmpy.core.routes.filter import Filter, LocalReply, refused
 from swarmpy.core.routes.forward_auth import FOLD, ForwardAuthFilter, fold
 from swarmpy.core.routes.headers import remove_headers
 from swarmpy.core.routes.passwords import BasicAuthFilter
@@ -15,11 +16,12 @@ from swarmpy.core.routes.pattern import Pattern
 from swarmpy.core.routes.ranges import AddressRanges
 from swarmpy.core.routes.rate_limit import RateLimit
 from swarmpy.core.routes.request import Request
+from swarmpy.core.routes.url import after_prefix
 from swarmpy.errors import InvalidInput
 from swarmpy.pb.http_pb2 import Cors, HeaderChange, HttpFilter, PathRewrite, Redirect
 from swarmpy.pb.http_pb2 import RateLimit as RateLimitSpec
 
-_DOT_SEGMENT: Final = re.compile(rb"(?i)/(?:\.|%2e){1,2}(?:/|%2f|$)")
+_DOT_SEGMENT: Final = re.compile(rb"(?i)/(?:\.|%2e){1,2}(?:[/\\;#]|%2f|%5c|$)")
 _UNTRUSTED_PROXY: Final = (
     b"Redirecting to HTTPS. X-Forwarded-Proto from %b was ignored.\n"
     b"If this redirect repeats and that is your proxy, run: "
@@ -52,9 +54,9 @@ class PrefixFilter(PathFilter):
 
     def rewrite(self, path: bytes, matched: bytes) -> bytes | None:
         old = matched.rstrip(b"/") if self._old is None else self._old
-        if not path.startswith(old):
+        rest = after_prefix(path, old)
+        if rest is None:
             return None
-        rest = path[len(old) :]
         return self._new + (rest if rest[:1] == b"/" else b"/" + rest)
 
     def apply(self, request: Request, now: float) -> LocalReply | None:
@@ -83,7 +85,7 @@ class PathRewriteFilter(PathFilter):
         if path is None:
             return None
         if _DOT_SEGMENT.search(path):  # /api../x must not become /v1/../x and escape /v1
-            return LocalReply(400)
+            return refused(refusals.AMBIGUOUS_PATH)
         lines = remove_headers(request.lines, _REPLACED_PATH)
         request.lines = lines + b"\r\nX-Replaced-Path: " + request.path
         request.path = path
@@ -190,7 +192,9 @@ class RateLimitFilter(Filter):
 
     def apply(self, request: Request, now: float) -> LocalReply | None:
         wait_s = self._limit.wait_s(request.forwarded.client, now)
-        return LocalReply(429, b"Retry-After: %d\r\n" % math.ceil(wait_s)) if wait_s else None
+        if not wait_s:
+            return None
+        return refused(refusals.RATE_LIMIT, b"Retry-After: %d\r\n" % math.ceil(wait_s))
 
 
 class IpAllowListFilter(Filter):
@@ -202,7 +206,9 @@ class IpAllowListFilter(Filter):
         self._ranges = AddressRanges(ranges)
 
     def apply(self, request: Request, now: float) -> LocalReply | None:
-        return None if self._ranges.contains(request.forwarded.client) else LocalReply(403)
+        return (
+            None if self._ranges.contains(request.forwarded.client) else refused(refusals.ADDRESS)
+        )
 
 
 class DirectResponseFilter(Filter):

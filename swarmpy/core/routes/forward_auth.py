@@ -14,7 +14,6 @@ from urllib.parse import quote_from_bytes, urljoin
 
 from swarmpy.core.routes.auth_address import ALL_COOKIES, AuthAddress
 from swarmpy.core.routes.filter import Filter, LocalReply
-from swarmpy.core.routes.headers import TOKEN, VALUE
 from swarmpy.core.routes.pattern import Pattern
 from swarmpy.core.routes.request import Request
 from swarmpy.core.routes.url import normalize_path
@@ -40,7 +39,6 @@ FOLD: Final = bytes(c if chr(c).isalnum() else ord("-") for c in range(256)).low
 VARIABLES: Final = ("escaped_request_uri", "host", "http_host", "request_uri", "scheme")
 """What a sign-in URL can contain after a `$`, as in ingress-nginx."""
 _VARIABLE: Final = re.compile(rb"\$([a-z_]+)")
-_HEADER_NAME: Final = re.compile(rb"[%b]+:" % re.escape(TOKEN))
 
 
 def fold(name: bytes) -> bytes:
@@ -176,12 +174,5 @@ def _escaped(text: bytes) -> bytes:
 
 
 def _header_lines(head: bytes) -> list[bytes]:
-    """Return the headers of a response head that `has_valid_headers`."""
+    """Return the headers of a response head."""
     return head.split(b"\r\n")[1:-1]
-
-
-def has_valid_headers(head: bytes) -> bool:
-    """Return whether every header of a response head could be copied into another message."""
-    return all(
-        _HEADER_NAME.match(line) and not line.translate(None, VALUE) for line in _header_lines(head)
-    )

@@ -13,7 +13,9 @@ from collections import defaultdict
 from functools import lru_cache
 from typing import Final
 
-from swarmpy.core.routes.errors import MalformedMessage
+from swarmpy.core.routes import refusals
+from swarmpy.core.routes.errors import RefusedRequest
+from swarmpy.core.routes.refusals import FIELDS_MAX
 from swarmpy.core.routes.url import normalize_host
 
 
@@ -66,18 +68,24 @@ HOST: Final = 1
 LENGTH: Final = 2
 ENCODING: Final = 3
 CONNECTION: Final = 4
-UPGRADE: Final = 5
-DROP: Final = 6
+EXPECT: Final = 5
+REQUEST_ID: Final = 6
+CONNECTION_AUTH: Final = 7
+"""Credentials that authenticate a connection instead of a request."""
+UPGRADE: Final = 8
+DROP: Final = 9
 """A hop-by-hop header, or one that only the router may set."""
-FORWARDED_FOR: Final = 7
-FORWARDED_PROTO: Final = 8
-"""Like every kind from UPGRADE on, these two are not forwarded."""
+FORWARDED_FOR: Final = 10
+FORWARDED_PROTO: Final = 11
+IDENTITY: Final = 12
+"""Any other X-Forwarded-* header. Like every kind from UPGRADE on, it is not forwarded."""
 
 TOKEN: Final = bytes(c for c in range(33, 127) if c not in b'"(),/:;<=>?@[\\]{}')
 """The characters of header names and methods (RFC 9110, 5.6.2)."""
 VALUE: Final = bytes([9, *range(32, 127), *range(128, 256)])
 """The characters of header values (RFC 9110, 5.5)."""
 _LINE: Final = re.compile(rb"([%b]+):[%b]*" % (re.escape(TOKEN), re.escape(VALUE)))
+CONNECTION_CREDENTIALS: Final = re.compile(rb"(?im)^authorization:[ \t]*(?:ntlm|negotiate)\b")
 
 _SPECIAL: Final[dict[bytes, int]] = {
     b"host": HOST,
@@ -95,7 +103,7 @@ _SPECIAL: Final[dict[bytes, int]] = {
     b"x-forwarded-for": FORWARDED_FOR,
     b"x-forwarded-proto": FORWARDED_PROTO,
     b"x-real-ip": DROP,
-    b"x-request-id": DROP,
+    b"x-request-id": REQUEST_ID,
 }
 _FORWARDED: Final = b"x-forwarded-"
 
@@ -105,7 +113,7 @@ LINE_MAX_BYTES: Final = 512
 
 
 class HeaderKindCache(dict[bytes, int]):
-    """Maps a header line to its kind, such as PASS. Raises MalformedMessage for invalid lines."""
+    """Maps a header line to its kind, such as PASS. Raises RefusedRequest for invalid lines."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -134,29 +142,50 @@ def remove_headers(lines: bytes, names: frozenset[bytes]) -> bytes:
     )
 
 
+def is_end_to_end(line: bytes) -> bool:
+    """Return whether a line is a valid header that has no meaning for the router."""
+    try:
+        return _classify(line) == PASS
+    except RefusedRequest:
+        return False
+
+
 def _classify(line: bytes) -> int:
     parts = _LINE.fullmatch(line)
     if parts is None:
-        raise MalformedMessage("header line has an invalid name or contains a control character")
+        raise RefusedRequest(refusals.HEADER)
     name = parts[1].lower()
-    if name == b"expect" and line[7:].strip(b" \t").lower() != b"100-continue":
-        raise MalformedMessage("Expect is not 100-continue", 417)
+    if name == b"expect":
+        return EXPECT if b"100-continue" in line.lower() else DROP
+    if name == b"te" and _value(line) == b"trailers":
+        return PASS  # the router forwards trailers
+    if name == b"authorization":
+        return CONNECTION_AUTH if CONNECTION_CREDENTIALS.match(line) else PASS
     if name in _SPECIAL:
         return _SPECIAL[name]
     # Upstreams that turn headers into variables treat X_Real_IP as X-Real-IP.
     dashed = name.replace(b"_", b"-")
-    return DROP if dashed in _SPECIAL or dashed.startswith(_FORWARDED) else PASS
+    if dashed.startswith(_FORWARDED):
+        return IDENTITY
+    return DROP if dashed in _SPECIAL else PASS
 
 
-FIELDS_MAX: Final = 100
+def _value(line: bytes) -> bytes:
+    return line.partition(b":")[2].strip(b" \t")
+
+
 DIGITS: Final = b"0123456789"
 LENGTH_DIGITS_MAX: Final = 18
+PADDED_DIGITS_MAX: Final = 32
+"""With leading zeros."""
 BLOCK_CACHE_SIZE: Final = 1024
 CACHED_BLOCK_MAX_BYTES: Final = 1024
 HOP_CACHE_SIZE: Final = 256
-"""Kept small because each entry can be as large as a request head."""
+CACHED_HOP_MAX_BYTES: Final = 32 << 10
+"""An entry of that cache can be as large as its header block, so larger blocks get none."""
 _COOKIES: Final = re.compile(rb"(?im)^cookie:[ \t]*([^\r]*)")
-_HOST_CHARACTERS: Final = b"abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-._:[]"
+_HOST: Final = re.compile(rb"(?:\[[\w:.%-]+\])?[\w!$&'()*+.:;=~-]*")
+"""Some upstreams would find another host in a value with a comma, or with percent-encoding."""
 PROTECTED_HEADERS: Final = frozenset(
     {b"host", b"content-length", b"transfer-encoding", b"cookie", b"authorization"}
 )
@@ -167,27 +196,34 @@ _NO_UPGRADE: Final = re.compile(rb"(?i)h2c|http/2")
 
 def is_number(text: bytes) -> bool:
     """Return whether the text is an unambiguous length: only digits, and not too many."""
-    return bool(text) and not text.translate(None, DIGITS) and len(text) <= LENGTH_DIGITS_MAX
+    if not text or text.translate(None, DIGITS) or len(text) > PADDED_DIGITS_MAX:
+        return False
+    return len(text) <= LENGTH_DIGITS_MAX or not text[:-LENGTH_DIGITS_MAX].strip(b"0")
 
 
 class HopHeaders:
     """The parsed Host, framing and hop-by-hop headers. Most requests have the same ones."""
 
     __slots__ = (
-        "_dropped", "_named", "authority", "closes", "forwarded_for", "forwarded_proto", "host",
+        "_dropped", "_named", "authenticates_connection", "authority", "closes", "expects_continue",
+        "forwarded_for", "forwarded_proto", "has_request_id", "host", "identity_lines",
         "is_chunked", "keep_alive", "length", "upgrade",
     )  # fmt: skip
 
     def __init__(self, lines: tuple[bytes, ...]) -> None:
-        """Raises MalformedMessage if the headers are invalid or the framing is ambiguous."""
+        """Raises RefusedRequest if the headers are invalid or the framing is ambiguous."""
         values: defaultdict[int, list[bytes]] = defaultdict(list)
         self._dropped: set[bytes] = set()
         self.forwarded_for: bytes = b""
         self.forwarded_proto: bytes = b""
         """The values of all such lines, joined. Anyone can have written them."""
+        self.identity_lines: list[bytes] = []
+        """The other X-Forwarded-* headers, which a route can accept from a trusted proxy."""
         for line in lines:
-            kind, value = HEADER_KINDS[line], line.partition(b":")[2].strip(b" \t")
+            kind, value = HEADER_KINDS[line], _value(line)
             values[kind].append(value)
+            if kind == IDENTITY:
+                self.identity_lines.append(line)
             # Upstream connections are also kept alive, so that line can stay.
             if kind >= UPGRADE or (kind == CONNECTION and value != b"keep-alive"):
                 self._dropped.add(line)
@@ -199,9 +235,12 @@ class HopHeaders:
         self.is_chunked: bool = bool(values[ENCODING])
         self.authority: bytes = b",".join(values[HOST])
         """The Host header as received."""
-        if not self.authority or self.authority.translate(None, _HOST_CHARACTERS):
-            raise MalformedMessage("missing, duplicate or invalid Host header")
+        if not self.authority or _HOST.fullmatch(self.authority) is None:
+            raise RefusedRequest(refusals.HOST)
         self.host: bytes = normalize_host(self.authority)
+        self.expects_continue: bool = EXPECT in values
+        self.has_request_id: bool = REQUEST_ID in values
+        self.authenticates_connection: bool = CONNECTION_AUTH in values
         options = {one.strip(b" \t") for one in b",".join(values[CONNECTION]).lower().split(b",")}
         self.closes: bool = b"close" in options
         self.keep_alive: bool = b"keep-alive" in options
@@ -209,7 +248,7 @@ class HopHeaders:
         upgrade = values[UPGRADE][-1] if values[UPGRADE] and b"upgrade" in options else b""
         self.upgrade: bytes = b"" if _NO_UPGRADE.search(upgrade) else upgrade
         """The protocol that the client wants to upgrade to."""
-        self._named = frozenset(options - PROTECTED_HEADERS - {b"", b"keep-alive"})
+        self._named = frozenset(options - PROTECTED_HEADERS - {b"", b"keep-alive", b"te"})
         """Headers that the Connection header marks as hop-by-hop."""
 
     def strip(self, block: bytes, lines: list[bytes]) -> bytes:
@@ -225,11 +264,13 @@ class Headers:
     __slots__ = ("hop", "lines")
 
     def __init__(self, block: bytes) -> None:
-        """`block` has no trailing CRLF. Raises MalformedMessage."""
+        """`block` has no trailing CRLF. Raises RefusedRequest."""
         lines = block.split(b"\r\n")
         if len(lines) > FIELDS_MAX:
-            raise MalformedMessage(f"more than {FIELDS_MAX} header fields", 431)
-        self.hop: HopHeaders = _recent_hop(tuple(filter(HEADER_KINDS.__getitem__, lines)))
+            raise RefusedRequest(refusals.HEAD_SIZE)
+        special = tuple(filter(HEADER_KINDS.__getitem__, lines))
+        is_cached = len(block) <= CACHED_HOP_MAX_BYTES
+        self.hop: HopHeaders = _recent_hop(special) if is_cached else HopHeaders(special)
         self.lines: bytes = self.hop.strip(block, lines)
         """The lines to forward, without a trailing CRLF."""
 
@@ -250,9 +291,9 @@ _recent_hop: Final = lru_cache(HOP_CACHE_SIZE)(HopHeaders)
 
 def _length(lengths: list[bytes], encodings: list[bytes]) -> int:
     if lengths and not is_number(b",".join(lengths)):
-        raise MalformedMessage("duplicate or invalid Content-Length")
+        raise RefusedRequest(refusals.FRAMING)
     if encodings and b",".join(encodings).lower() != b"chunked":
-        raise MalformedMessage("Transfer-Encoding is not chunked", 501)
+        raise RefusedRequest(refusals.TRANSFER_ENCODING)
     if encodings and lengths:
-        raise MalformedMessage("both Transfer-Encoding and Content-Length")
+        raise RefusedRequest(refusals.FRAMING)
     return int(lengths[0]) if lengths else 0

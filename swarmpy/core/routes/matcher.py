@@ -14,6 +14,7 @@ from typing import Final, TypeAlias
 from swarmpy.core.routes.hosts.host_claims import claimed_at_ms, path_claim
 from swarmpy.core.routes.pattern import Pattern
 from swarmpy.core.routes.ranges import AddressRanges
+from swarmpy.core.routes.url import encoded_form, match_form
 from swarmpy.pb.http_pb2 import (
     PATH_MATCH_EXACT,
     PATH_MATCH_REGEX,
@@ -26,6 +27,7 @@ from swarmpy.pb.objects_pb2 import Route
 
 Rank: TypeAlias = tuple[int, int, int, int, int, int, str]
 """The smaller rank wins. Two routes never have the same rank."""
+_PERCENT: Final = 37
 
 
 def ranked_routes(routes: Iterable[Route]) -> list[tuple[Route, Sequence[HttpMatch]]]:
@@ -143,10 +145,18 @@ class Rule:
         return (
             (not self._methods or method in self._methods)
             and (self._clients is None or self._clients.contains(client))
-            and (self._pattern is None or self._pattern.fullmatch(path))
+            and (self._pattern is None or _matches_a_spelling(self._pattern, path))
             and all(header.matches(headers) for header in self._headers)
             and not any(one.matches(path, method, headers, client) for one in self._unless)
         )
+
+
+def _matches_a_spelling(pattern: Pattern, path: bytes) -> bool:
+    """A pattern may be written with or without percent-encoding."""
+    if pattern.fullmatch(path):
+        return True
+    decoded = match_form(path)
+    return any(pattern.fullmatch(one) for one in {decoded, encoded_form(decoded)} - {path})
 
 
 def compile_rules(route: HttpRoute) -> list[Rule]:
@@ -166,7 +176,7 @@ class PathIndex:
         self._regex_rules: list[Rule] = []
         """Regex rules, the only ones that are scanned linearly."""
         for rule in rules:
-            path = rule.path
+            path = match_form(rule.path)
             if rule.kind == PATH_MATCH_TEXT or not path:
                 self._prefixes.setdefault(path, []).append(rule)
             elif rule.kind == PATH_MATCH_EXACT:
@@ -182,12 +192,13 @@ class PathIndex:
         self, best: Rule | None, path: bytes, method: bytes, headers: bytes, client: str
     ) -> Rule | None:
         """Return the first matching rule if it precedes `best`, or else `best`."""
-        if path in self._exact:
-            best = _first(self._exact[path], best, path, method, headers, client)
+        key = match_form(path) if _PERCENT in path else path
+        if key in self._exact:
+            best = _first(self._exact[key], best, path, method, headers, client)
         for length in self._lengths:
-            if length > len(path):
+            if length > len(key):
                 break
-            rules = self._prefixes.get(path[:length])
+            rules = self._prefixes.get(key[:length])
             if rules is not None:
                 best = _first(rules, best, path, method, headers, client)
         if self._regex_rules:

@@ -9,7 +9,8 @@ from functools import cache
 from hashlib import sha256
 from typing import TYPE_CHECKING, Final
 
-from swarmpy.core.routes.filter import Filter, LocalReply
+from swarmpy.core.routes import refusals
+from swarmpy.core.routes.filter import Filter, LocalReply, refused
 from swarmpy.core.routes.headers import remove_headers
 from swarmpy.core.routes.request import Request
 from swarmpy.errors import InvalidInput
@@ -71,11 +72,14 @@ class BasicAuthFilter(Filter):
                 if self._removes_header:
                     request.lines = remove_headers(request.lines, frozenset({_AUTHORIZATION}))
                 return None
-        return LocalReply(
-            401, b'WWW-Authenticate: Basic realm="%b", charset="UTF-8"\r\n' % self._realm
+        return refused(
+            refusals.PASSWORD,
+            b'WWW-Authenticate: Basic realm="%b", charset="UTF-8"\r\n' % self._realm,
         )
 
     def _check(self, credentials: bytes, digest: bytes) -> None:
+        if digest in self._cache:  # a page's requests arrive together
+            return
         name, _, password = credentials.partition(b":")
         stored = self._users.get(name)
         # Hash for unknown users too, so that timing does not reveal which users exist.

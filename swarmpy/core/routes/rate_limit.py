@@ -25,12 +25,15 @@ class RetryBudget:
         if self._tokens < RETRY_RESERVE * 10:
             self._tokens += RETRY_RATIO
 
-    def take(self, now: float) -> bool:
-        """Spend one retry. Return False if the budget is exhausted."""
+    def is_exhausted(self, now: float) -> bool:
         if self._tokens < RETRY_RESERVE:
             self._tokens = min(self._tokens + now - self._at, RETRY_RESERVE)
         self._at = now
-        if self._tokens < 1.0:
+        return self._tokens < 1.0
+
+    def take(self, now: float) -> bool:
+        """Spend one retry. Return False if the budget is exhausted."""
+        if self.is_exhausted(now):
             return False
         self._tokens -= 1.0
         return True

@@ -5,14 +5,15 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from swarmpy.core.routes.errors import MalformedMessage
-from swarmpy.core.routes.headers import TOKEN, Forwarded, Headers
-from swarmpy.core.routes.url import UNRESOLVED, normalize_path
+from swarmpy.core.routes import refusals
+from swarmpy.core.routes.errors import RefusedRequest
+from swarmpy.core.routes.headers import CONNECTION_CREDENTIALS, TOKEN, Forwarded, Headers
+from swarmpy.core.routes.url import HEALTH_PATH, UNRESOLVED, normalize_path
 
-_REQUEST_LINE: Final = re.compile(
-    rb"([%b]+) (/[^\0- \"#<>\\^`{|}\x7f?]*)(\?[^\0- \"#<>\\^`{|}\x7f]*)?" % re.escape(TOKEN)
-)
-"""Method, path and query. Allows more characters than RFC 3986, because browsers send them."""
+_REQUEST_LINE: Final = re.compile(rb"([%b]+) (/[^\0- \x7f?]*)(\?[^\0- \x7f]*)?" % re.escape(TOKEN))
+"""Method, path and query. Clients send every character but spaces and controls unencoded."""
+_METHOD_AND_SLASH: Final = re.compile(rb"[%b]+ /" % re.escape(TOKEN))
+_REQUEST_ID: Final = re.compile(rb"(?im)^x-request-id:")
 IDEMPOTENT: Final = frozenset({b"GET", b"HEAD", b"OPTIONS", b"PUT", b"DELETE"})
 """Methods that are safe to retry."""
 _NONE: Final = frozenset[bytes]()
@@ -37,20 +38,16 @@ class Request:
     )
 
     def __init__(self, request_line: bytes, headers: Headers, forwarded: Forwarded) -> None:
-        """`request_line` is "METHOD TARGET". Raises MalformedMessage."""
-        parts = _REQUEST_LINE.fullmatch(request_line) or _REQUEST_LINE.fullmatch(
-            _in_origin_form(request_line, headers)
-        )
-        if parts is None:
-            raise MalformedMessage("invalid request line")
-        method, path, query = parts.groups(b"")
+        """`request_line` is "METHOD TARGET". Raises RefusedRequest."""
+        parts = _REQUEST_LINE.fullmatch(request_line)
+        method, path, query = _without_path(request_line) if parts is None else parts.groups(b"")
         if method in {b"CONNECT", b"TRACE"}:
-            raise MalformedMessage("CONNECT and TRACE are not allowed", 405)
+            raise RefusedRequest(refusals.METHOD)
         self.method: bytes = method
         self.path: bytes = path
         """The normalized path, until a route preserves or rewrites it."""
         self.received_path: bytes = b""
-        """The path as received, if it has percent-encoding, double slashes or dot segments."""
+        """The path as received, if servers may differ in how they read it."""
         if UNRESOLVED.search(path) is not None:
             self.path, self.received_path = normalize_path(path), path
         self.query: bytes = query
@@ -78,10 +75,21 @@ class Request:
             added += b"X-Forwarded-Prefix: %b\r\n" % self.prefix
         if hop.upgrade:
             added += b"Connection: Upgrade\r\nUpgrade: %b\r\n" % hop.upgrade
+        if hop.has_request_id and _REQUEST_ID.search(self.lines):  # unless a filter has removed it
+            end = b"\r\n"
+        else:
+            end = b"X-Request-Id: " + request_id + b"\r\n\r\n"
         return b"".join((
             self.method, b" ", self.path, self.query, b" HTTP/1.1\r\n", self.lines, b"\r\n",
-            added, b"X-Request-Id: ", request_id, b"\r\n\r\n",
+            added, end,
         ))  # fmt: skip
+
+    def authenticates_connection(self) -> bool:
+        """Return whether it has NTLM or Negotiate credentials, from the client or a filter."""
+        if self.headers.hop.authenticates_connection:
+            return True
+        is_changed = self.lines is not self.headers.lines
+        return is_changed and CONNECTION_CREDENTIALS.search(self.lines) is not None
 
     @property
     def origin(self) -> bytes:
@@ -94,16 +102,12 @@ class Request:
         return self.origin + self.path + self.query
 
 
-def _in_origin_form(request_line: bytes, headers: Headers) -> bytes:
-    """Convert an absolute-form target to origin form. Its host must match the Host header."""
-    method, _, target = request_line.partition(b" ")
-    if target[:1] == b"/":
-        return request_line
-    scheme, _, rest = target.partition(b"://")
-    authority, slash, path = rest.partition(b"/")
-    if (
-        scheme.lower() not in {b"http", b"https"}
-        or authority.lower() != headers.hop.authority.lower()
-    ):
-        raise MalformedMessage("request target is invalid or does not match the Host header")
-    return method + b" " + (slash + path if slash else b"/")
+def _without_path(request_line: bytes) -> tuple[bytes, ...]:
+    """Return method, path and query for a line without a valid path. Raises RefusedRequest."""
+    if request_line == b"OPTIONS *":  # asks about the server itself
+        return b"OPTIONS", HEALTH_PATH, b""
+    if request_line.startswith(b"CONNECT "):
+        raise RefusedRequest(refusals.METHOD)
+    if _METHOD_AND_SLASH.match(request_line):
+        raise RefusedRequest(refusals.URL_CHARACTER)
+    raise RefusedRequest(refusals.REQUEST_LINE)

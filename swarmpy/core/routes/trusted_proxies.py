@@ -12,8 +12,10 @@ from functools import lru_cache
 from ipaddress import ip_address
 from typing import Final
 
+from swarmpy.core.routes.forward_auth import fold
 from swarmpy.core.routes.headers import Forwarded, HopHeaders
 from swarmpy.core.routes.ranges import AddressRanges
+from swarmpy.core.routes.request import Request
 
 HOPS_MAX: Final = 16
 """Entries further to the left are not read."""
@@ -42,7 +44,7 @@ class TrustedProxies:
         The host is always the Host header, and the port follows from it. Most proxies pass the
         client's own X-Forwarded-Host, X-Forwarded-Port and Forwarded on unchecked.
         """
-        if not (hop.forwarded_for or hop.forwarded_proto) or not self._contains(peer.client):
+        if not (hop.forwarded_for or hop.forwarded_proto) or not self.contains(peer.client):
             return peer
         client, hops = peer.client, 0
         for entry in reversed(hop.forwarded_for.rsplit(b",", HOPS_MAX)):
@@ -50,7 +52,7 @@ class TrustedProxies:
             if not address:
                 break
             client, hops = address, hops + 1
-            if not self._contains(address):
+            if not self.contains(address):
                 break
         # Some proxies append to X-Forwarded-Proto as well, and others replace or keep it.
         schemes = hop.forwarded_proto.split(b",")
@@ -61,13 +63,37 @@ class TrustedProxies:
         forwarded.is_proxied = True
         return forwarded
 
-    def _contains(self, address: str) -> bool:
+    def contains(self, address: str) -> bool:
+        """Return whether the address is that of a trusted proxy."""
         is_trusted = self._cache.get(address)
         if is_trusted is None:
             if len(self._cache) >= CACHE_SIZE:
                 self._cache.clear()
             is_trusted = self._cache[address] = self._ranges.contains(address)
         return is_trusted
+
+
+class TrustedHeaders:
+    """The identity headers that a route accepts from a trusted proxy, and from nobody else."""
+
+    __slots__ = ("_folded", "_names")
+
+    def __init__(self, names: Iterable[str]) -> None:
+        self._names = frozenset([name.lower().encode() for name in names])
+        self._folded = frozenset([fold(name) for name in self._names])
+
+    def apply(self, request: Request, *, is_trusted: bool) -> None:
+        """Remove every spelling of these headers, except a trusted proxy's exact one."""
+        lines = request.lines.split(b"\r\n")
+        kept = [line for line in lines if fold(_name(line)) not in self._folded]
+        if is_trusted:
+            lines += request.headers.hop.identity_lines
+            kept += [line for line in lines if _name(line) in self._names]
+        request.lines = b"\r\n".join(kept)
+
+
+def _name(line: bytes) -> bytes:
+    return line.partition(b":")[0].lower()
 
 
 def _address(entry: bytes) -> str:

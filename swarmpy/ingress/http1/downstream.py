@@ -2,33 +2,36 @@
 
 from __future__ import annotations
 
-import re
 from socket import SocketType
 from typing import Final
 
-from swarmpy.core.routes.errors import MalformedMessage
-from swarmpy.core.routes.filter import LocalReply
+from swarmpy.core.routes import refusals
+from swarmpy.core.routes.errors import RefusedRequest
+from swarmpy.core.routes.filter import LocalReply, refused
 from swarmpy.core.routes.headers import Forwarded
-from swarmpy.core.routes.url import HEALTH_PATH
-from swarmpy.ingress.http1.request_parser import HEAD_MAX_BYTES, RequestParser
+from swarmpy.core.routes.refusals import Refusal
+from swarmpy.ingress.http1.request_parser import RequestParser
 from swarmpy.ingress.http1.response import ResponseEncoder, ResponseHead
+from swarmpy.ingress.http1.upstream import Http1Upstream
 from swarmpy.ingress.http2.downstream import PREFACE, Http2Downstream
 from swarmpy.ingress.worker.connection import Connection
 from swarmpy.ingress.worker.exchange import Exchange
 from swarmpy.ingress.worker.local_reply import render_reply
 from swarmpy.ingress.worker.loop import IN, NEVER
 from swarmpy.ingress.worker.pool import QUEUE_TIMEOUT_S
-from swarmpy.ingress.worker.protocols import IDLE_TIMEOUT_S, STALL_TIMEOUT_S
+from swarmpy.ingress.worker.protocols import (
+    CONTINUE_DELAY_S,
+    DOWNLOAD_TIMEOUT_S,
+    HEAD_TIMEOUT_S,
+    IDLE_TIMEOUT_S,
+    UPLOAD_TIMEOUT_S,
+)
 from swarmpy.ingress.worker.state import WorkerState
 from swarmpy.ingress.worker.tls import TlsSession
 
-HEAD_TIMEOUT_S: Final = 10.0
-"""Timeout from the first to the last byte of a request head. Protects against slow clients."""
+READ_AHEAD_BYTES: Final = 32 << 10
+"""Reading pauses while more than this waits behind the current request."""
 LINGER_S: Final = 2.0
-_BARE_HEALTH_CHECK: Final = re.compile(
-    rb"(GET|HEAD|OPTIONS) %b HTTP/1\.0\r\n" % re.escape(HEALTH_PATH)
-)
-"""HAProxy's default check has no Host header, which any other request needs."""
 
 _HEAD: Final = 0
 _EXCHANGE: Final = 1
@@ -40,7 +43,15 @@ _CLOSING: Final = 3
 class Http1Downstream(Connection):
     """Starts an exchange for each request and writes its response to the client."""
 
-    __slots__ = ("_encoder", "_exchange", "_parser", "_state", "router")
+    __slots__ = (
+        "_encoder",
+        "_exchange",
+        "_parser",
+        "_reserved",
+        "_state",
+        "_waiting_since",
+        "router",
+    )
 
     def __init__(
         self, router: WorkerState, sock: SocketType, forwarded: Forwarded, tls: TlsSession | None
@@ -48,10 +59,24 @@ class Http1Downstream(Connection):
         super().__init__(router.loop, sock, tls)
         self.router = router
         self.deadline = router.loop.now + HEAD_TIMEOUT_S
-        self._parser = RequestParser(forwarded)
+        self._waiting_since: float = router.loop.now
+        self._parser = RequestParser(forwarded, sock.getsockname)
+        self._reserved: list[Http1Upstream] = []
         self._state: int = _HEAD
         self._exchange: Exchange | None = None
         self._encoder: ResponseEncoder | None = None
+
+    def _await_client(self, timeout_s: float) -> None:
+        self._waiting_since = self.loop.now
+        self.deadline = self.loop.now + timeout_s
+
+    def waiting_since(self) -> float:
+        is_queued = self._exchange is not None and self._exchange.is_waiting
+        return NEVER if is_queued or self.deadline == NEVER else self._waiting_since
+
+    def buffered_bytes(self) -> int:
+        exchange_bytes = 0 if self._exchange is None else self._exchange.buffered_bytes()
+        return super().buffered_bytes() + self._parser.buffered_bytes() + exchange_bytes
 
     # --- requests
 
@@ -78,33 +103,30 @@ class Http1Downstream(Connection):
             self._on_body(data)
 
     def _read_ahead(self) -> None:
-        self.read(more=len(self._parser.buffer) <= HEAD_MAX_BYTES)
+        self.read(more=len(self._parser.buffer) <= READ_AHEAD_BYTES)
 
     def _on_head(self, data: bytes) -> None:
         parser = self._parser
-        is_first = not parser.buffer
+        is_first = parser.partial is None
         try:
             request = parser.request(data)
             if request is None:
-                if is_first or not data:
-                    self.deadline = self.loop.now + HEAD_TIMEOUT_S
+                if is_first and parser.partial is not None:
+                    self._await_client(HEAD_TIMEOUT_S)
+                self.read(more=True)
                 return
             body = b"" if parser.is_complete else parser.body(b"")
-        except MalformedMessage as error:
+        except RefusedRequest as error:
             if is_first and data.startswith(PREFACE):
                 other = Http2Downstream(self.router, self._socket, parser.forwarded, self.tls)
                 other.take_over(self)
                 other.on_data(data)
-            elif check := _BARE_HEALTH_CHECK.match(parser.buffer + data):
-                parser.keep_alive = False
-                reply, request_id = self.router.health(), self.router.next_id()
-                self.send_local_reply(reply, request_id, has_body=check[1] != b"HEAD")
             else:
-                self._reject(error)
+                self.refuse(error.refusal)
             return
         self._state = _EXCHANGE
         self.deadline = NEVER
-        exchange = self._exchange = Exchange(self.router, request, self)
+        exchange = self._exchange = Exchange(self.router, request, self, self._reserved)
         exchange.is_request_complete = parser.is_complete
         can_continue = exchange.start(body)
         if not (can_continue and parser.is_complete):
@@ -115,8 +137,8 @@ class Http1Downstream(Connection):
         assert exchange is not None
         try:
             data = self._parser.body(data)
-        except MalformedMessage as error:
-            self._reject(error)
+        except RefusedRequest as error:
+            self.refuse(error.refusal)
             return
         exchange.is_request_complete = self._parser.is_complete
         self._continue(exchange, can_continue=exchange.send_body(data))
@@ -130,8 +152,10 @@ class Http1Downstream(Connection):
         elif exchange.is_request_complete:
             if not self.has_unsent:
                 self.deadline = NEVER  # the upstream timeout applies now
+        elif can_continue:
+            self._await_client(CONTINUE_DELAY_S if exchange.owes_continue else UPLOAD_TIMEOUT_S)
         else:
-            self.deadline = self.loop.now + STALL_TIMEOUT_S if can_continue else NEVER
+            self.deadline = NEVER
         if not exchange.is_request_complete:
             self.read(more=can_continue)
 
@@ -196,7 +220,7 @@ class Http1Downstream(Connection):
     def _write_response(self, data: bytes) -> bool:
         if self.write(data):
             return True
-        self.deadline = self.loop.now + STALL_TIMEOUT_S
+        self._await_client(DOWNLOAD_TIMEOUT_S)
         return False
 
     def on_complete(self, *, is_complete: bool) -> None:
@@ -209,7 +233,7 @@ class Http1Downstream(Connection):
             self._close_after_flush()
         else:
             self._state = _HEAD
-            self.deadline = self.loop.now + IDLE_TIMEOUT_S
+            self._await_client(IDLE_TIMEOUT_S if self._unsent is None else DOWNLOAD_TIMEOUT_S)
             if self._parser.buffer or self._events != IN:
                 self._read_ahead()
             if self._parser.buffer:
@@ -220,21 +244,24 @@ class Http1Downstream(Connection):
     def drain(self) -> None:
         """Close now if idle, or else after the current request."""
         self._parser.keep_alive = False
-        if self._state == _HEAD and not self._parser.buffer:
+        if self._state == _HEAD and not self._has_input():
             self._close_after_flush()
 
-    def _reject(self, error: MalformedMessage) -> None:
+    def _has_input(self) -> bool:
+        return self._parser.partial is not None or bool(self._parser.buffer)
+
+    def refuse(self, refusal: Refusal) -> None:
         """Send an error for a malformed request, unless a response has started. Then close."""
         exchange = self._exchange
         self._exchange = None
         if exchange is not None:
             exchange.abort()
         if exchange is None or not exchange.status:
-            self.router.malformed += 1
-            reply = LocalReply(error.status)
+            request_id = self.router.refuse(refusal, self._parser.forwarded.client)
             self._write_response(
-                render_reply(reply, self.router.next_id(), has_body=True, keep_alive=False)
+                render_reply(refused(refusal), request_id, has_body=True, keep_alive=False)
             )
+        self._parser.is_complete = False  # more of the request may be on its way
         self._close_after_flush()
 
     def _close_after_flush(self) -> None:
@@ -244,12 +271,12 @@ class Http1Downstream(Connection):
 
     def _shut_down(self) -> None:
         if not self.finish():
-            self.deadline = self.loop.now + STALL_TIMEOUT_S
-        elif self._parser.is_complete and not self._parser.buffer:
+            self._await_client(DOWNLOAD_TIMEOUT_S)
+        elif self._parser.is_complete and not self._has_input():
             self.close()
         else:
             # Linger: closing with unread input sends a reset, and the client loses the response.
-            self.deadline = self.loop.now + LINGER_S
+            self._await_client(LINGER_S)
             self.read(more=True)
 
     def on_drained(self) -> None:
@@ -258,11 +285,13 @@ class Http1Downstream(Connection):
         elif self._exchange is not None:
             self.deadline = NEVER
             self._exchange.resume_response()
-        elif self._parser.buffer:
-            self.loop.deferred.append(self)
+        else:
+            self._await_client(IDLE_TIMEOUT_S)
+            if self._parser.buffer:
+                self.loop.deferred.append(self)
 
     def on_progress(self) -> None:
-        self.deadline = self.loop.now + STALL_TIMEOUT_S
+        self._await_client(DOWNLOAD_TIMEOUT_S)
 
     def on_end(self) -> None:
         exchange = self._exchange
@@ -278,9 +307,23 @@ class Http1Downstream(Connection):
                 self.deadline = self.loop.now + QUEUE_TIMEOUT_S
         elif exchange is not None and exchange.is_sending and not self.has_unsent:
             self.deadline = NEVER  # it has left the queue, so the upstream timeout applies now
-        elif self._state == _HEAD and self._parser.buffer:
-            self._reject(MalformedMessage("timed out reading the request head", 408))
-        elif self._state == _EXCHANGE and not self.has_unsent:
-            self._reject(MalformedMessage("timed out reading the request body", 408))
+        elif self.has_unsent:
+            self.on_end()
+        elif self._state == _HEAD and self._has_input():
+            self.refuse(refusals.HEAD_TIMEOUT)
+        elif self._state == _EXCHANGE and exchange is not None:
+            self._on_body_overdue(exchange)
         else:
             self.on_end()
+
+    def _on_body_overdue(self, exchange: Exchange) -> None:
+        self.deadline = self._waiting_since + UPLOAD_TIMEOUT_S
+        if exchange.owes_continue:
+            exchange.send_continue()
+        elif self.deadline <= self.loop.now:
+            self.refuse(refusals.BODY_TIMEOUT)
+
+    def close(self) -> None:
+        while self._reserved:
+            self._reserved.pop().close()
+        super().close()

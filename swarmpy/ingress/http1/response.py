@@ -6,20 +6,23 @@ import re
 from functools import lru_cache
 from typing import Final
 
-from swarmpy.core.routes.errors import MalformedMessage
-from swarmpy.core.routes.headers import PROTECTED_HEADERS, is_number, remove_headers
+from swarmpy.core.routes.headers import PROTECTED_HEADERS, TOKEN, VALUE, is_number, remove_headers
 from swarmpy.ingress.http1.body import CHUNKED, UNTIL_CLOSED, ChunkedParser
 
-HEAD_MAX_BYTES: Final = 65536
+HEAD_MAX_BYTES: Final = 10 << 20
 CACHE_SIZE: Final = 128
 """Size of the caches of converted heads. Consecutive responses often have the same head."""
-_LF: Final = 10
-_CR: Final = 13
-_STATUS_LINE: Final = re.compile(rb"HTTP/1\.[01] [1-9][0-9][0-9][ \r]", re.IGNORECASE)
-_HEAD_END: Final = re.compile(rb"\n\r?\n")
+CACHED_HEAD_MAX_BYTES: Final = 16 << 10
+_TIDY_HEAD: Final = re.compile(
+    rb"HTTP/1\.[01] [1-9][0-9][0-9](?: [%b]*)?\r\n(?:[%b]+:[%b]*\r\n)*"
+    % (re.escape(VALUE), re.escape(TOKEN), re.escape(VALUE))
+)
+_UNTIDY: Final = -3
 _STREAM_TYPE: Final = re.compile(
-    rb"\r\ncontent-type:[ \t]*(text/event-stream|application/grpc|multipart/x-mixed-replace)",
-    re.IGNORECASE,
+    rb"\r\n(?i:content-type:[ \t]*(?:text/event-stream|application/grpc|multipart/x-mixed-replace))"
+)
+_CONNECTION_CHALLENGE: Final = re.compile(
+    rb"\r\n(?i:www-authenticate:(?:[^\r]*,)?[ \t]*(?:ntlm|negotiate))\b"
 )
 _HOP_BY_HOP: Final = frozenset(
     {b"connection", b"keep-alive", b"proxy-connection", b"upgrade", b"proxy-authenticate"}
@@ -29,7 +32,10 @@ _HOP_BY_HOP: Final = frozenset(
 class ResponseHead:
     """The status line and headers, each ending in CRLF, without the final empty line."""
 
-    __slots__ = ("has_keep_alive_header", "keep_alive", "length", "lines", "size", "status")
+    __slots__ = (
+        "has_keep_alive_header", "has_repaired_headers", "is_stream", "keep_alive", "length",
+        "lines", "size", "status",
+    )  # fmt: skip
 
     def __init__(
         self, status: int, lines: bytes, length: int, *, keep_alive: bool, size: int = 0
@@ -45,11 +51,14 @@ class ResponseHead:
         """Body length in bytes, or CHUNKED or UNTIL_CLOSED."""
         self.keep_alive = keep_alive
         """Whether the upstream connection can be reused."""
-
-    @property
-    def is_stream(self) -> bool:
+        self.has_repaired_headers: bool = False
+        """Whether more than the line ends of its headers had to be changed."""
+        self.is_stream: bool = status == 101 or (length < 0 and bool(_STREAM_TYPE.search(lines)))
         """Whether the response is of a kind that lasts until one side closes it."""
-        return self.status == 101 or (self.length < 0 and bool(_STREAM_TYPE.search(self.lines)))
+
+    def has_connection_challenge(self) -> bool:
+        """Return whether it asks the client to authenticate the connection."""
+        return _CONNECTION_CHALLENGE.search(self.lines) is not None
 
     def can_pass_through(self, lines: bytes) -> bool:
         """Return whether the received bytes can be sent unchanged to a keep-alive client.
@@ -59,39 +68,24 @@ class ResponseHead:
         return lines is self.lines and len(lines) + 2 == self.size and self.length != UNTIL_CLOSED
 
 
-def with_crlf_head(data: bytes) -> bytes | None:
-    """Return `data` with CRLF after each line of its head (RFC 9112, 2.2); None if incomplete.
-
-    The router and the client then see the same lines. What follows the head is unchanged.
-    Raises MalformedMessage if an incomplete head is too long.
-    """
-    found = _HEAD_END.search(data)
-    if found is None:
-        if len(data) > HEAD_MAX_BYTES:
-            raise MalformedMessage("response head is too long", 502)
-        return None
-    end = found.end()
-    return data[:end].replace(b"\r\n", b"\n").replace(b"\n", b"\r\n") + data[end:]
-
-
 def parse_response_head(head: bytes, *, has_body: bool) -> ResponseHead | None:
     """Parse a head, given without its empty line. `has_body` is False for HEAD requests.
 
-    Return None if a line ends in a bare LF; see `with_crlf_head`.
-    Raises MalformedMessage if the head is invalid or its framing is ambiguous.
+    Return None unless it is tidy; see response_repair.py.
     """
-    text = head.replace(b"\r\n", b"  ")
-    if _LF in text:
+    if _TIDY_HEAD.fullmatch(head) is None:
         return None
-    if _CR in text:
-        raise MalformedMessage("response head contains a bare CR", 502)
     low = head.lower()
-    if not _STATUS_LINE.match(head):
-        raise MalformedMessage("invalid response status line", 502)
     status = int(low[9:12])
     keep_alive = low[7:8] == b"1"
     length = _length(low)
-    if not has_body or status in {204, 304} or status < 200:
+    if length == _UNTIDY or (length == CHUNKED and not keep_alive):  # HTTP/1.0 has no chunks
+        return None
+    if status == 204 or status < 200:
+        if length not in {0, UNTIL_CLOSED}:
+            return None
+        length = 0
+    elif not has_body or status == 304:
         length = 0
     options = b""
     lines = head
@@ -108,28 +102,25 @@ def parse_response_head(head: bytes, *, has_body: bool) -> ResponseHead | None:
 
 
 def _length(low: bytes) -> int:
-    at = low.find(b"\r\ntransfer-encoding:")
+    """Return a `ResponseHead.length`, or _UNTIDY unless there is at most one valid framing."""
     length = _value(low, b"\r\ncontent-length:")
-    if at >= 0:
-        if length is not None or _value(low, b"\r\ntransfer-encoding:") != b"chunked":
-            raise MalformedMessage("ambiguous response framing", 502)
-        return CHUNKED
+    if low.find(b"\r\ntransfer-encoding:") >= 0:
+        is_tidy = length is None and _value(low, b"\r\ntransfer-encoding:") == b"chunked"
+        return CHUNKED if is_tidy else _UNTIDY
     if length is None:
         return UNTIL_CLOSED
-    if not is_number(length):
-        raise MalformedMessage("invalid Content-Length in the response", 502)
-    return int(length)
+    return int(length) if is_number(length) else _UNTIDY
 
 
 def _value(low: bytes, name: bytes) -> bytes | None:
-    """Return the value of a header that must not be repeated."""
+    """Return the value of a header, None if it is absent, or b"" if it is repeated."""
     at = low.find(name)
     if at < 0:
         return None
     start = at + len(name)
     end = low.find(b"\r", start)
     if low.find(name, end) >= 0:
-        raise MalformedMessage("duplicate framing header in the response", 502)
+        return b""
     return low[start:end].strip(b" \t")
 
 
@@ -141,10 +132,12 @@ def _strip_hop_by_hop(head: bytes, options: bytes) -> bytes:
 _CONNECTION: Final = frozenset({b"connection"})
 
 
-@lru_cache(CACHE_SIZE)
 def _with_connection_close(lines: bytes) -> bytes:
     """Set "Connection: close" in a head."""
     return remove_headers(lines[:-2], _CONNECTION) + b"\r\nConnection: close\r\n"
+
+
+_recent_with_close: Final = lru_cache(CACHE_SIZE)(_with_connection_close)
 
 
 class ResponseEncoder:
@@ -163,7 +156,8 @@ class ResponseEncoder:
         self.keep_alive = keep_alive and response.length != UNTIL_CLOSED and self._chunks is None
         """Whether the downstream connection can be reused."""
         if not self.keep_alive:
-            lines = _with_connection_close(lines)
+            is_cached = len(lines) <= CACHED_HEAD_MAX_BYTES
+            lines = _recent_with_close(lines) if is_cached else _with_connection_close(lines)
         elif is_http10 and not response.has_keep_alive_header:
             lines += b"Connection: keep-alive\r\n"
         self.head: bytes = lines + b"\r\n"

@@ -6,8 +6,11 @@ import contextlib
 from typing import Final
 
 from swarmpy.core.routes.errors import MalformedMessage
+from swarmpy.core.routes.request import Request
 from swarmpy.ingress.http1.body import UNTIL_CLOSED, BodyFraming
-from swarmpy.ingress.http1.response import ResponseHead, parse_response_head, with_crlf_head
+from swarmpy.ingress.http1.head import PartialHead
+from swarmpy.ingress.http1.response import HEAD_MAX_BYTES, ResponseHead, parse_response_head
+from swarmpy.ingress.http1.response_repair import check_start, repaired_head
 from swarmpy.ingress.worker.balancing import UpstreamStats
 from swarmpy.ingress.worker.connection import Connection, start_connect
 from swarmpy.ingress.worker.loop import IN, Loop
@@ -19,15 +22,19 @@ from swarmpy.ingress.worker.protocols import (
     ResponseHandler,
 )
 from swarmpy.ingress.worker.splice import SPLICE_MIN_BYTES, Splice
+from swarmpy.ingress.worker.tls import HTTP1, UpstreamTls
 
 SMALL_BODY_BYTES: Final = 16384
 """For a body up to this size, the head is held until the body starts. Many servers send the two
 separately. Holding the head saves a packet and allows a retry if the task dies in between.
 """
 CONNECT_TIMEOUT_S: Final = 3.0
+"""After this long without a connection, a request tries another upstream if it can."""
 IDLE_TIMEOUT_S: Final = 60.0
-STREAM_IDLE_TIMEOUT_S: Final = 3600.0
+STREAM_IDLE_TIMEOUT_S: Final = 24 * 3600.0
 """Timeout between two pieces of a response. It is long because streamed events may be rare."""
+RESERVED_MAX: Final = 32
+"""Maximum number of idle connections that are reserved for one client connection."""
 
 _IDLE: Final = 0
 _HEAD: Final = 1
@@ -47,12 +54,21 @@ class Upstream(UpstreamStats):
         "pools",
         "shared",
         "task_id",
+        "tls",
     )
 
-    def __init__(self, upstream_id: str, host: str, port: int, task_id: str = "") -> None:
+    def __init__(
+        self,
+        upstream_id: str,
+        host: str,
+        port: int,
+        task_id: str = "",
+        tls: UpstreamTls | None = None,
+    ) -> None:
         super().__init__(upstream_id)
         self.task_id = task_id
         self.address = (host, port)
+        self.tls = tls
         self._head: bytes = b""
         self._response: ResponseHead | None = None
         """The parsed form of `_head`, the previous response head."""
@@ -65,10 +81,7 @@ class Upstream(UpstreamStats):
         """Whether it was removed from the table. Its connections close once they are idle."""
 
     def head(self, data: bytes, *, has_body: bool) -> ResponseHead | None:
-        """Parse the head that starts `data`. Raises MalformedMessage.
-
-        Return None if it is incomplete, or has a line that ends in a bare LF.
-        """
+        """Parse the head that starts `data`. Return None if it is incomplete or untidy."""
         cached = self._response
         if cached is not None and has_body and data[: cached.size] == self._head:
             return cached
@@ -97,13 +110,17 @@ class Http1Upstream(Connection):
     __slots__ = (
         "_body",
         "_handler",
+        "_held_head",
+        "_idle",
+        "_is_reserved",
         "_is_reusable",
-        "_partial_head",
+        "_partial",
         "_preamble",
         "_response",
         "_splice",
         "_state",
         "_timeout_s",
+        "client",
         "idle_since",
         "is_reused",
         "upstream",
@@ -111,6 +128,7 @@ class Http1Upstream(Connection):
 
     def __init__(self, loop: Loop, upstream: Upstream, preamble: bytes = b"") -> None:
         """Start connecting. A connection with a `preamble` is not reused. Raises OSError."""
+        tls_connect = None if upstream.tls is None else upstream.tls.connect(HTTP1, preamble)
         super().__init__(loop, start_connect(upstream.address))
         loop.add(self, self._events)
         self.upstream = upstream
@@ -119,16 +137,25 @@ class Http1Upstream(Connection):
         """Whether the connection has carried an earlier request."""
         self._handler: ResponseHandler | None = None
         self._state: int = _IDLE
-        self._partial_head: bytes = b""
-        """The incomplete response head received so far."""
+        self._idle: list[Http1Upstream] = upstream.idle
+        """The list that has this connection while it is idle."""
+        self._is_reserved: bool = False
+        """Whether NTLM or Negotiate was used on it. The task then trusts all of its requests."""
+        self.client: str = ""
+        """The address of the client for which it is reserved."""
+        self._partial: PartialHead | None = None
+        self._held_head: bytes = b""
+        """A head that waits for its small body."""
         self._body = BodyFraming(0)
         self._response: ResponseHead | None = None
         """The latest response whose body did not arrive together with its head."""
         self._splice: Splice | None = None
-        self._preamble = preamble
-        self._is_reusable: bool = True
+        self._preamble: bytes = preamble if tls_connect is None else b""
+        self._is_reusable: bool = not preamble
         self._timeout_s: float = 0.0
         """Inactivity timeout, for both directions."""
+        if tls_connect is not None:
+            self.start_tls(tls_connect)
 
     def send_request(self, handler: ResponseHandler, request: bytes, timeout_s: float) -> bool:
         """Send a request or its first part. Return False to pause the sender."""
@@ -176,9 +203,12 @@ class Http1Upstream(Connection):
 
     def on_deadline(self) -> None:
         handler = self._handler
+        is_connecting = self._state == _HEAD and not self.is_sent
+        if handler is not None and is_connecting and handler.awaits_connection():
+            return
         self.abandon()
         if handler is None:
-            self.upstream.idle.remove(self)
+            self._idle.remove(self)
         elif self._state == _HEAD:
             handler.on_no_response(TIMED_OUT if self.is_sent else REFUSED)
         else:
@@ -189,12 +219,12 @@ class Http1Upstream(Connection):
     def on_data(self, data: bytes) -> None:
         handler = self._handler
         if handler is None:  # unsolicited data: the connection can no longer be trusted
-            self.upstream.idle.remove(self)
+            self._idle.remove(self)
             self.close()
             return
         try:
             if self._state == _HEAD:
-                self._on_head(handler, self._partial_head + data if self._partial_head else data)
+                self._on_head(handler, self._held_head + data if self._held_head else data)
                 return
             self.deadline = self.loop.now + STREAM_IDLE_TIMEOUT_S
             if self._state == _BODY:
@@ -209,28 +239,50 @@ class Http1Upstream(Connection):
                 handler.on_truncated()
 
     def _on_head(self, handler: ResponseHandler, data: bytes) -> None:
-        self._partial_head = b""
-        while True:
-            response = self.upstream.head(data, has_body=handler.has_response_body)
+        self._held_head = b""
+        while data and not self.is_closed:
+            has_body = handler.has_response_body
+            response = (
+                self.upstream.head(data, has_body=has_body) if self._partial is None else None
+            )
             if response is None:
-                converted = with_crlf_head(data)
-                if converted is None:
-                    self._partial_head = data
+                collected = self._collect(data, has_body=has_body)
+                if collected is None:
                     return
-                data = converted
-            elif response.status >= 200 or response.status == 101:
-                break
-            else:  # an informational response
-                if not handler.on_response(response, data[: response.size]):
-                    self.read(more=False)
-                data = data[response.size :]
-        if response.status == 101:
-            self._begin_tunnel(handler, response, data)
+                response, data = collected
+            if not response.keep_alive:
+                self._is_reusable = False
+            if response.status >= 200:
+                self._on_final_head(handler, response, data)
+                return
+            if response.status == 101:
+                self._begin_tunnel(handler, response, data)
+                return
+            if not handler.on_response(response, data[: response.size]):
+                self.read(more=False)
+            data = data[response.size :]
+
+    def _collect(self, data: bytes, *, has_body: bool) -> tuple[ResponseHead, bytes] | None:
+        """Handle a head that is incomplete or untidy. Return it and the data with its tidy form."""
+        if self._partial is None:
+            check_start(data)
+            self._partial = PartialHead()
+        found = self._partial.add(data)
+        if found is None:
+            if self._partial.size > HEAD_MAX_BYTES:
+                raise MalformedMessage("response head is too long")
+            return None
+        self._partial = None
+        response, head = repaired_head(found[0], has_body=has_body)
+        return response, head + found[1]
+
+    def _on_final_head(self, handler: ResponseHandler, response: ResponseHead, data: bytes) -> None:
+        awaits_small_body = response.size == len(data) and 0 < response.length <= SMALL_BODY_BYTES
+        if awaits_small_body and not response.has_repaired_headers:
+            self._held_head = data
             return
-        if response.size == len(data) and 0 < response.length <= SMALL_BODY_BYTES:
-            self._partial_head = data
-            return
-        self._is_reusable = response.keep_alive and not self._preamble
+        if response.status == 401 and response.has_connection_challenge():
+            self._is_reserved = True
         self._state = _BODY
         if response.length >= 0 and response.size + response.length == len(data):  # the common case
             handler.on_response(response, data)
@@ -244,14 +296,14 @@ class Http1Upstream(Connection):
         self.on_progress()
         self._response = response
         self._body = body = BodyFraming(response.length)
-        body_end = self._find_body_end(data, response.size)
-        if not handler.on_response(response, data if body_end < 0 else data[:body_end]):
+        data, is_last = self._read_body(data, response.size)
+        if not handler.on_response(response, data):
             self.read(more=False)
         if self.is_closed:
             return
-        if body_end >= 0:
+        if is_last:
             self._done(handler)
-        elif body.left >= SPLICE_MIN_BYTES and not self.has_unsent:
+        elif body.left >= SPLICE_MIN_BYTES and not self.has_unsent and self.tls is None:
             sink = handler.sink(body.left)
             if sink is not None:
                 with contextlib.suppress(OSError):  # fall back to copying
@@ -292,30 +344,36 @@ class Http1Upstream(Connection):
         super().close()
 
     def _on_body(self, handler: ResponseHandler, data: bytes) -> None:
-        body_end = self._find_body_end(data, 0)
-        if not handler.relay(data if body_end < 0 else data[:body_end]):
+        data, is_last = self._read_body(data, 0)
+        if not handler.relay(data):
             self.read(more=False)
-        if body_end >= 0 and not self.is_closed:
+        if is_last and not self.is_closed:
             self._done(handler)
 
-    def _find_body_end(self, data: bytes, start: int) -> int:
-        """Scan `data` from `start`. Return the body's end offset, or -1 if it continues."""
-        end = self._body.find_end(data, start)
-        if 0 <= end < len(data):
-            self._is_reusable = False  # extra bytes after the response
-        return end
+    def _read_body(self, data: bytes, start: int) -> tuple[bytes, bool]:
+        """Scan `data` from `start`. Return what to forward, and whether the body ends with it."""
+        forwarded, end = self._body.read(data, start)
+        if end < 0:
+            return forwarded, False
+        chunks = self._body.chunks
+        has_extra_bytes = end < len(data)
+        if has_extra_bytes or (chunks is not None and not chunks.is_tidy):
+            self._is_reusable = False
+        return forwarded, True
 
     def on_end(self) -> None:
         handler = self._handler
         if handler is None:
-            self.upstream.idle.remove(self)
+            self._idle.remove(self)
             self.close()
         elif self._state == _TUNNEL or (self._state == _BODY and self._body.left == UNTIL_CLOSED):
             self._is_reusable = False
             self._done(handler)
         else:
             self.abandon()
-            if self._state == _HEAD:
+            if self.tls_connect is not None:
+                handler.on_no_response(REFUSED, self.tls_connect.error)
+            elif self._state == _HEAD:
                 handler.on_no_response(DROPPED if self.is_sent else REFUSED)
             else:
                 handler.on_truncated()
@@ -324,16 +382,26 @@ class Http1Upstream(Connection):
         self._handler = None
         handler.on_response_end()
 
-    def release(self) -> None:
-        """Return the connection to the pool if it is reusable, or else close it."""
+    def release(self, request: Request, reserved: list[Http1Upstream] | None = None) -> None:
+        """Return the connection to the pool if it is reusable, or else close it.
+
+        After NTLM or Negotiate, it goes to the client connection's `reserved` list instead.
+        """
         is_done = self._unsent is None and not self.is_closed
         if not self._is_reusable or not is_done or self.upstream.is_removed:
             self.close()
             return
+        if self._is_reserved or request.authenticates_connection():
+            if reserved is None or len(reserved) >= RESERVED_MAX:
+                self.close()
+                return
+            self._is_reserved = True
+            self._idle = reserved
+            self.client = request.forwarded.client
         self._state = _IDLE
         self.is_reused = True
         self.is_sent = False
         self._set_events(self._events | IN)
         self.idle_since = self.loop.now
         self.deadline = self.loop.now + IDLE_TIMEOUT_S
-        self.upstream.idle.append(self)
+        self._idle.append(self)

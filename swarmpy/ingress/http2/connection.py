@@ -13,24 +13,30 @@ from typing import Final
 import ngh2
 from ngh2.events import Event, StreamClosed, StreamReset
 
+from swarmpy.core.routes.refusals import FIELDS_MAX, HTTP2_HEAD_MAX_BYTES
+from swarmpy.ingress.http1.response import HEAD_MAX_BYTES
 from swarmpy.ingress.worker.connection import Connection
 from swarmpy.ingress.worker.loop import Loop
 from swarmpy.ingress.worker.tls import TlsSession
 
 STREAM_END_EVENTS: Final = (StreamClosed, StreamReset)
-STREAMS_MAX: Final = 128
+STREAMS_MAX: Final = 256
 WINDOW_BYTES: Final = 256 << 10
 """Flow-control window of one stream."""
-CONNECTION_WINDOW_BYTES: Final = 4 << 20
+CLIENT_WINDOW_BYTES: Final = 4 << 20
+"""Flow-control window of a client's connection."""
+UPSTREAM_WINDOW_BYTES: Final = 4 * STREAMS_MAX * WINDOW_BYTES
+"""That of an upstream connection, which many clients share. Paused streams cannot exhaust it."""
 QUEUED_MAX_BYTES: Final = 256 << 10
 """Bytes queued per stream for a slow peer before the sender is paused."""
-HEADERS_MAX_BYTES: Final = 32 << 10
+FRAME_BYTES: Final = 16 << 10
 NO_ERROR: Final = 0
 PROTOCOL_ERROR: Final = 1
 INTERNAL_ERROR: Final = 2
 REFUSED_STREAM: Final = 7
 CANCEL: Final = 8
 ENHANCE_YOUR_CALM: Final = 11
+HTTP_1_1_REQUIRED: Final = 13
 """Error codes for streams and connections (RFC 9113, 7)."""
 
 
@@ -38,6 +44,23 @@ def _goaway(error_code: int) -> bytes:
     """Build a GOAWAY frame for a session that can no longer produce frames (RFC 9113, 6.8)."""
     length, kind, every_stream = 8, 7, 2**31 - 1
     return struct.pack(">xHB5xII", length, kind, every_stream, error_code)
+
+
+def reset_frame(stream_id: int, error_code: int) -> bytes:
+    """Build an RST_STREAM frame (RFC 9113, 6.4)."""
+    length, kind = 4, 3
+    return struct.pack(">xHBxII", length, kind, stream_id, error_code)
+
+
+def _limits(head_max_bytes: int) -> ngh2.Configuration:
+    """A peer that sends a larger head loses its connection."""
+    return ngh2.Configuration(
+        auto_window_update=False,
+        max_inbound_header_list_size=head_max_bytes,
+        max_inbound_header_count=FIELDS_MAX,
+        max_continuations=head_max_bytes // FRAME_BYTES,
+        max_send_header_block_length=2 * HEAD_MAX_BYTES,
+    )
 
 
 class Http2Connection(Connection):
@@ -49,20 +72,17 @@ class Http2Connection(Connection):
         self, loop: Loop, sock: SocketType, tls: TlsSession | None, *, is_server: bool
     ) -> None:
         super().__init__(loop, sock, tls)
-        limits = ngh2.Configuration(
-            auto_window_update=False,
-            max_inbound_header_list_size=HEADERS_MAX_BYTES,
-            max_inbound_header_count=128,
-        )
-        role = ngh2.Role.SERVER if is_server else ngh2.Role.CLIENT
-        self.session = ngh2.Connection(role, limits)
         settings = {ngh2.Setting.INITIAL_WINDOW_SIZE: WINDOW_BYTES}
         if is_server:
+            # A head that is only somewhat too large is decoded, so that it can get status 431.
+            session = ngh2.Connection(ngh2.Role.SERVER, _limits(2 * HTTP2_HEAD_MAX_BYTES))
             settings[ngh2.Setting.MAX_CONCURRENT_STREAMS] = STREAMS_MAX
         else:
+            session = ngh2.Connection(ngh2.Role.CLIENT, _limits(HEAD_MAX_BYTES))
             settings[ngh2.Setting.ENABLE_PUSH] = 0
-        self.session.initiate_connection(settings)
-        self.session.set_local_window_size(CONNECTION_WINDOW_BYTES)
+        session.initiate_connection(settings)
+        session.set_local_window_size(CLIENT_WINDOW_BYTES if is_server else UPSTREAM_WINDOW_BYTES)
+        self.session = session
         self._is_flush_scheduled: bool = False
         self._paused: set[int] = set()
         """Streams whose sender is paused."""
@@ -78,6 +98,13 @@ class Http2Connection(Connection):
         """Called when a paused stream can accept more data."""
         raise NotImplementedError
 
+    def on_violation(self) -> None:
+        """Called before the connection is closed because of what the peer has sent."""
+
+    def before_send(self, frames: bytes) -> bytes:
+        """Return what to send in place of the session's output."""
+        return frames
+
     # --- receiving
 
     def on_deferred(self) -> None:
@@ -89,6 +116,7 @@ class Http2Connection(Connection):
         try:
             self.session.receive_data(data)
         except ngh2.NGH2Error as error:
+            self.on_violation()
             is_flood = isinstance(error, ngh2.DenialOfServiceError)
             self.write(_goaway(ENHANCE_YOUR_CALM if is_flood else PROTOCOL_ERROR))
             self.on_end()
@@ -141,7 +169,7 @@ class Http2Connection(Connection):
         """Send pending frames until the socket would block."""
         session = self.session
         while not self.has_unsent and (data := session.data_to_send(QUEUED_MAX_BYTES)):
-            self.write(data)
+            self.write(self.before_send(data))
         for stream_id in [
             one for one in self._paused if self.queued_bytes(one) <= QUEUED_MAX_BYTES // 2
         ]:

@@ -11,26 +11,34 @@ from ngh2.events import (
     DataReceived,
     Event,
     RequestReceived,
+    StreamClosed,
     TrailersReceived,
 )
 
-from swarmpy.core.routes.errors import MalformedMessage
-from swarmpy.core.routes.filter import LocalReply
+from swarmpy.core.routes import refusals
+from swarmpy.core.routes.errors import RefusedRequest
+from swarmpy.core.routes.filter import LocalReply, refused
 from swarmpy.core.routes.headers import Forwarded, cached_headers
 from swarmpy.core.routes.request import Request
-from swarmpy.ingress.http1.body import CHUNKED, ChunkedParser, chunk, last_chunk
+from swarmpy.ingress.http1.body import CHUNKED, ChunkedParser, allowed_trailers, chunk, last_chunk
 from swarmpy.ingress.http1.response import ResponseHead
+from swarmpy.ingress.http1.upstream import Http1Upstream
 from swarmpy.ingress.http2.connection import (
+    FRAME_BYTES,
+    HTTP_1_1_REQUIRED,
     INTERNAL_ERROR,
     NO_ERROR,
+    PROTOCOL_ERROR,
     STREAM_END_EVENTS,
     Http2Connection,
+    reset_frame,
 )
 from swarmpy.ingress.http2.fields import lines_to_fields, request_from_fields, response_to_fields
 from swarmpy.ingress.worker.exchange import Exchange
 from swarmpy.ingress.worker.local_reply import reply_body
+from swarmpy.ingress.worker.loop import NEVER
 from swarmpy.ingress.worker.pool import QUEUE_TIMEOUT_S
-from swarmpy.ingress.worker.protocols import IDLE_TIMEOUT_S, STALL_TIMEOUT_S
+from swarmpy.ingress.worker.protocols import CONTINUE_DELAY_S, DOWNLOAD_TIMEOUT_S, IDLE_TIMEOUT_S
 from swarmpy.ingress.worker.state import WorkerState
 from swarmpy.ingress.worker.tls import TlsSession
 
@@ -41,7 +49,7 @@ PREFACE: Final = b"PRI * HTTP/2.0\r\n\r\n"
 class Http2Downstream(Http2Connection):
     """Dispatches events to streams."""
 
-    __slots__ = ("_forwarded", "_streams", "router")
+    __slots__ = ("_forwarded", "_idle_since", "_streams", "reserved", "router")
 
     def __init__(
         self, router: WorkerState, sock: SocketType, forwarded: Forwarded, tls: TlsSession | None
@@ -50,7 +58,44 @@ class Http2Downstream(Http2Connection):
         self.router = router
         self._forwarded = forwarded
         self._streams: dict[int, DownstreamStream] = {}
+        self.reserved: list[Http1Upstream] = []
+        self._idle_since: float = router.loop.now
         self.deadline = router.loop.now + IDLE_TIMEOUT_S
+
+    def waiting_since(self) -> float:
+        if not self._streams:
+            return self._idle_since
+        return min([stream.waiting_since() for stream in self._streams.values()])
+
+    def buffered_bytes(self) -> int:
+        exchange_bytes = sum([one.exchange.buffered_bytes() for one in self._streams.values()])
+        return super().buffered_bytes() + self.session.queued_body_size() + exchange_bytes
+
+    def on_data(self, data: bytes) -> None:
+        # The session keeps all heads that one call decodes, and each can expand 4,000 times.
+        for start in range(0, len(data), FRAME_BYTES):
+            if not self.is_closed:
+                Http2Connection.on_data(self, data[start : start + FRAME_BYTES])
+
+    def on_violation(self) -> None:
+        self.router.refuse(refusals.INVALID_HTTP2, self._forwarded.client)
+
+    def before_send(self, frames: bytes) -> bytes:
+        """Ask the client to repeat over HTTP/1.1 a request that the session has rejected.
+
+        The session cannot be made to accept, for example, a header value that ends in a space.
+        Over HTTP/1.1, the request is either forwarded, or refused with a page that says why.
+        """
+        for event in self.session.events():
+            if not isinstance(event, StreamClosed) or event.stream_id in self._streams:
+                self.on_frame(event)
+            elif event.error_code == PROTOCOL_ERROR:
+                self.router.refuse(refusals.INVALID_HTTP2_HEADER, self._forwarded.client)
+                frames = frames.replace(
+                    reset_frame(event.stream_id, PROTOCOL_ERROR),
+                    reset_frame(event.stream_id, HTTP_1_1_REQUIRED),
+                )
+        return frames
 
     def on_frame(self, event: Event) -> None:
         if isinstance(event, RequestReceived):
@@ -78,14 +123,15 @@ class Http2Downstream(Http2Connection):
         try:
             first, lines = request_from_fields(event.headers, has_body=not event.end_stream)
             request = Request(first, cached_headers(lines), self._forwarded)
-        except MalformedMessage as error:
-            self.router.malformed += 1
-            self.send_local_reply(
-                stream_id, LocalReply(error.status), self.router.next_id(), has_body=True
-            )
+        except RefusedRequest as error:
+            request_id = self.router.refuse(error.refusal, self._forwarded.client)
+            has_body = (b":method", b"HEAD") not in event.headers
+            self.send_local_reply(stream_id, refused(error.refusal), request_id, has_body=has_body)
             return
         if not self._streams:
             self.deadline = self.loop.now + QUEUE_TIMEOUT_S
+        if request.headers.hop.expects_continue:
+            self.deadline = min(self.deadline, self.loop.now + CONTINUE_DELAY_S)
         stream = self._streams[stream_id] = DownstreamStream(self, stream_id, request)
         stream.start(is_complete=event.end_stream)
 
@@ -114,6 +160,7 @@ class Http2Downstream(Http2Connection):
         if stream is not None:
             stream.resume_request()  # return unconsumed bytes to the connection window
         if not self._streams:
+            self._idle_since = self.loop.now
             self.deadline = self.loop.now + IDLE_TIMEOUT_S
 
     def on_writable(self, stream_id: int) -> None:
@@ -132,15 +179,21 @@ class Http2Downstream(Http2Connection):
         streams, self._streams = self._streams, {}
         for stream in streams.values():
             stream.exchange.abort()
+        while self.reserved:
+            self.reserved.pop().close()
         self.close()
 
     def on_deadline(self) -> None:
+        now = self.loop.now
         if not self._streams:
+            is_downloading = self.buffered_bytes() > 0  # the end of a response is still queued
+            if is_downloading and now < self._idle_since + DOWNLOAD_TIMEOUT_S:
+                self.deadline = now + IDLE_TIMEOUT_S
+                return
             self.session.send_goaway(NO_ERROR)
             self.flush_frames()
             self.on_end()
             return
-        now = self.loop.now
         for stream_id in list(self._streams):
             if stream_id in self._streams:
                 self._streams[stream_id].on_deadline(now)
@@ -159,6 +212,7 @@ class DownstreamStream:
         "_held_bytes",
         "_id",
         "_is_chunked",
+        "_received_at",
         "exchange",
     )  # fmt: skip
 
@@ -172,9 +226,20 @@ class DownstreamStream:
         """Set if the response is chunked."""
         self._has_ended: bool = False
         self._consumed_bytes: int = -1
-        self._consumed_at: float = 0.0
+        self._consumed_at: float = client.loop.now
         """When the client last consumed response data or had none pending."""
-        self.exchange = Exchange(client.router, request, self)
+        self._received_at: float = client.loop.now
+        """When the upstream last accepted a part of the request."""
+        self.exchange = Exchange(client.router, request, self, client.reserved)
+
+    def waiting_since(self) -> float:
+        """See `Connection.waiting_since`."""
+        if self._client.queued_bytes(self._id):
+            return self._consumed_at
+        exchange = self.exchange
+        is_uploading = not exchange.is_request_complete and not exchange.status
+        is_blocked = exchange.is_waiting or self._held_bytes > 0
+        return self._received_at if is_uploading and not is_blocked else NEVER
 
     # --- the request
 
@@ -189,7 +254,9 @@ class DownstreamStream:
         self._forward(data, is_last=is_last)
 
     def on_trailers(self, lines: list[bytes]) -> None:
-        self._forward(last_chunk(lines) if self._is_chunked else b"", is_last=True)
+        self._forward(
+            last_chunk(allowed_trailers(lines)) if self._is_chunked else b"", is_last=True
+        )
 
     def _forward(self, data: bytes, *, is_last: bool) -> None:
         self.exchange.is_request_complete = is_last
@@ -200,6 +267,7 @@ class DownstreamStream:
         if self._held_bytes:
             self._client.acknowledge(self._id, self._held_bytes)
             self._held_bytes = 0
+            self._received_at = self._client.loop.now
 
     # --- the response
 
@@ -247,9 +315,11 @@ class DownstreamStream:
         if exchange.is_waiting:
             if now - exchange.begun_at >= QUEUE_TIMEOUT_S:
                 exchange.on_queue_timeout()
+        elif exchange.owes_continue:
+            exchange.send_continue()
         elif not queued or self._consumed_bytes != exchange.bytes_out - queued:
             self._consumed_bytes, self._consumed_at = exchange.bytes_out - queued, now
-        elif now - self._consumed_at >= STALL_TIMEOUT_S:
+        elif now - self._consumed_at >= DOWNLOAD_TIMEOUT_S:
             exchange.abort()
             self.on_complete(is_complete=False)
 

@@ -6,14 +6,16 @@ from collections.abc import Iterable
 from functools import lru_cache
 from typing import Final, TypeAlias
 
-from swarmpy.core.routes.errors import MalformedMessage
+from swarmpy.core.routes import refusals
+from swarmpy.core.routes.errors import RefusedRequest
+from swarmpy.core.routes.refusals import HTTP2_HEAD_MAX_BYTES
 from swarmpy.ingress.http1.body import CHUNKED
-from swarmpy.ingress.http1.response import CACHE_SIZE, ResponseHead
+from swarmpy.ingress.http1.response import CACHE_SIZE, CACHED_HEAD_MAX_BYTES, ResponseHead
 
 Field: TypeAlias = tuple[bytes, bytes]
 
 _HOP_BY_HOP: Final = frozenset(
-    {b"connection", b"keep-alive", b"proxy-connection", b"transfer-encoding", b"upgrade"}
+    {b"connection", b"keep-alive", b"proxy-connection", b"te", b"transfer-encoding", b"upgrade"}
 )
 CHUNKED_LINE: Final = b"Transfer-Encoding: chunked"
 
@@ -21,7 +23,8 @@ CHUNKED_LINE: Final = b"Transfer-Encoding: chunked"
 def request_from_fields(fields: Iterable[Field], *, has_body: bool) -> tuple[bytes, bytes]:
     """Return "METHOD PATH" and the header lines. A body without a length becomes chunked.
 
-    Raises MalformedMessage if the method or the path is missing.
+    Names get their usual capitals, because some applications look them up by case.
+    Raises RefusedRequest.
     """
     pseudo: dict[bytes, bytes] = {}
     lines: list[bytes] = []
@@ -36,19 +39,22 @@ def request_from_fields(fields: Iterable[Field], *, has_body: bool) -> tuple[byt
             host = value
         else:
             has_length = has_length or name == b"content-length"
-            lines.append(name + b": " + value)
+            lines.append(name.title() + b": " + value)
     if cookies:
-        lines.append(b"cookie: " + b"; ".join(cookies))
+        lines.append(b"Cookie: " + b"; ".join(cookies))
     if has_body and not has_length:
         lines.append(CHUNKED_LINE)
-    lines.append(b"host: " + pseudo.get(b":authority", host))
+    lines.append(b"Host: " + pseudo.get(b":authority", host))
     try:
-        return pseudo[b":method"] + b" " + pseudo[b":path"], b"\r\n".join(lines)
-    except KeyError:
-        raise MalformedMessage("request has no :method or :path") from None
+        request_line = pseudo[b":method"] + b" " + pseudo[b":path"]
+    except KeyError:  # only CONNECT may lack a path
+        raise RefusedRequest(refusals.METHOD) from None
+    block = b"\r\n".join(lines)
+    if len(request_line) + len(block) > HTTP2_HEAD_MAX_BYTES:
+        raise RefusedRequest(refusals.HEAD_SIZE)
+    return request_line, block
 
 
-@lru_cache(CACHE_SIZE)
 def lines_to_fields(lines: bytes) -> tuple[Field, ...]:
     """Convert CRLF-terminated header lines to fields, without the hop-by-hop headers."""
     fields = []
@@ -60,13 +66,19 @@ def lines_to_fields(lines: bytes) -> tuple[Field, ...]:
     return tuple(fields)
 
 
-@lru_cache(CACHE_SIZE)
 def response_to_fields(head: bytes) -> tuple[Field, ...]:
     """Convert a response head to fields, including `:status`."""
+    return _recent_fields(head) if len(head) <= CACHED_HEAD_MAX_BYTES else _response_fields(head)
+
+
+def _response_fields(head: bytes) -> tuple[Field, ...]:
     return ((b":status", head[9:12]), *lines_to_fields(head.partition(b"\r\n")[2]))
 
 
-def request_to_fields(request_line: bytes, lines: bytes) -> tuple[list[Field], int]:
+_recent_fields: Final = lru_cache(CACHE_SIZE)(_response_fields)
+
+
+def request_to_fields(request_line: bytes, lines: bytes, scheme: bytes) -> tuple[list[Field], int]:
     """Convert a request line and headers to fields, and return them with the body length.
 
     The length is a number of bytes or CHUNKED, as in `ResponseHead.length`.
@@ -84,7 +96,7 @@ def request_to_fields(request_line: bytes, lines: bytes) -> tuple[list[Field], i
         fields.append((name, value))
     pseudo = [
         (b":method", method),
-        (b":scheme", b"http"),
+        (b":scheme", scheme),
         (b":path", path),
         (b":authority", authority),
     ]

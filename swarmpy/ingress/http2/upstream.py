@@ -7,23 +7,27 @@ length is chunked, and trailers follow the last chunk.
 from __future__ import annotations
 
 import contextlib
+from typing import Final
 
-from ngh2 import NGH2Error
+from ngh2 import NGH2Error, Setting
 from ngh2.events import (
     DataReceived,
     Event,
     InformationalResponseReceived,
     ResponseReceived,
+    SettingsReceived,
     TrailersReceived,
 )
 
 from swarmpy.core.routes.errors import MalformedMessage
+from swarmpy.core.routes.request import Request
 from swarmpy.ingress.http1.body import CHUNKED, BodyFraming, chunk, last_chunk
 from swarmpy.ingress.http1.response import ResponseHead
 from swarmpy.ingress.http1.upstream import (
     CONNECT_TIMEOUT_S,
     IDLE_TIMEOUT_S,
     STREAM_IDLE_TIMEOUT_S,
+    Http1Upstream,
     Upstream,
 )
 from swarmpy.ingress.http2.connection import (
@@ -48,29 +52,45 @@ from swarmpy.ingress.worker.protocols import (
     TIMED_OUT,
     ResponseHandler,
 )
+from swarmpy.ingress.worker.tls import HTTP2
+
+FIRST_STREAMS_MAX: Final = 100
+"""The limit until the upstream has announced its own (RFC 9113, 6.5.2)."""
 
 
 class Http2Upstream(Http2Connection):
     """Dispatches events to streams."""
 
-    __slots__ = ("_begun_at", "_idle_since", "_is_connected", "_streams", "upstream")
+    __slots__ = (
+        "_begun_at",
+        "_idle_since",
+        "_is_connected",
+        "_streams",
+        "_streams_max",
+        "upstream",
+    )
 
     def __init__(self, loop: Loop, upstream: Upstream) -> None:
         """Start connecting. Raises OSError if no socket can be created."""
+        tls_connect = None if upstream.tls is None else upstream.tls.connect(HTTP2)
         super().__init__(loop, start_connect(upstream.address), None, is_server=False)
         loop.add(self, self._events)
         self.upstream = upstream
         self._streams: dict[int, UpstreamStream] = {}
+        self._streams_max: int = FIRST_STREAMS_MAX
+        """A request beyond the upstream's limit would wait for the end of another one."""
         self._is_connected: bool = False
         self._begun_at: float = loop.now
         self._idle_since: float = loop.now
         self.deadline = 0.0  # run `on_deadline` at every sweep
+        if tls_connect is not None:
+            self.start_tls(tls_connect)
 
     @property
     def has_capacity(self) -> bool:
         """Whether the connection can accept another request."""
         is_open = not self.is_closed and self.session.can_send_request
-        return is_open and len(self._streams) < STREAMS_MAX
+        return is_open and len(self._streams) < self._streams_max
 
     @property
     def has_request(self) -> bool:
@@ -100,6 +120,9 @@ class Http2Upstream(Http2Connection):
 
     def on_frame(self, event: Event) -> None:
         self._is_connected = True
+        if isinstance(event, SettingsReceived):
+            announced = self.session.remote_settings[Setting.MAX_CONCURRENT_STREAMS]
+            self._streams_max = min(announced, STREAMS_MAX)
         stream_id: int = getattr(event, "stream_id", 0)
         stream = self._streams.get(stream_id)
         if stream is None:
@@ -122,8 +145,9 @@ class Http2Upstream(Http2Connection):
     def on_end(self) -> None:
         self.close()
         streams, self._streams = self._streams, {}
+        detail = "" if self.tls_connect is None else self.tls_connect.error
         for stream in streams.values():
-            stream.fail(DROPPED if self._is_connected else REFUSED)
+            stream.fail(DROPPED if self._is_connected else REFUSED, detail)
 
     def on_deadline(self) -> None:
         now = self.loop.now
@@ -131,9 +155,11 @@ class Http2Upstream(Http2Connection):
             if stream.deadline <= now:
                 stream.fail(TIMED_OUT)
         if not self._is_connected and now - self._begun_at > CONNECT_TIMEOUT_S:
-            self.on_end()
-        is_idle = now - self._idle_since > IDLE_TIMEOUT_S or self.upstream.is_removed
-        if not self._streams and is_idle:
+            waits = [stream.handler.awaits_connection() for stream in self._streams.values()]
+            if not waits or not all(waits):
+                self.on_end()
+        is_unwanted = self.upstream.is_removed or self.upstream.shared is not self
+        if not self._streams and (is_unwanted or now - self._idle_since > IDLE_TIMEOUT_S):
             self.close()
 
 
@@ -180,7 +206,8 @@ class UpstreamStream:
         self._on_progress()
         head, _, body = request.partition(b"\r\n\r\n")
         first, _, lines = head.partition(b"\r\n")
-        fields, length = request_to_fields(first, lines)
+        scheme = b"http" if self._backend.upstream.tls is None else b"https"
+        fields, length = request_to_fields(first, lines, scheme)
         self._body = BodyFraming(length)
         self._stream_id = self._backend.begin(self, fields, is_complete=not length)
         return self.send_body(body) if length else True
@@ -195,7 +222,7 @@ class UpstreamStream:
             is_last = chunks.find_end(data, 0, parts) >= 0
             payload = b"".join(parts)
         else:
-            is_last = self._body.find_end(data) >= 0
+            is_last = self._body.read(data, 0)[1] >= 0
         try:
             can_continue = self._backend.send_data(self._stream_id, payload)
             if is_last and chunks is not None and chunks.trailers:
@@ -210,7 +237,10 @@ class UpstreamStream:
 
     @property
     def has_unsent(self) -> bool:
-        return bool(self._backend.queued_bytes(self._stream_id))
+        return bool(self.buffered_bytes())
+
+    def buffered_bytes(self) -> int:
+        return self._backend.queued_bytes(self._stream_id)
 
     def _on_progress(self) -> None:
         self.deadline = self._backend.loop.now + self._timeout_s
@@ -261,8 +291,8 @@ class UpstreamStream:
 
     # --- closing
 
-    def release(self) -> None:
-        """Finish a stream that completed normally."""
+    def release(self, request: Request, reserved: list[Http1Upstream] | None = None) -> None:
+        """Finish a stream that completed normally. The arguments are only for HTTP/1.1."""
         self.read(more=True)  # return held bytes to the connection window
         self._backend.remove_stream(self._stream_id, is_done=True)
 
@@ -284,8 +314,12 @@ class UpstreamStream:
             self.handler.on_no_response(reason, detail)
 
 
-def open_stream(loop: Loop, upstream: Upstream, handler: ResponseHandler) -> UpstreamStream:
-    """Return a new stream on the shared connection. Raises OSError if it cannot connect."""
+def open_stream(
+    loop: Loop, upstream: Upstream, handler: ResponseHandler, request: Request
+) -> UpstreamStream:
+    """Return a new stream, normally on the shared connection. Raises OSError."""
+    if request.authenticates_connection():
+        return UpstreamStream(Http2Upstream(loop, upstream), handler)
     shared = upstream.shared
     if not isinstance(shared, Http2Upstream) or not shared.has_capacity:
         shared = upstream.shared = Http2Upstream(loop, upstream)

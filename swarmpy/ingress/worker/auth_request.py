@@ -6,7 +6,7 @@ from typing import Final
 
 from swarmpy.core.routes.errors import MalformedMessage
 from swarmpy.core.routes.filter import LocalReply
-from swarmpy.core.routes.forward_auth import ForwardAuthFilter, has_valid_headers
+from swarmpy.core.routes.forward_auth import ForwardAuthFilter
 from swarmpy.core.routes.request import Request
 from swarmpy.ingress.http1.body import CHUNKED, ChunkedParser
 from swarmpy.ingress.http1.response import ResponseHead
@@ -14,13 +14,12 @@ from swarmpy.ingress.http1.upstream import Http1Upstream, Upstream
 from swarmpy.ingress.http2.upstream import UpstreamStream
 from swarmpy.ingress.worker.local_reply import explained_reply
 from swarmpy.ingress.worker.loop import Loop
-from swarmpy.ingress.worker.outside import HttpsUpstream
 from swarmpy.ingress.worker.pool import TRIES_MAX, Pool
 from swarmpy.ingress.worker.protocols import DROPPED, REFUSED, TIMED_OUT, ResponseHandler
 
-TIMEOUT_S: Final = 10.0
+TIMEOUT_S: Final = 60.0
 """For the whole decision, including the wait for a task and any retries."""
-BODY_MAX_BYTES: Final = 256 << 10
+BODY_MAX_BYTES: Final = 4 << 20
 """The response is buffered, so that a truncated one neither admits nor reaches the client."""
 
 
@@ -95,8 +94,9 @@ class AuthRequest(ResponseHandler):
         return self._error(504, b"did not respond in time")
 
     def on_response(self, response: ResponseHead, received: bytes) -> bool:
-        if response.status == 101 or not has_valid_headers(response.lines):
-            raise MalformedMessage("invalid response of the authentication service", 502)
+        has_unclear_identity = response.status < 300 and response.has_repaired_headers
+        if response.status == 101 or has_unclear_identity:
+            raise MalformedMessage("invalid response of the authentication service")
         if response.status < 200:
             return True
         assert self._upstream is not None
@@ -109,7 +109,7 @@ class AuthRequest(ResponseHandler):
     def relay(self, data: bytes) -> bool:
         self._received_bytes += len(data)
         if self._received_bytes > BODY_MAX_BYTES:
-            raise MalformedMessage("response of the authentication service is too large", 502)
+            raise MalformedMessage("response of the authentication service is too large")
         if self._chunks is None:
             self._body.append(data)
         else:
@@ -126,7 +126,7 @@ class AuthRequest(ResponseHandler):
         response, auth, request = self._response, self._auth, self._request
         assert response is not None
         assert self._backend is not None
-        self._backend.release()
+        self._backend.release(request)
         self._release()
         if response.status < 300:
             auth.admit(request, response.lines)
@@ -154,9 +154,7 @@ class AuthRequest(ResponseHandler):
         else:
             pool.record_failure(upstream, now, now - self._sent_at, reason)
         self._release()
-        if isinstance(backend, HttpsUpstream) and backend.session.is_untrusted:
-            self._fail(502, b"has a certificate that is not valid or not trusted")
-        elif is_retriable and self._tries < TRIES_MAX and pool.may_retry(now):
+        if is_retriable and self._tries < TRIES_MAX and pool.may_retry(now):
             self.resume()
         elif reason == TIMED_OUT:
             self.reply = self.timeout_reply()

@@ -41,11 +41,14 @@ class UpstreamStats:
         "is_unhealthy",
         "requests",
         "server_errors",
+        "streams",
     )
 
     def __init__(self, upstream_id: str) -> None:
         self.id = upstream_id
         self.in_flight: int = 0
+        self.streams: int = 0
+        """Those of `in_flight` that are tunnels or event streams. They have no limit."""
         self.requests: int = 0
         self.failures: int = 0
         self.server_errors: int = 0
@@ -159,14 +162,17 @@ class Picker(Generic[UpstreamT]):
 
     def has_capacity(self) -> bool:
         """Return whether an upstream is below its request limit."""
-        return any(one.in_flight < self._in_flight_max for one in self.upstreams)
+        return any(self._has_capacity(one) for one in self.upstreams)
+
+    def _has_capacity(self, upstream: UpstreamStats) -> bool:
+        return upstream.in_flight - upstream.streams < self._in_flight_max
 
     def is_usable(self, upstream: UpstreamStats, now: float) -> bool:
         """Return whether the upstream is healthy, not ejected and below its request limit."""
         return (
             upstream.ejected_until <= now
             and not upstream.is_unhealthy
-            and upstream.in_flight < self._in_flight_max
+            and upstream.in_flight - upstream.streams < self._in_flight_max
         )
 
     def _usable(self, now: float, avoid: UpstreamStats | None) -> list[UpstreamT]:
@@ -174,7 +180,7 @@ class Picker(Generic[UpstreamT]):
         healthy = [one for one in self.upstreams if one is not avoid and self.is_usable(one, now)]
         if healthy:
             return healthy
-        with_capacity = [one for one in self.upstreams if one.in_flight < self._in_flight_max]
+        with_capacity = [one for one in self.upstreams if self._has_capacity(one)]
         return [one for one in with_capacity if one is not avoid] or with_capacity
 
     def _best(self, usable: list[UpstreamT], client: str) -> UpstreamT | None:

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import contextlib
 import socket
 from collections.abc import Callable
 from socket import SocketType
 from typing import Final
 
-from swarmpy.ingress.worker.loop import ERROR_EVENTS, IN, OUT, Handler, Loop
-from swarmpy.ingress.worker.tls import TlsSession
+from swarmpy.ingress.worker.loop import ERROR_EVENTS, IN, NEVER, OUT, Handler, Loop
+from swarmpy.ingress.worker.tls import TlsConnect, TlsSession
 
 READ_BYTES: Final = 120 << 10
 """Costs no more than a smaller read. From 128 KiB, every read would mmap new memory."""
@@ -16,6 +17,8 @@ BATCH_MAX_BYTES: Final = 16384
 """Larger writes are sent immediately, while the data is still in the CPU cache."""
 _MORE: Final = int(socket.MSG_MORE)
 """Lets the next write, or the FIN, share the packet."""
+KEEPALIVE_IDLE_S: Final = 60
+KEEPALIVE_INTERVAL_S: Final = 15
 
 
 class Connection(Handler):
@@ -32,12 +35,15 @@ class Connection(Handler):
         "is_sent",
         "loop",
         "tls",
+        "tls_connect",
     )  # fmt: skip
 
     def __init__(self, loop: Loop, sock: SocketType, tls: TlsSession | None = None) -> None:
         super().__init__(sock.fileno())
         self.loop = loop
         self.tls = tls
+        self.tls_connect: TlsConnect | None = None
+        """Set until an outgoing TLS handshake has succeeded."""
         self._socket = sock
         self._recv: Callable[[int], bytes] = sock.recv
         self._send = sock.send
@@ -54,6 +60,62 @@ class Connection(Handler):
         self._unsent = previous._unsent
         self._events = previous._events
         self.loop.replace(self)
+
+    # --- outgoing TLS
+
+    def start_tls(self, tls_connect: TlsConnect) -> None:
+        """Make the handshake once connected. Until then, writes wait as if the socket were full."""
+        self.tls_connect = tls_connect
+        self._recv = self._recv_handshake
+        self._unsent = bytearray()
+        self._set_events(IN | OUT)
+
+    def _recv_handshake(self, size: int) -> bytes:
+        """Replace `recv` during the handshake."""
+        tls_connect = self.tls_connect
+        assert tls_connect is not None
+        data = self._socket.recv(size)
+        if not data:
+            return data
+        if tls_connect.receive(data):
+            self.tls, self.tls_connect = tls_connect.session, None
+            self.tls.on_close_notify = self._stop_receiving
+            self._recv = self._socket.recv
+            self._unsent = tls_connect.output + self.tls.encrypt(bytes(self._unsent or b""))
+        self._set_events(self._events | OUT)
+        raise BlockingIOError
+
+    def _send_handshake(self, output: bytearray) -> None:
+        try:
+            del output[: self._send(output)]
+        except BlockingIOError:
+            return
+        except OSError:
+            output.clear()  # the next read reports the end
+        if not output:
+            self._set_events(self._events & ~OUT)
+
+    def _stop_receiving(self) -> None:
+        """Make the next read report the end. The peer may wait for us before it closes."""
+        with contextlib.suppress(OSError):
+            self._socket.shutdown(socket.SHUT_RD)
+
+    # --- for the overload guard
+
+    def waiting_since(self) -> float:
+        """Return since when the router has waited for this client, or NEVER if it does not."""
+        return NEVER
+
+    def buffered_bytes(self) -> int:
+        """Return how much data the router holds because of this connection."""
+        return 0 if self._unsent is None else len(self._unsent)
+
+    @property
+    def peer_host(self) -> str:
+        try:
+            return str(self._socket.getpeername()[0]).removeprefix("::ffff:")
+        except OSError:  # it has disconnected
+            return ""
 
     # --- receiving
 
@@ -156,6 +218,9 @@ class Connection(Handler):
         self._set_events(self._events | OUT)
 
     def _flush(self, unsent: bytearray) -> None:
+        if self.tls_connect is not None:
+            self._send_handshake(self.tls_connect.output)
+            return
         try:
             sent = self._send(unsent)
         except BlockingIOError:
@@ -200,12 +265,20 @@ class Connection(Handler):
             self._socket.close()
 
 
+def detect_dead_peers(sock: SocketType) -> None:
+    """Enable TCP keepalive, because an idle stream may stay open for a day."""
+    sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+    sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, KEEPALIVE_IDLE_S)
+    sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, KEEPALIVE_INTERVAL_S)
+
+
 def start_connect(address: tuple[str, int]) -> socket.socket:
     """Start a non-blocking connect. Raises OSError if no socket can be created."""
     family = socket.AF_INET6 if ":" in address[0] else socket.AF_INET
     sock = socket.socket(family, socket.SOCK_STREAM | socket.SOCK_NONBLOCK)
     try:
         sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        detect_dead_peers(sock)
         sock.connect_ex(address)  # the first send reports any error
     except OSError:
         sock.close()

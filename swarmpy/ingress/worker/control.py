@@ -13,6 +13,7 @@ from swarmpy.ingress.http2.downstream import Http2Downstream
 from swarmpy.ingress.worker.connection import Connection
 from swarmpy.ingress.worker.listener import Listener, ProtocolChain
 from swarmpy.ingress.worker.loop import IN, NEVER
+from swarmpy.ingress.worker.overload import OverloadGuard, buffer_limit_bytes
 from swarmpy.ingress.worker.report import build_report, draining_traffic
 from swarmpy.ingress.worker.state import WorkerState
 from swarmpy.ingress.worker.tls import Certificates
@@ -39,6 +40,7 @@ class ControlConnection(Connection):
         "_drain_at",
         "_draining",
         "_listeners",
+        "_overload_guard",
         "_partial",
         "_router",
     )
@@ -49,6 +51,7 @@ class ControlConnection(Connection):
         self._recv = self._recv_with_fds
         self._router = router
         self._certificates = Certificates()
+        self._overload_guard = OverloadGuard(router, buffer_limit_bytes())
         self._listeners: list[Listener] = []
         self._descriptors: list[int] = []
         self._draining: list[TaskTraffic] = []
@@ -153,6 +156,7 @@ class ControlConnection(Connection):
         if self._draining:
             self._report_draining()
         self._router.config.release_held()
+        self._overload_guard.check()
         requests = self._router.log.flush()
         if not self.has_unsent:  # an empty message is a heartbeat
             self._send_message(IngressNews(requests=requests))

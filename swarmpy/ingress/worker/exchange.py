@@ -4,17 +4,19 @@ from __future__ import annotations
 
 from typing import Final
 
+from swarmpy.core.routes import refusals
 from swarmpy.core.routes.errors import MalformedMessage
-from swarmpy.core.routes.filter import LocalReply
+from swarmpy.core.routes.filter import LocalReply, refused
 from swarmpy.core.routes.forward_auth import AuthRequired, ForwardAuthFilter
 from swarmpy.core.routes.headers import remove_headers
-from swarmpy.core.routes.matcher import Matcher
 from swarmpy.core.routes.passwords import Deferred
+from swarmpy.core.routes.refusals import Refusal
 from swarmpy.core.routes.request import IDEMPOTENT, Request
-from swarmpy.core.routes.url import AMBIGUOUS, HEALTH_PATH, readings
+from swarmpy.core.routes.url import HEALTH_PATH
 from swarmpy.ingress.http1.response import ResponseHead
 from swarmpy.ingress.http1.upstream import Http1Upstream, Upstream
 from swarmpy.ingress.http2.upstream import UpstreamStream
+from swarmpy.ingress.worker.access_log import describe_request
 from swarmpy.ingress.worker.auth_request import AuthRequest
 from swarmpy.ingress.worker.compression import CompressingDownstream
 from swarmpy.ingress.worker.connection import Connection
@@ -34,10 +36,13 @@ from swarmpy.ingress.worker.protocols import (
 from swarmpy.ingress.worker.route import Route
 from swarmpy.ingress.worker.state import WorkerState
 
-INFORMATIONAL_MAX: Final = 100
+INFORMATIONAL_MAX: Final = 1000
 """Maximum number of 1xx responses before the final response."""
 RETRY_BUFFER_MAX_BYTES: Final = 128 << 10
 """Larger requests are not buffered, so they cannot be retried."""
+CONNECT_MAX_S: Final = 30.0
+"""How long a request waits for a connection if it cannot try another upstream."""
+CONTINUE: Final = ResponseHead(100, b"HTTP/1.1 100 Continue\r\n", 0, keep_alive=True)
 RETRY_AFTER: Final = b"Retry-After: 1\r\n"
 
 
@@ -50,9 +55,12 @@ class Exchange(ResponseHandler):
         "_backend",
         "_downstream",
         "_filtered",
+        "_has_continued",
         "_informational_count",
         "_is_aborted",
+        "_is_stream",
         "_pool",
+        "_reserved",
         "_retry_buffer",
         "_sent_at",
         "_tries",
@@ -70,8 +78,16 @@ class Exchange(ResponseHandler):
         "status",
     )  # fmt: skip
 
-    def __init__(self, router: WorkerState, request: Request, downstream: Downstream) -> None:
+    def __init__(
+        self,
+        router: WorkerState,
+        request: Request,
+        downstream: Downstream,
+        reserved: list[Http1Upstream],
+    ) -> None:
+        """`reserved` has the idle upstream connections that only this client may use."""
         self._downstream = downstream
+        self._reserved = reserved
         self.has_response_body = request.method != b"HEAD"
         self.router = router
         self.request = request
@@ -96,6 +112,9 @@ class Exchange(ResponseHandler):
         """Number of filters that the request has passed."""
         self._unfiltered_path: bytes = b""
         self._is_aborted: bool = False
+        self._is_stream: bool = False
+        self._has_continued: bool = False
+        """Whether the client has been sent status 100."""
         self._was_held: bool = False
         self._tries: int = 0
         self._informational_count: int = 0
@@ -109,55 +128,33 @@ class Exchange(ResponseHandler):
             reply = self.router.health()
             self._downstream.send_local_reply(reply, self.id, has_body=self.has_response_body)
             return False
-        if config.trusted_proxies is not None:
-            request.forwarded = config.trusted_proxies.resolve(
-                request.forwarded, request.headers.hop
-            )
+        proxies, peer = config.trusted_proxies, request.forwarded
+        if proxies is not None:
+            request.forwarded = proxies.resolve(peer, request.headers.hop)
         headers, is_tls = request.headers, request.forwarded.is_tls
         matcher = config.matchers[is_tls]
         rule = matcher.find(
             headers.hop.host, request.path, request.method, headers.lines, request.forwarded.client
         )
         if rule is None:
-            return self._reply(
-                LocalReply(404 if not is_tls or matcher.has_host(headers.hop.host) else 421)
-            )
+            is_misdirected = is_tls and not matcher.has_host(headers.hop.host)
+            return self._refuse(refusals.UNKNOWN_HOST if is_misdirected else refusals.NO_ROUTE)
         request.matched = rule.path
         self.route = route = config.routes[rule.route]
         self._retry_buffer = body
         self.bytes_in = len(body)
-        if request.received_path and not self._settle_path(route, matcher):
-            reason = b"the path is ambiguous: remove dot segments and encoded or repeated slashes"
-            return self._reply(explained_reply(400, reason, self.id))
+        if request.received_path:
+            path = route.path_guard.safe_path(request, matcher, config.restricted_ids)
+            if path is None:
+                return self._refuse(refusals.AMBIGUOUS_PATH)
+            request.path = path
+        if route.trusted_headers is not None:
+            is_trusted = proxies is not None and proxies.contains(peer.client)
+            route.trusted_headers.apply(request, is_trusted=is_trusted)
         self._unfiltered_path = request.path
         if route.compression is not None:
             self._downstream = CompressingDownstream(self._downstream, route.compression, request)
         return self._filter(route) if route.filters else self._choose(route)
-
-    def _settle_path(self, route: Route, matcher: Matcher) -> bool:
-        """Choose the path to forward. Return False if it could bypass a restriction.
-
-        The upstream may read it differently from the router, so no reading may belong to another
-        route that restricts access.
-        """
-        request, routes = self.request, self.router.config.routes
-        if route.preserves_path:
-            path = request.received_path
-        elif AMBIGUOUS.search(request.path):
-            path = request.path
-        else:
-            return True
-        headers, client = request.headers, request.forwarded.client
-        for reading in readings(path):
-            rule = matcher.find(headers.hop.host, reading, request.method, headers.lines, client)
-            if rule is not None:
-                other = routes[rule.route]
-                if other.is_restricted and other.id != route.id:
-                    return False
-        if not route.can_forward(path, request):
-            return False
-        request.path = path
-        return True
 
     def _filter(self, route: Route) -> bool:
         """Apply the remaining filters."""
@@ -170,7 +167,7 @@ class Exchange(ResponseHandler):
                     return self._reply(reply)
                 if self.router.thread.submit(reply.work, self):
                     return False
-                return self._reply(LocalReply(503, RETRY_AFTER))
+                return self._refuse(refusals.OVERLOAD, RETRY_AFTER)
             self._filtered += 1
         return self._choose(route)
 
@@ -203,14 +200,21 @@ class Exchange(ResponseHandler):
         if pool is None:
             return self._reply_unavailable()
         if 0 < pool.max_body_bytes < max(self.request.headers.hop.length, self.bytes_in):
-            return self._reply(LocalReply(413))
+            return self._refuse(refusals.BODY_SIZE)
         assert self._retry_buffer is not None
         self._retry_buffer = self.request.head(self.id) + self._retry_buffer
         return self._send(pool, self._retry_buffer)
 
     def _send(self, pool: Pool, sent: bytes) -> bool:
         loop = self.router.loop
-        upstream = pool.pick(self.request, loop.now, self._avoid)
+        backend: Http1Upstream | UpstreamStream | None = None
+        if self._reserved and (
+            own := pool.take_reserved(self._reserved, self.request.forwarded.client)
+        ):
+            upstream: Upstream | None = own.upstream
+            backend = own
+        else:
+            upstream = pool.pick(self.request, loop.now, self._avoid)
         if upstream is None:
             self._was_held = pool.is_holding
             return False if pool.enqueue(self) else self._reply_unavailable()
@@ -221,11 +225,13 @@ class Exchange(ResponseHandler):
         self._upstream = upstream
         self._tries += 1
         self._sent_at = loop.now
-        try:
-            self._backend = backend = pool.connection(loop, upstream, self, self.request)
-        except OSError as error:  # out of descriptors, or no route to the host
-            self.on_no_response(REFUSED, str(error))
-            return False
+        if backend is None:
+            try:
+                backend = pool.connection(loop, upstream, self, self.request)
+            except OSError as error:  # out of descriptors, or no route to the host
+                self.on_no_response(REFUSED, str(error))
+                return False
+        self._backend = backend
         return backend.send_request(self, sent, pool.timeout_s)
 
     def send_body(self, data: bytes) -> bool:
@@ -234,7 +240,7 @@ class Exchange(ResponseHandler):
         pool = self._pool
         if pool is not None and 0 < pool.max_body_bytes < self.bytes_in and not self.status:
             self.abort()
-            return self._reply(LocalReply(413))
+            return self._refuse(refusals.BODY_SIZE)
         if self._retry_buffer is not None:
             # While the request is queued, flow control bounds how much the client can send.
             is_kept = (
@@ -277,6 +283,37 @@ class Exchange(ResponseHandler):
         """Whether the upstream has yet to accept the connection or a part of the request."""
         return self._backend is not None and self._backend.has_unsent
 
+    def buffered_bytes(self) -> int:
+        """Return how much of the request is in memory."""
+        request = self.request
+        size = len(request.path) + len(request.query) + len(request.lines)
+        size += 0 if self._retry_buffer is None else len(self._retry_buffer)
+        return size + (0 if self._backend is None else self._backend.buffered_bytes())
+
+    @property
+    def owes_continue(self) -> bool:
+        """Whether the client waits for status 100, and the upstream has not sent it."""
+        if not self.request.headers.hop.expects_continue or self.is_request_complete:
+            return False
+        return not (self._has_continued or self.bytes_in or self.status)
+
+    def send_continue(self) -> bool:
+        """Send status 100, at most once. Return False to pause the upstream."""
+        if self._has_continued:
+            return True
+        self._has_continued = True
+        return self._downstream.send_response(CONTINUE, CONTINUE.lines, CONTINUE.lines + b"\r\n")
+
+    def awaits_connection(self) -> bool:
+        pool, upstream, now = self._pool, self._upstream, self.router.loop.now
+        assert pool is not None
+        assert upstream is not None
+        if upstream.is_removed or now - self._sent_at >= min(CONNECT_MAX_S, pool.timeout_s):
+            return False
+        if len(pool.upstreams) == 1 or self._retry_buffer is None:
+            return True
+        return self._tries >= TRIES_MAX or pool.budget.is_exhausted(now)
+
     def on_queue_timeout(self) -> bool:
         """Respond with 503 because no upstream had capacity in time, unless the request is held.
 
@@ -292,7 +329,7 @@ class Exchange(ResponseHandler):
         if was_held or self._was_held:
             return True
         self.abort()
-        return self._reply(LocalReply(503, RETRY_AFTER))
+        return self._refuse(refusals.OVERLOAD, RETRY_AFTER)
 
     def abort(self) -> None:
         """Abort the exchange, for example after a client disconnect or a malformed request."""
@@ -329,11 +366,13 @@ class Exchange(ResponseHandler):
         if response.status < 200:
             self._informational_count += 1
             if self._informational_count > INFORMATIONAL_MAX:
-                raise MalformedMessage("too many informational responses", 502)
+                raise MalformedMessage("too many informational responses")
+            if response.status == 100:
+                return self.send_continue()
             if response.status != 101:
                 return self._downstream.send_response(response, response.lines, received)
             if not request.headers.hop.upgrade:
-                raise MalformedMessage("101 response to a request without Upgrade", 502)
+                raise MalformedMessage("101 response to a request without Upgrade")
         assert pool is not None
         assert upstream is not None
         self.status = response.status
@@ -342,6 +381,9 @@ class Exchange(ResponseHandler):
         self._retry_buffer = None
         now = self.router.loop.now
         pool.record_response(upstream, now, now - self._sent_at, response.status)
+        if response.is_stream:
+            self._is_stream = True
+            pool.record_stream(upstream)
         self.bytes_out = len(received) - response.size
         lines = response.lines
         if request.response_removed:
@@ -359,7 +401,7 @@ class Exchange(ResponseHandler):
         backend = self._backend
         assert backend is not None
         if self.is_request_complete:
-            backend.release()
+            backend.release(self.request, self._reserved)
         else:
             backend.close()
         self._release_upstream()
@@ -383,7 +425,7 @@ class Exchange(ResponseHandler):
             and not backend.has_unsent
         ):
             self._release_upstream()  # the client stalled, not the upstream
-            self._reply(LocalReply(408))
+            self._refuse(refusals.BODY_TIMEOUT)
             return
         if backend is not None and backend.is_reused and reason in {REFUSED, DROPPED}:
             upstream.close_idle()  # a stale pooled connection; the others are likely stale too
@@ -392,32 +434,42 @@ class Exchange(ResponseHandler):
             pool.record_failure(upstream, now, now - self._sent_at, reason)
         self._release_upstream()
         sent = self._retry_buffer
-        if (
-            sent is not None
-            and self._tries < TRIES_MAX
-            and (reason == REFUSED or (reason == DROPPED and self.request.method in IDEMPOTENT))
-            and pool.may_retry(now)
-        ):
+        if sent is not None and self._is_worth_retrying(reason) and pool.may_retry(now):
             if self._send(pool, sent):
                 self._downstream.resume_request()
-        else:
-            cause = CAUSES[reason] + (f": {detail}" if detail else "")
-            error = GATEWAY_ERROR_OF.get(reason, 0)
-            self._reply(LocalReply(502 if error else 504), cause, error)
+            return
+        error = GATEWAY_ERROR_OF.get(reason, 0)
+        reply = explained_reply(502 if error else 504, CAUSES[reason].encode(), self.id)
+        self._reply(reply, CAUSES[reason] + (f": {detail}" if detail else ""), error)
+
+    def _is_worth_retrying(self, reason: int) -> bool:
+        if self._tries >= TRIES_MAX:
+            return False
+        if reason == REFUSED:
+            return self.router.loop.now - self._sent_at < CONNECT_MAX_S
+        return reason == DROPPED and self.request.method in IDEMPOTENT
 
     def _release_upstream(self) -> None:
         assert self._upstream is not None
         assert self._pool is not None
         self._backend = None
-        self._pool.release(self._upstream)
+        if self._is_stream:
+            self._is_stream = False
+            self._pool.release_stream(self._upstream)
+        else:
+            self._pool.release(self._upstream)
 
     def _reply_unavailable(self) -> bool:
         """Respond with 503 to a request that has passed the filters, and that no task can take."""
         route, pool = self.route, self._pool
-        is_overloaded = pool is not None and bool(pool.upstreams)
-        if route is None or not route.maintenance_page or is_overloaded:
-            return self._reply(LocalReply(503, RETRY_AFTER))
+        if pool is not None and pool.upstreams:
+            return self._refuse(refusals.OVERLOAD, RETRY_AFTER)
+        if route is None or not route.maintenance_page:
+            return self._refuse(refusals.NO_TASK, RETRY_AFTER)
         return self._reply(maintenance_reply(route.maintenance_page))
+
+    def _refuse(self, refusal: Refusal, lines: bytes = b"") -> bool:
+        return self._reply(refused(refusal, lines))
 
     def _reply(self, reply: LocalReply, cause: str = "", gateway_error: int = 0) -> bool:
         if self._pool is not None:
@@ -425,10 +477,10 @@ class Exchange(ResponseHandler):
             counts[gateway_error] = counts.get(gateway_error, 0) + 1
         self.status = reply.status
         self._downstream.send_local_reply(reply, self.id, has_body=self.has_response_body)
-        self._record(cause)
+        self._record(cause, reply.refusal)
         return False
 
-    def _record(self, cause: str) -> None:
+    def _record(self, cause: str, refusal: Refusal | None = None) -> None:
         """Update the counters and the access log. `cause` is logged for a 5xx status."""
         route, router, pool = self.route, self.router, self._pool
         stats = router.config.local_stats if pool is None else pool.counts()
@@ -438,13 +490,18 @@ class Exchange(ResponseHandler):
             router.config.route_counters[route.id].record(
                 self.status, self.bytes_in, self.bytes_out
             )
-        if router.log.should_log(self.status):
-            entry = router.log.add(self.id, self.request, self.status, took_s)
-            entry.bytes_in, entry.bytes_out, entry.tries = (
-                self.bytes_in,
-                self.bytes_out,
-                self._tries,
-            )
-            entry.cause = cause if self.status >= 500 else ""
+        if refusal is not None:
+            router.refusals[refusal.code] += 1
+            client = self.request.forwarded.client
+            entry = router.log.add_refusal(self.id, refusal, client, router.loop.now)
+        elif router.log.should_log(self.status):
+            cause = cause if self.status >= 500 else ""
+            entry = router.log.add(self.id, self.request.forwarded.client, self.status, cause)
+        else:
+            return
+        if entry is not None:
+            describe_request(entry, self.request)
+            entry.took_s, entry.tries = took_s, self._tries
+            entry.bytes_in, entry.bytes_out = self.bytes_in, self.bytes_out
             entry.route = route.name if route is not None else ""
             entry.upstream = self._upstream.id if self._upstream is not None else ""

@@ -9,19 +9,20 @@ from socket import SocketType
 from typing import Final
 
 from swarmpy.core.network.proxy_protocol import parse_proxy_header
+from swarmpy.core.routes import refusals
 from swarmpy.core.routes.errors import MalformedMessage
 from swarmpy.core.routes.headers import Forwarded
 from swarmpy.core.routes.ranges import AddressRanges
 from swarmpy.ingress.http1.downstream import Http1Downstream
 from swarmpy.ingress.http2.downstream import Http2Downstream
-from swarmpy.ingress.worker.connection import Connection
+from swarmpy.ingress.worker.connection import Connection, detect_dead_peers
 from swarmpy.ingress.worker.loop import IN, NEVER, Handler
+from swarmpy.ingress.worker.protocols import HEAD_TIMEOUT_S
 from swarmpy.ingress.worker.state import WorkerState
 from swarmpy.ingress.worker.tls import CHALLENGE, HTTP2, Certificates, TlsSession
 
 ACCEPT_BATCH: Final = 64
 """Limits accepts per event, so that a burst of new clients does not starve the others."""
-HANDSHAKE_TIMEOUT_S: Final = 10.0
 
 
 class ProtocolChain:
@@ -69,6 +70,7 @@ class Listener(Handler):
         self._chain = chain
         self._socket = sock
         self._family = int(sock.family)
+        detect_dead_peers(sock)  # clients inherit it
 
     def on_event(self, events: int) -> None:
         for _ in range(ACCEPT_BATCH):
@@ -106,7 +108,7 @@ class ProxyHeaderReader(Connection):
         self, chain: ProtocolChain, sock: SocketType, client: str, client_port: int
     ) -> None:
         super().__init__(chain.router.loop, sock)
-        self.deadline = chain.router.loop.now + HANDSHAKE_TIMEOUT_S
+        self.deadline = chain.router.loop.now + HEAD_TIMEOUT_S
         self._chain = chain
         self._client = client
         self._client_port = client_port
@@ -117,6 +119,7 @@ class ProxyHeaderReader(Connection):
         try:
             header = parse_proxy_header(data)
         except MalformedMessage:
+            self._chain.router.refuse(refusals.PROXY_HEADER, self._client)
             self.close()
             return
         if header is None:
@@ -131,6 +134,9 @@ class ProxyHeaderReader(Connection):
         following.take_over(self)
         if end < len(data):
             following.on_data(data[end:])
+
+    def waiting_since(self) -> float:
+        return self.deadline - HEAD_TIMEOUT_S
 
     def on_end(self) -> None:
         self.close()
@@ -155,7 +161,7 @@ class TlsHandshake(Connection):
         certificates: Certificates,
     ) -> None:
         super().__init__(router.loop, sock)
-        self.deadline = router.loop.now + HANDSHAKE_TIMEOUT_S
+        self.deadline = router.loop.now + HEAD_TIMEOUT_S
         self._router = router
         self._forwarded = forwarded
         self._certificates = certificates
@@ -164,15 +170,24 @@ class TlsHandshake(Connection):
     def on_data(self, data: bytes) -> None:
         session = self._session
         if session is None:
+            if data[:1].isalpha():  # a method, and not the type of a TLS record
+                plain = Http1Downstream(self._router, self._socket, self._forwarded, None)
+                plain.take_over(self)
+                plain.refuse(refusals.HTTP_ON_TLS_PORT)
+                return
             context = self._certificates.context(data)
             if context is None:
+                self._router.refuse(refusals.NO_CERTIFICATE, self._forwarded.client)
                 self.close()
                 return
             session = self._session = TlsSession(context)
+        is_done = False
         try:
             is_done = session.handshake(data)
             early = session.decrypt(b"") if is_done else b""
         except ssl.SSLError:
+            if not is_done:
+                self._router.refuse(refusals.TLS_HANDSHAKE, self._forwarded.client)
             self.write(session.pending_output())  # send the TLS alert
             self.close()
             return
@@ -189,6 +204,9 @@ class TlsHandshake(Connection):
         client.take_over(self)
         if early:  # application data that arrived with the end of the handshake
             client.on_data(early)
+
+    def waiting_since(self) -> float:
+        return self.deadline - HEAD_TIMEOUT_S
 
     def on_end(self) -> None:
         self.close()

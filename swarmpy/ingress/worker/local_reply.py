@@ -4,12 +4,16 @@ from __future__ import annotations
 
 from http import HTTPStatus
 
+from swarmpy.core.routes import refusals
 from swarmpy.core.routes.filter import LocalReply
 
 
 def reply_body(reply: LocalReply, request_id: bytes) -> bytes:
     """Return the body. It includes the request id, for lookup in the access log."""
-    return reply.text or b"%d %b\nrequest %b\n" % (reply.status, _phrase(reply.status), request_id)
+    if reply.text:
+        return reply.text
+    text = b"%d %b\nrequest %b\n" % (reply.status, _phrase(reply.status), request_id)
+    return text if reply.refusal is None else text + reply.refusal.reason.encode() + b"\n"
 
 
 def explained_reply(status: int, reason: bytes, request_id: bytes) -> LocalReply:
@@ -18,7 +22,9 @@ def explained_reply(status: int, reason: bytes, request_id: bytes) -> LocalReply
 
 
 def maintenance_reply(page: bytes) -> LocalReply:
-    return LocalReply(503, b"Retry-After: 30\r\n", page, b"text/html; charset=utf-8")
+    reply = LocalReply(503, b"Retry-After: 30\r\n", page, b"text/html; charset=utf-8")
+    reply.refusal = refusals.NO_TASK
+    return reply
 
 
 def render_reply(

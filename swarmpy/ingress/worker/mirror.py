@@ -16,15 +16,16 @@ def mirror(loop: Loop, pool: Pool, request: Request, sent: bytes) -> None:
     """Send a complete request to an upstream of the pool if one has capacity. Never retries."""
     upstream = pool.picker.pick(loop.now, request.forwarded.client, None)
     if upstream is not None:
-        MirroredRequest(loop, pool, upstream).send(request, sent)
+        MirroredRequest(loop, pool, upstream, request).send(sent)
 
 
 class MirroredRequest(ResponseHandler):
     """Discards the response but records the usual statistics, which is the point of mirroring."""
 
-    __slots__ = ("_backend", "_loop", "_pool", "_sent_at", "_status", "_upstream")
+    __slots__ = ("_backend", "_loop", "_pool", "_request", "_sent_at", "_status", "_upstream")
 
-    def __init__(self, loop: Loop, pool: Pool, upstream: Upstream) -> None:
+    def __init__(self, loop: Loop, pool: Pool, upstream: Upstream, request: Request) -> None:
+        self._request = request
         self._loop = loop
         self._pool = pool
         self._upstream = upstream
@@ -32,8 +33,8 @@ class MirroredRequest(ResponseHandler):
         self._sent_at: float = loop.now
         self._status: int = 502
 
-    def send(self, request: Request, sent: bytes) -> None:
-        pool = self._pool
+    def send(self, sent: bytes) -> None:
+        pool, request = self._pool, self._request
         self.has_response_body = request.method != b"HEAD"
         self._upstream.begin()
         try:
@@ -48,12 +49,12 @@ class MirroredRequest(ResponseHandler):
             now, self._status = self._loop.now, response.status
             self._pool.record_response(self._upstream, now, now - self._sent_at, response.status)
         elif response.status == 101:
-            raise MalformedMessage("a mirrored request cannot be upgraded", 502)
+            raise MalformedMessage("a mirrored request cannot be upgraded")
         return True
 
     def relay(self, data: bytes) -> bool:
         if self._loop.now - self._sent_at > self._pool.timeout_s:
-            raise MalformedMessage("response to a mirrored request timed out", 502)
+            raise MalformedMessage("response to a mirrored request timed out")
         return True
 
     def sink(self, size: int) -> None:
@@ -64,7 +65,7 @@ class MirroredRequest(ResponseHandler):
 
     def on_response_end(self) -> None:
         assert self._backend is not None
-        self._backend.release()
+        self._backend.release(self._request)
         self._finish()
 
     def on_no_response(self, reason: int, detail: str = "") -> None:

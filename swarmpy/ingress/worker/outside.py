@@ -13,7 +13,7 @@ from swarmpy.ingress.worker.loop import NEVER, Loop
 from swarmpy.ingress.worker.pool import Pool
 from swarmpy.ingress.worker.protocols import ResponseHandler
 from swarmpy.ingress.worker.thread import BackgroundThread
-from swarmpy.ingress.worker.tls import ClientTlsSession
+from swarmpy.ingress.worker.tls import UpstreamTls
 from swarmpy.pb.http_pb2 import BackendPolicy
 
 REFRESH_S: Final = 30.0
@@ -46,7 +46,8 @@ class OutsidePool(Pool):
         self._due_at = now + (REFRESH_S if hosts else RETRY_S)
         known = {one.id: one for one in self.upstreams}
         port = self._address.port
-        upstreams = [known.get(host) or Upstream(host, host, port) for host in hosts]
+        tls = UpstreamTls(None, self._address.host) if self._address.is_tls else None
+        upstreams = [known.get(host) or Upstream(host, host, port, tls=tls) for host in hosts]
         self.update(BackendPolicy(), upstreams or self.upstreams)
         while self.release_held():
             pass
@@ -54,11 +55,7 @@ class OutsidePool(Pool):
     def connection(
         self, loop: Loop, upstream: Upstream, handler: ResponseHandler, request: Request
     ) -> Http1Upstream | UpstreamStream:
-        if upstream.idle:
-            return upstream.idle.pop()
-        if self._address.is_tls:
-            return HttpsUpstream(loop, upstream, ClientTlsSession(self._address.host))
-        return Http1Upstream(loop, upstream)
+        return upstream.idle.pop() if upstream.idle else Http1Upstream(loop, upstream)
 
 
 class Lookup(ResponseHandler):
@@ -84,23 +81,3 @@ class Lookup(ResponseHandler):
 
     def resume(self) -> None:
         self._pool.set_addresses(self._hosts, self._loop.now)
-
-
-class HttpsUpstream(Http1Upstream):
-    """An upstream connection with TLS."""
-
-    __slots__ = ("session",)
-
-    def __init__(self, loop: Loop, upstream: Upstream, session: ClientTlsSession) -> None:
-        """Raises OSError."""
-        super().__init__(loop, upstream)
-        self.session = session
-        self.tls = session
-
-    def on_event(self, events: int) -> None:
-        super().on_event(events)
-        if not self.is_closed and self.session.has_pending_output:
-            self.send()  # what is queued still needs encryption
-            self._batch, self.tls = self.session.pending_output(), None
-            self.send()
-            self.tls = self.session

@@ -18,13 +18,13 @@ from swarmpy.ingress.worker.protocols import REFUSED, ResponseHandler
 from swarmpy.pb.http_pb2 import HTTP_VERSION_2, BackendPolicy
 
 TRIES_MAX: Final = 3
-IN_FLIGHT_MAX: Final = 1024
-TIMEOUT_S: Final = 60.0
+IN_FLIGHT_MAX: Final = 16_384
+TIMEOUT_S: Final = 600.0
 QUEUE_MAX: Final = 256
 """Maximum requests queued for upstream capacity. Further requests are rejected at once."""
 QUEUE_TIMEOUT_S: Final = 5.0
 """How long a request may stay in the queue."""
-HELD_MAX: Final = 1024
+HELD_MAX: Final = 16_384
 """Maximum requests that wait for the pool's next task. Further requests are rejected at once."""
 RELEASE_FIRST: Final = 4
 """Held requests forwarded at once to a new task. More could overflow its listen backlog."""
@@ -64,7 +64,8 @@ class Pool:
         self.stats: RequestStats | None = None
         """Allocated at the first response, because most pools of a large table are idle."""
         self.retries: int = 0
-        self._waiting: list[ResponseHandler] = []
+        self._waiting: dict[ResponseHandler, None] = {}
+        """The queue, oldest first."""
         self._pending_resumes: int = 0
         self.budget = RetryBudget()
         self.update(BackendPolicy(), [])
@@ -119,12 +120,23 @@ class Pool:
             )
         return upstream
 
+    def take_reserved(self, reserved: list[Http1Upstream], client: str) -> Http1Upstream | None:
+        """Remove and return a connection to one of the upstreams that `client` has authenticated.
+
+        A trusted proxy sends the requests of many clients over one connection.
+        """
+        for one in reversed(reserved):
+            if one.client == client and one.upstream in self.upstreams:
+                reserved.remove(one)
+                return one
+        return None
+
     def connection(
         self, loop: Loop, upstream: Upstream, handler: ResponseHandler, request: Request
     ) -> Http1Upstream | UpstreamStream:
         """Return an idle or new connection, or a stream. Raises OSError if it cannot connect."""
-        if self._uses_http2:
-            return open_stream(loop, upstream, handler)
+        if self._uses_http2 and not request.headers.hop.upgrade:  # HTTP/2 has no Upgrade
+            return open_stream(loop, upstream, handler, request)
         if self._sends_proxy_header:
             forwarded = request.forwarded
             return Http1Upstream(
@@ -180,6 +192,17 @@ class Pool:
         self.retries += 1
         return True
 
+    def record_stream(self, upstream: Upstream) -> None:
+        """Record that a request has become a stream, which makes room for another request."""
+        upstream.streams += 1
+        if self._waiting and not self.is_holding:
+            self._resume_queued()
+
+    def release_stream(self, upstream: Upstream) -> None:
+        """Record the end of a stream."""
+        upstream.streams -= 1
+        upstream.in_flight -= 1
+
     def release(self, upstream: Upstream) -> None:
         """Record the end of a request and resume the oldest queued request."""
         upstream.in_flight -= 1
@@ -193,13 +216,12 @@ class Pool:
         limit = HELD_MAX if self.is_holding else QUEUE_MAX if self.upstreams else 0
         if len(self._waiting) >= limit:
             return False
-        self._waiting.append(handler)
+        self._waiting[handler] = None
         return True
 
     def dequeue(self, handler: ResponseHandler) -> None:
         """Remove a request from the queue."""
-        if handler in self._waiting:
-            self._waiting.remove(handler)
+        self._waiting.pop(handler, None)
 
     def release_held(self) -> bool:
         """Resume twice as many queued requests as last time. Return whether any remain.
@@ -228,7 +250,9 @@ class Pool:
         self._pending_resumes += 1
         if self._pending_resumes == 1:
             while self._pending_resumes and self._waiting:
-                self._waiting.pop(0).resume()
+                oldest = next(iter(self._waiting))
+                del self._waiting[oldest]
+                oldest.resume()
                 self._pending_resumes -= 1
             self._pending_resumes = 0
 

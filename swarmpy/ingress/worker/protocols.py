@@ -9,10 +9,16 @@ from swarmpy.ingress.http1.response import ResponseHead
 from swarmpy.ingress.worker.connection import Connection
 from swarmpy.pb import http_pb2
 
-IDLE_TIMEOUT_S: Final = 75.0
+HEAD_TIMEOUT_S: Final = 60.0
+"""Timeout for a handshake, and from the first to the last byte of a request head."""
+IDLE_TIMEOUT_S: Final = 300.0
 """Timeout between two requests on a downstream connection."""
-STALL_TIMEOUT_S: Final = 60.0
-"""Timeout for a client that stops sending its body or stops reading the response."""
+UPLOAD_TIMEOUT_S: Final = 60.0
+"""Timeout for a client that stops sending its body."""
+DOWNLOAD_TIMEOUT_S: Final = 3600.0
+"""Timeout for a client that stops reading the response, as a paused video does."""
+CONTINUE_DELAY_S: Final = 0.5
+"""How long a task has to answer "Expect: 100-continue" before the router does."""
 
 
 class Downstream(Protocol):
@@ -68,6 +74,10 @@ class ResponseHandler:
     def on_no_response(self, reason: int, detail: str = "") -> None:
         """Called if no response will arrive. `reason` is below; `detail` is for the access log."""
         raise NotImplementedError
+
+    def awaits_connection(self) -> bool:
+        """Return whether to keep waiting for an upstream that has not accepted the connection."""
+        return False
 
     def on_truncated(self) -> None:
         """Called when the response is truncated."""

@@ -54,6 +54,7 @@ def build_report(router: WorkerState) -> IngressReport:
             for route_id, counters in config.route_counters.items()
         ],
         services=[_service_report("", config.local_stats), *_services(config.pools(), now)],
+        refusals=router.refusals,
         connections=sum(
             isinstance(one, Http1Downstream | Http2Downstream) for one in router.loop.handlers()
         ),

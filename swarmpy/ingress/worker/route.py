@@ -16,8 +16,9 @@ from swarmpy.core.routes.filters import (
 )
 from swarmpy.core.routes.forward_auth import ForwardAuthFilter
 from swarmpy.core.routes.matcher import compile_rules
+from swarmpy.core.routes.path_guard import PathGuard, restricted_id
 from swarmpy.core.routes.request import Request
-from swarmpy.core.routes.url import has_parent_segment, normalize_path
+from swarmpy.core.routes.trusted_proxies import TrustedHeaders
 from swarmpy.ingress.worker.compression import CompressionRule
 from swarmpy.ingress.worker.outside import OutsidePool
 from swarmpy.ingress.worker.pool import Pool
@@ -60,9 +61,9 @@ class Route:
     """A route's match rules, filters, pools and mirrors."""
 
     __slots__ = (
-        "_shares", "auth_pools", "compression", "filters", "id", "is_restricted",
-        "maintenance_page", "mirrors", "name", "preserves_path", "restrictions", "rules",
-        "task_prefixes",
+        "_shares", "auth_pools", "compression", "filters", "id", "maintenance_page", "mirrors",
+        "name", "path_guard", "restricted_id", "restrictions", "rules", "task_prefixes",
+        "trusted_headers",
     )  # fmt: skip
 
     def __init__(self, spec: HttpRoute, pools: Mapping[str, Pool], tls_port: int) -> None:
@@ -73,9 +74,9 @@ class Route:
         filters = [build_filter(one) for one in spec.filters]
         self.auth_pools = _auth_pools(spec, filters, pools)
         self.restrictions = tuple([one.SerializeToString() for one in restrictions(spec.filters)])
-        self.is_restricted: bool = bool(self.restrictions) or not spec.shares
-        """Whether it keeps some requests from its services. A route without any blocks them all."""
-        self.preserves_path: bool = spec.preserve_path
+        self.restricted_id: str = restricted_id(spec)
+        names = spec.trusted_headers
+        self.trusted_headers = TrustedHeaders(names) if names else None
         self.compression = CompressionRule(spec.compress) if spec.HasField("compress") else None
         self.maintenance_page: bytes = spec.maintenance_page
         if spec.text:
@@ -92,6 +93,7 @@ class Route:
         self.filters = tuple(filters)
         self.task_prefixes = _task_prefixes(spec)
         """By task id, the path filters that replace those in `filters`."""
+        self.path_guard = PathGuard(spec, tuple({self.filters, *self.task_prefixes.values()}))
         is_weighted = any(share.weight for share in spec.shares)
         self._shares = tuple(
             [
@@ -100,15 +102,6 @@ class Route:
             ]
         )
         self.mirrors = tuple([WeightedPool(pools[one.pool_id], one.weight) for one in spec.mirrors])
-
-    def can_forward(self, path: bytes, request: Request) -> bool:
-        """Return whether the filters treat `path` as they treat the request's normalized path.
-
-        With `..`, it could leave an added prefix, or the path that an authentication service has
-        allowed. With another spelling of a prefix, that prefix would not be replaced.
-        """
-        chains = {self.filters, *self.task_prefixes.values()}
-        return all(_can_forward(filters, path, request) for filters in chains)
 
     def rewrite_for(self, task_id: str, request: Request, path: bytes) -> None:
         """Give a request the path that a task expects. `path` is its path before all filters."""
@@ -178,16 +171,3 @@ def _task_prefixes(spec: HttpRoute) -> Mapping[str, tuple[Filter, ...]]:
     for version in spec.task_prefixes:
         found.update(dict.fromkeys(version.task_ids, tuple(map(build_filter, version.filters))))
     return found or _NO_PREFIXES
-
-
-def _can_forward(filters: Sequence[Filter], path: bytes, request: Request) -> bool:
-    normalized = request.path
-    for one in filters:
-        if isinstance(one, PathFilter | ForwardAuthFilter) and has_parent_segment(path):
-            return False
-        if isinstance(one, PathFilter):
-            path = one.rewrite(path, request.matched) or path
-            normalized = one.rewrite(normalized, request.matched) or normalized
-            if has_parent_segment(path):
-                return False
-    return normalize_path(path) == normalize_path(normalized)

@@ -8,6 +8,7 @@ from collections.abc import Collection, Sequence
 
 from swarmpy.core.routes.filter import LocalReply
 from swarmpy.core.routes.matcher import SCHEMES, Matcher
+from swarmpy.core.routes.refusals import Refusal
 from swarmpy.core.routes.reports.stats import RequestStats
 from swarmpy.core.routes.request import Request
 from swarmpy.core.routes.trusted_proxies import TrustedProxies
@@ -18,6 +19,7 @@ from swarmpy.ingress.worker.loop import Loop
 from swarmpy.ingress.worker.pool import Pool
 from swarmpy.ingress.worker.route import Route, RouteCounters
 from swarmpy.ingress.worker.thread import BackgroundThread
+from swarmpy.ingress.worker.tls import UpstreamTls
 from swarmpy.pb.http_pb2 import BackendPolicy, HttpMatch, HttpRoute, UpstreamPool
 from swarmpy.pb.http_pb2 import Upstream as UpstreamSpec
 from swarmpy.pb.ingress_local_pb2 import IngressChange
@@ -34,6 +36,7 @@ class RouteConfig:
         "is_drained",
         "local_stats",
         "matchers",
+        "restricted_ids",
         "route_counters",
         "routes",
         "trusted_proxies",
@@ -52,6 +55,8 @@ class RouteConfig:
         """The matchers for plain HTTP and for HTTPS, in that order."""
         self.routes: list[Route] = []
         """In table order."""
+        self.restricted_ids: list[str] = []
+        """The `restricted_id` of each of `routes`."""
         self.local_stats = RequestStats()
         """Statistics of the local replies for which no pool was chosen."""
         self.route_counters: defaultdict[str, RouteCounters] = defaultdict(RouteCounters)
@@ -92,6 +97,7 @@ class RouteConfig:
         for index, route in zip(change.places, change.routes, strict=True):
             route_spec = HttpRoute.FromString(route)
             self.routes.insert(index, self._route(route_spec, change.tls_port, errors))
+        self.restricted_ids = [one.restricted_id for one in self.routes]
         added = [(index, self.routes[index].rules) for index in change.places]
         for matcher in self.matchers:
             matcher.update(list(change.routes_gone), added)
@@ -157,7 +163,9 @@ class RouteConfig:
         upstream_id = spec.id
         upstream = self.upstreams.get(upstream_id)
         if upstream is None:
-            upstream = Upstream(upstream_id, sys.intern(spec.host), spec.port, spec.task_id)
+            has_tls = spec.HasField("tls")
+            tls = UpstreamTls(spec.tls.ca_pem, spec.tls.server_name) if has_tls else None
+            upstream = Upstream(upstream_id, sys.intern(spec.host), spec.port, spec.task_id, tls)
             upstream.is_unhealthy = upstream_id in self._unhealthy
             self.upstreams[upstream_id] = upstream
         upstream.pools += 1
@@ -176,7 +184,7 @@ class WorkerState:
         "is_isolated",
         "log",
         "loop",
-        "malformed",
+        "refusals",
         "resolver",
         "thread",
     )
@@ -190,8 +198,8 @@ class WorkerState:
         self.log = log
         self._prefix = prefix
         self._count: int = 0
-        self.malformed: int = 0
-        """Number of malformed requests."""
+        self.refusals: defaultdict[str, int] = defaultdict(int)
+        """Number of refusals, by code."""
         self.has_successor: bool = False
         self.is_draining: bool = False
         """While draining, connections are closed after their current request."""
@@ -206,6 +214,13 @@ class WorkerState:
         if self.is_isolated:
             return LocalReply(503, text=b"no leader and no reachable task\n")
         return LocalReply(200, text=b"ok\n")
+
+    def refuse(self, refusal: Refusal, client: str) -> bytes:
+        """Count and log a refusal outside an exchange. Return the request id for its page."""
+        request_id = self.next_id()
+        self.refusals[refusal.code] += 1
+        self.log.add_refusal(request_id, refusal, client, self.loop.now)
+        return request_id
 
     def next_id(self) -> bytes:
         """Return a unique request id."""

@@ -11,7 +11,8 @@ from typing import Final
 from swarmpy.ingress.worker.loop import IN, Handler, Loop
 from swarmpy.ingress.worker.protocols import ResponseHandler
 
-QUEUE_MAX: Final = 64
+QUEUE_MAX: Final = 256
+"""As many requests as one HTTP/2 connection can send at once."""
 
 
 class BackgroundThread(Handler):

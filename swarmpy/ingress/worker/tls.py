@@ -1,4 +1,4 @@
-"""TLS termination over memory BIOs, and certificate selection by SNI.
+"""TLS over memory BIOs, toward clients and upstreams, and certificate selection by SNI.
 
 With memory BIOs, one recv or send handles many records. The certificate map is replaced as a whole,
 so rotation needs no restart.
@@ -8,8 +8,9 @@ from __future__ import annotations
 
 import contextlib
 import ssl
-from collections.abc import Iterable
-from functools import cache
+import sys
+from collections.abc import Callable, Iterable
+from functools import lru_cache
 from typing import Final
 
 from swarmpy.pb.http_pb2 import ServerCertificate
@@ -19,7 +20,9 @@ CHALLENGE: Final = "acme-tls/1"
 """The ALPN protocol of the ACME TLS-ALPN-01 challenge (RFC 8737)."""
 _CHALLENGE_OFFER: Final = b"\x0a" + CHALLENGE.encode()
 HTTP2: Final = "h2"
-PROTOCOLS: Final = (HTTP2, "http/1.1")
+HTTP1: Final = "http/1.1"
+PROTOCOLS: Final = (HTTP2, HTTP1)
+CLIENT_CONTEXTS_MAX: Final = 256
 
 
 class Certificates:
@@ -81,16 +84,17 @@ READ_BYTES: Final = 65536
 class TlsSession:
     """One side of a connection."""
 
-    __slots__ = ("_incoming", "_outgoing", "_read", "_tls")
+    __slots__ = ("_incoming", "_outgoing", "_read", "_tls", "on_close_notify")
 
     def __init__(self, context: ssl.SSLContext, server_name: bytes | None = None) -> None:
-        """With `server_name`, it is the client's side."""
+        """The context determines the side. A client sends `server_name`."""
         self._incoming = ssl.MemoryBIO()
         self._outgoing = ssl.MemoryBIO()
-        self._tls = context.wrap_bio(
-            self._incoming, self._outgoing, server_name is None, server_name
-        )
+        is_server = context.protocol == ssl.PROTOCOL_TLS_SERVER
+        self._tls = context.wrap_bio(self._incoming, self._outgoing, is_server, server_name)
         self._read = self._tls.read
+        self.on_close_notify: Callable[[], None] | None = None
+        """Called if the peer's last data and its close_notify arrive together."""
 
     def handshake(self, data: bytes) -> bool:
         """Advance the handshake. Return whether it is done.
@@ -127,6 +131,8 @@ class TlsSession:
             return plain
         if not plain:
             raise ssl.SSLZeroReturnError
+        if self.on_close_notify is not None:
+            self.on_close_notify()
         return plain  # the next read reports the end again
 
     def encrypt(self, data: bytes) -> bytes:
@@ -152,42 +158,65 @@ class TlsSession:
         return self._outgoing.read()
 
 
-@cache
-def client_context() -> ssl.SSLContext:
-    """Return the context that verifies servers with the system's trust store."""
-    return ssl.create_default_context()
+class UpstreamTls:
+    """The TLS settings of an upstream."""
+
+    __slots__ = ("_ca_pem", "_server_name")
+
+    def __init__(self, ca_pem: str | None, server_name: str) -> None:
+        """An empty `ca_pem` accepts any certificate, and None stands for the system's CAs."""
+        self._ca_pem = None if ca_pem is None else sys.intern(ca_pem)  # all replicas have the same
+        self._server_name = server_name.encode()  # a str would import the idna codec
+
+    def connect(self, protocol: str, preamble: bytes = b"") -> TlsConnect:
+        """Start a handshake that offers `protocol`. Raises SSLError if the CA is unusable."""
+        context = _client_context(self._ca_pem, protocol, checks_name=bool(self._server_name))
+        return TlsConnect(TlsSession(context, self._server_name or None), preamble)
 
 
-class ClientTlsSession(TlsSession):
-    """Starts the handshake at the first write, and holds the plaintext until it is done."""
+@lru_cache(CLIENT_CONTEXTS_MAX)
+def _client_context(ca_pem: str | None, protocol: str, *, checks_name: bool) -> ssl.SSLContext:
+    context = ssl.create_default_context() if ca_pem is None else _task_context(ca_pem)
+    context.check_hostname = checks_name and context.verify_mode == ssl.CERT_REQUIRED
+    context.set_alpn_protocols([protocol])
+    return context
 
-    __slots__ = ("_held", "_is_established", "is_untrusted")
 
-    def __init__(self, host: str) -> None:
-        super().__init__(client_context(), host.encode())  # a str would import the idna codec
-        self._held: bytes = b""
-        self._is_established: bool = False
-        self.is_untrusted: bool = False
-        """Whether the server's certificate was rejected."""
+def _task_context(ca_pem: str) -> ssl.SSLContext:
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname = False
+    if ca_pem:
+        context.load_verify_locations(cadata=ca_pem.encode("ascii", "ignore").decode())
+        context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # it may be the task's own
+    else:
+        context.verify_mode = ssl.CERT_NONE
+        context.set_ciphers("DEFAULT:@SECLEVEL=1")  # appliances keep old keys and ciphers
+    return context
 
-    def encrypt(self, data: bytes) -> bytes:
-        if self._is_established:
-            return super().encrypt(data)
-        self._held += data
-        self.handshake(b"")
-        return self.pending_output()
 
-    def decrypt(self, data: bytes) -> bytes:
-        """Send `pending_output` afterwards."""
-        if self._is_established:
-            return super().decrypt(data)
+class TlsConnect:
+    """The client's side of a handshake."""
+
+    __slots__ = ("error", "output", "session")
+
+    def __init__(self, session: TlsSession, preamble: bytes) -> None:
+        """`preamble` is sent first, without encryption."""
+        self.session = session
+        self.output = bytearray(preamble)
+        """What has yet to be sent."""
+        self.error: str = ""
+        """Why the handshake has failed."""
+        self.receive(b"")
+
+    def receive(self, data: bytes) -> bool:
+        """Advance the handshake, and return whether it is done. Raises SSLError."""
         try:
-            self._is_established = self.handshake(data)
-        except ssl.SSLCertVerificationError:
-            self.is_untrusted = True
+            is_done = self.session.handshake(data)
+        except ssl.SSLCertVerificationError as error:
+            self.error = f"its certificate is not valid or not trusted: {error.verify_message}"
             raise
-        if not self._is_established:
-            return b""
-        self._tls.write(self._held)
-        self._held = b""
-        return super().decrypt(b"")
+        except ssl.SSLError as error:
+            self.error = f"the TLS handshake failed ({error.reason}); the port may not expect TLS"
+            raise
+        self.output += self.session.pending_output()
+        return is_done

@@ -46,8 +46,8 @@ def gateway_problems(status: ServiceStatus, now_ms: int) -> list[Problem]:
         cause = f"about {counts.errors / counts.requests:.0%} of its requests get {kind}"
         remedy = f"see swarmpy service logs {status.service.spec.name}, and the services behind it"
         return [Problem(SEVERITY_WARNING, "ErrorResponses", cause, remedy)]
-    remedy = "route to a port that serves HTTP without TLS (HTTP/2 needs protocol: h2c), and see: "
-    remedy += f"swarmpy service logs {status.service.spec.name}"
+    remedy = "check the route's port and its protocol (http, https or h2c), and any backend_tls; "
+    remedy += f"then see: swarmpy service logs {status.service.spec.name}"
     return [Problem(SEVERITY_WARNING, "BadGateway", f"every request gets 502: {cause}", remedy)]
 
 

@@ -9,7 +9,7 @@ from functools import lru_cache
 
 import h11
 
-from swarmpy.core.routes.errors import MalformedMessage
+from swarmpy.core.routes.errors import RefusedRequest
 from swarmpy.core.routes.headers import Forwarded
 from swarmpy.ingress.http1.request_parser import RequestParser
 
@@ -26,7 +26,7 @@ class Sent:
 
 def read(data: bytes, cuts: Sequence[int] = ()) -> tuple[list[Sent], bool]:
     """Parse input that is split at `cuts`. Return the requests and whether the rest is rejected."""
-    parser = RequestParser(Forwarded("192.0.2.9", 5000, 80, is_tls=False))
+    parser = RequestParser(Forwarded("192.0.2.9", 5000, 80, is_tls=False), lambda: ("192.0.2.1",))
     found: list[Sent] = []
     places = sorted({0, len(data), *(cut % (len(data) + 1) for cut in cuts)})
     try:
@@ -45,7 +45,7 @@ def read(data: bytes, cuts: Sequence[int] = ()) -> tuple[list[Sent], bool]:
                 received = b""
                 if not parser.is_complete:
                     break
-    except MalformedMessage:
+    except RefusedRequest:
         return found, True
     return found, False
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from bisect import bisect_left
+from collections import Counter
 from collections.abc import Iterable
 from itertools import zip_longest
 from typing import Final
@@ -50,8 +51,10 @@ def merge_reports(reports: Iterable[IngressReport]) -> IngressReport:
     upstreams: dict[str, UpstreamReport] = {}
     routes: dict[str, RouteReport] = {}
     services: dict[str, ServedReport] = {}
+    refusals: Counter[str] = Counter()
     connections = 0
     for report in reports:
+        refusals.update(dict(report.refusals))
         connections += report.connections
         for one in report.upstreams:
             total = upstreams.setdefault(
@@ -77,6 +80,7 @@ def merge_reports(reports: Iterable[IngressReport]) -> IngressReport:
         routes=routes.values(),
         services=services.values(),
         connections=connections,
+        refusals=refusals,
     )
 
 
