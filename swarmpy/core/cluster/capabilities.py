@@ -489,7 +489,7 @@ RELEASE_0_6: Final = RELEASE_0_5 | {
     "restricted-parts", "stack-restores", "stack-variables", "task-prefixes", "unhealthy-policies",
 }  # fmt: skip
 """What the later releases advertise. These sets never change either."""
-MINIMUM: Final = RELEASE_0_5
+MINIMUM: Final = RELEASE_0_6
 """What the oldest release has that may be in a swarm with this version.
 
 The leader admits no node with less, so these need no check before something is sent to a node. A
@@ -509,7 +509,7 @@ def require_supported_release(name: str, node: NodeDescription | JoinRequest) ->
     if not MINIMUM.issubset(node.capabilities):
         # The remedy is in the message, which is all that the node's status and event keep.
         raise WrongState(
-            f"{name} runs a version of SwarmPy before 0.5, which cannot be in a swarm with this "
+            f"{name} runs a version of SwarmPy before 0.6, which cannot be in a swarm with this "
             "version; upgrade it to the leader's version",
             remedy="run the new version's install.sh on that host, and then, if it is already a "
             "member, swarmpy upgrade --force; see docs/operations/upgrades.md",

@@ -3,7 +3,7 @@
 import pytest
 
 from swarmpy.core.cluster import capabilities
-from swarmpy.core.cluster.capabilities import CAPABILITIES, RELEASE_0_1, RELEASE_0_2, RELEASE_0_5
+from swarmpy.core.cluster.capabilities import CAPABILITIES, RELEASE_0_1, RELEASE_0_2, RELEASE_0_6
 from swarmpy.core.cluster.protocol_versions import SUPPORTED, to_wire
 from swarmpy.core.model.field_search import has_any, names_in
 from swarmpy.errors import WrongState
@@ -30,7 +30,7 @@ def test_every_tied_field_is_in_a_row_or_in_a_request_that_is_checked():
 
 def test_names_are_kebab_case_and_the_released_ones_remain():
     assert all(name.replace("-", "").isalnum() and name.islower() for name in CAPABILITIES)
-    assert CAPABILITIES.keys() >= RELEASE_0_5
+    assert CAPABILITIES.keys() >= RELEASE_0_6
 
 
 @pytest.mark.parametrize("message", [NodeDescription, JoinRequest])

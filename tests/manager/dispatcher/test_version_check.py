@@ -2,7 +2,7 @@
 
 import pytest
 
-from swarmpy.core.cluster.capabilities import RELEASE_0_3, RELEASE_0_4, RELEASE_0_5
+from swarmpy.core.cluster.capabilities import RELEASE_0_3, RELEASE_0_4, RELEASE_0_5, RELEASE_0_6
 from swarmpy.core.cluster.protocol_versions import SUPPORTED, VersionRange, from_wire, to_wire
 from swarmpy.core.model.node import is_incompatible
 from swarmpy.errors import WrongState
@@ -12,7 +12,7 @@ from tests.manager.one_manager import hello, manager_peer, worker
 from tests.manager.stopped_clock import settle
 
 
-async def connect(swarm, peer, capabilities=RELEASE_0_5, **versions):
+async def connect(swarm, peer, capabilities=RELEASE_0_6, **versions):
     message = hello(peer.node_id)
     message.description.hostname = peer.node_id
     ranges = {name: VersionRange(*ends) for name, ends in versions.items()}
@@ -26,15 +26,21 @@ async def connect(swarm, peer, capabilities=RELEASE_0_5, **versions):
     return agent
 
 
-async def test_a_node_of_release_0_5_is_admitted_and_gets_the_leaders_versions(swarm):
+async def test_a_node_of_release_0_6_is_admitted_and_gets_the_leaders_versions(swarm):
     agent = await connect(swarm, worker("w1"), dispatcher=(1, 2))
     assert from_wire(agent.last("welcome").protocols) == SUPPORTED
 
 
 @pytest.mark.parametrize(
     ("names", "dispatcher"),
-    [((), (1, 1)), ((), (1, 2)), (RELEASE_0_3, (1, 2)), (RELEASE_0_4, (1, 2))],
-    ids=["0.1", "0.2", "0.3", "0.4"],
+    [
+        ((), (1, 1)),
+        ((), (1, 2)),
+        (RELEASE_0_3, (1, 2)),
+        (RELEASE_0_4, (1, 2)),
+        (RELEASE_0_5, (1, 2)),
+    ],
+    ids=["0.1", "0.2", "0.3", "0.4", "0.5"],
 )
 @pytest.mark.parametrize("peer", [worker("w1"), manager_peer("w1")], ids=["worker", "manager"])
 async def test_an_older_release_is_refused_until_it_is_upgraded(swarm, peer, names, dispatcher):
@@ -45,7 +51,7 @@ async def test_an_older_release_is_refused_until_it_is_upgraded(swarm, peer, nam
     assert agent.received == []
     view = swarm.ctx.store.view
     assert is_incompatible(view.nodes.get("w1"))
-    assert "before 0.5" in view.nodes.get("w1").status.incompatibility
+    assert "before 0.6" in view.nodes.get("w1").status.incompatibility
     assert [event.reason for event in view.events].count("NodeIncompatible") == 1
     assert (await connect(swarm, peer)).error is None
     assert not is_incompatible(view.nodes.get("w1"))
