@@ -145,7 +145,7 @@ class BuildRequest(_message.Message):
     timeout_s: _builtins.int
     cache_max_bytes: _builtins.int
     wants_progress: _builtins.bool
-    """partial results may precede the final one"""
+    """always set; without it, a node of 0.6 sends no partial result"""
     @_builtins.property
     def steps(self) -> _containers.RepeatedCompositeFieldContainer[Global___BuildStep]: ...
     @_builtins.property

@@ -291,7 +291,7 @@ class StorageRequest(_message.Message):
 
     @_builtins.property
     def inspect_images(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """tagged names; a node before 0.6 lists its storage instead"""
+        """tagged names"""
 
     def __init__(
         self,

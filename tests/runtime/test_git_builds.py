@@ -72,7 +72,6 @@ class Node:
             while result.is_partial:
                 await receive_file(leader, answer := io.BytesIO(), asyncio.to_thread)
                 result = BuildResult.FromString(answer.getvalue())
-                assert request.wants_progress or not result.is_partial
                 self.log += result.log
             result.log = self.log
             yield result
@@ -112,9 +111,7 @@ async def test_a_build_inherits_nothing_uses_its_cache_and_leaves_nothing(node, 
 async def test_a_build_fails_with_its_log_or_is_stopped_at_a_limit(node):
     async with node.build({"Dockerfile": BASE + "RUN echo $((6 * 7))nd && false"}) as result:
         assert ("exit code" in result.error, "42nd" in result.log) == (True, True), result
-    async with node.build(
-        {"Dockerfile": BASE + "RUN --network=host true"}, wants_progress=False
-    ) as result:
+    async with node.build({"Dockerfile": BASE + "RUN --network=host true"}) as result:
         assert ("exit code" in result.error, "network" in result.log) == (True, True), result
     files = {"Dockerfile": BASE + "RUN echo $((6 * 7))nd; sleep 987"}
     node.is_low_on_memory = lambda: is_sleeping() and "42nd" in node.log

@@ -10,7 +10,6 @@ from itertools import cycle
 import pytest
 
 from swarmpy.agent.storage.backups.capture import NodeCapture
-from swarmpy.core.cluster.capabilities import RELEASE_0_5
 from swarmpy.core.model.task import is_running
 from swarmpy.core.stack import history
 from swarmpy.core.storage.restore_points.tags import restore_points, trigger_name
@@ -256,19 +255,6 @@ def test_a_pause_that_was_too_long_is_not_repeated_until_it_would_fit(simulate):
             await site.backup()
 
     simulate(scenario, saved(schedule="@every 20s", pause_limit="3s"))
-
-
-@pytest.mark.slow
-def test_volumes_are_saved_separately_while_a_node_has_the_previous_release(simulate):
-    async def scenario(site):
-        async with site.swarm.stores()["m1"].update() as tx:
-            with tx.nodes.edit("w1") as old:
-                old.description.capabilities[:] = sorted(RELEASE_0_5)
-        await site.swarm.run_for(8)
-        assert (site.points(), site.counts()) == ([], {"shop_media": 1, "shop_rows": 1})
-        assert "lack the capability restore-points" in site.stack.backup_status.error
-
-    simulate(scenario, saved(schedule="@every 20s"))
 
 
 @pytest.mark.long

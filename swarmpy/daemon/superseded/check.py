@@ -28,7 +28,6 @@ from swarmpy.pb.recovery_pb2 import (
     RecoveryAttestation,
     RecoveryPeer,
     RecoveryQuery,
-    SwarmHistory,
 )
 from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER
 from swarmpy.rpc.frames import read_frame, write_frame
@@ -76,10 +75,7 @@ class RecoveryCheck:
         return [fault for fault, until_s in self._reports.values() if now_s < until_s]
 
     def apply_policy(self, policy: OfflinePolicy) -> None:
-        history = policy.history
-        if not history.peers:  # a leader of release 0.5 does not say which nodes it removes
-            history = SwarmHistory(proofs=self._record.stored.history.proofs)
-        self._record.follow(history, self._identity())
+        self._record.follow(policy.history, self._identity())
         self._has_absent_nodes = bool(policy.absent_nodes)
         self._changed.set()
 

@@ -123,7 +123,7 @@ class NodeBuilder:
         with log.open("rb") as output:
             async with in_background(supervise()):
                 while not has_ended.is_set():
-                    if request.wants_progress and (lines := new_lines(output)):
+                    if lines := new_lines(output):
                         await _send(stream, BuildResult(log=lines, is_partial=True))
                     await self._clock.sleep(CHECK_INTERVAL_S)
             result.log = new_lines(output)

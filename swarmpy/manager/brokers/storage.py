@@ -166,8 +166,7 @@ class StorageBroker:
         reports = await self._send(dict.fromkeys(sorted(node_ids), request), SURVEY_TIMEOUT_S)
         found = {}
         for node_id, report in reports.items():
-            is_older_version = report.HasField("storage")
-            if report.errors or is_older_version:
+            if report.errors:
                 found[node_id] = dict.fromkeys(images, "")
             else:
                 digests = report.image_digests.items()

@@ -197,7 +197,7 @@ class Builds:
                     await self._push(stack, one.image, offer, node)
 
     async def _receive_result(self, stream: FramedStream, build: _Build) -> BuildResult:
-        """Collect the log until the final result arrives. A node of 0.5 sends only that one."""
+        """Collect the log until the final result arrives."""
         executor = self._ctx.executor
         while True:
             await receive_file(stream, answer := io.BytesIO(), executor)

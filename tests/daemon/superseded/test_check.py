@@ -193,15 +193,6 @@ async def test_an_older_peer_and_a_hung_one_let_a_manager_start(hosts, monkeypat
     assert a.check.stopped_by is None
 
 
-async def test_under_an_older_leader_no_outdated_peer_counts(hosts):
-    a, b, _ = hosts
-    b.recover(a)
-    a.check.apply_policy(OfflinePolicy())
-    async with answering(b):
-        await a.check.before_start()
-    assert a.check.stopped_by is None
-
-
 def test_the_golden_record_stops_its_node_and_its_signatures_verify():
     record = RecoveryRecord(LocalDisk(), GOLDEN_DIR)
     assert RecoveryCheck(record, lambda: identity("a"), SystemClock()).stopped_by.id == "r2"

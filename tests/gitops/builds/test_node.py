@@ -23,9 +23,3 @@ async def test_the_log_arrives_while_the_build_runs(node):
     node.is_low_on_memory = lambda: "working" in node.log
     async with node.build({"Dockerfile": "echo working; sleep 600"}) as result:
         assert ("memory" in result.error, result.log) == (True, "working\n")
-
-
-async def test_a_leader_of_0_5_gets_one_result_with_the_log(node):
-    files = {"Dockerfile": "echo one; sleep 1; echo two; exit 3"}
-    async with node.build(files, wants_progress=False) as result:
-        assert ("exit code 3" in result.error, result.log) == (True, "one\ntwo\n")

@@ -4,10 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from swarmpy.core.cluster.capabilities import CAPABILITIES, RELEASE_0_5
 from swarmpy.errors import InvalidInput
 from swarmpy.manager.api.networks import Routes
-from swarmpy.manager.api.stack.stack_warnings import unserved_maintenance_pages
 from swarmpy.manager.api.stack.stacks import Stacks
 from swarmpy.manager.certs.host_certificates import LIFETIME_S, HostCertificateIssuer
 from swarmpy.manager.context import ManagerContext
@@ -20,11 +18,9 @@ from swarmpy.pb.control_pb2 import (
     ListRoutesRequest,
 )
 from swarmpy.pb.http_pb2 import HttpMatch, RouteBackend, RouteSpec, RouteTls
-from swarmpy.pb.objects_pb2 import Node, NodeDescription
 from swarmpy.pb.specs_pb2 import SecretSpec, StackSpec
 from swarmpy.pb.types_pb2 import PUBLISH_MODE_ROUTED, PortConfig
 from swarmpy.security.host_certificate import read_host_certificate
-from swarmpy.store.view import View
 from swarmpy.testing import builders
 from tests.manager.fake_agent import Swarm
 from tests.manager.one_manager import AUTHORITY, leader_context
@@ -124,15 +120,3 @@ def test_host_certificates_are_not_issued_for_node_names() -> None:
     for host in ("manager.swarmpy", "x.node.swarmpy", "swarmpy"):
         with pytest.raises(InvalidInput, match="reserved for the swarm's nodes"):
             AUTHORITY.sign_host(host, ttl_s=60, now_s=EPOCH_S)
-
-
-def test_a_deployment_names_the_nodes_that_ignore_its_maintenance_page() -> None:
-    view = View()
-    for name, capabilities in (("old-node", RELEASE_0_5), ("new-node", CAPABILITIES)):
-        description = NodeDescription(hostname=name, has_ingress=True, capabilities=[*capabilities])
-        view.nodes.put(name, Node(id=name, description=description))
-    spec = shop()
-    assert not list(unserved_maintenance_pages(view, spec))
-    spec.routes[0].maintenance_page = b"<p>"
-    (finding,) = unserved_maintenance_pages(view, spec)
-    assert finding.facts["nodes"] == "old-node"

@@ -5,9 +5,7 @@ import pytest
 from swarmpy.errors import InvalidInput
 from swarmpy.manager.dispatcher.ingress import ingress_assignments
 from swarmpy.manager.queries.route_status import problems_of_route
-from swarmpy.pb.objects_pb2 import Node, Route
 from swarmpy.pb.specs_pb2 import ClusterSpec
-from swarmpy.store.view import View
 from tests.manager.kubernetes.swarm import upgraded
 from tests.manager.tenants import stack
 
@@ -48,16 +46,3 @@ async def test_trusted_proxies_are_checked_and_assigned(swarm):
     assert assigned(swarm)["ingress_settings"].trusted_proxies == ["10.0.0.1/32", "fd00::/8"]
     await swarm.admin.update_cluster(ClusterSpec(trusted_proxies=[""]))
     assert "ingress_settings" not in assigned(swarm)
-
-
-@pytest.mark.parametrize(
-    ("path", "expected"), [("", {"": True}), ("/admin", {"": False, "/admin": True})]
-)
-def test_an_older_node_gets_restricted_parts_as_routes(path, expected):
-    route = Route(id="r", spec={"matches": [{"hosts": ["a.test"]}]})
-    matches = [{"hosts": ["a.test"], "path": path}]
-    route.restricted_parts.add(matches=matches, filters=PROTECTED["filters"])
-    view = View()
-    view.routes.put(route.id, route)
-    routes = dict(ingress_assignments(Node(), view)).values()
-    assert {one.spec.matches[0].path: bool(one.spec.filters) for one in routes} == expected

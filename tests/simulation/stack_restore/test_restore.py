@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import pytest
 
-from swarmpy.core.cluster.capabilities import RELEASE_0_5
 from swarmpy.core.stack.history import rollback_target
 from swarmpy.core.stack.rollback.restrictions import with_restrictions
 from swarmpy.errors import InUse, InvalidInput, NotFound, StorageFull, WrongState
@@ -269,17 +268,3 @@ def test_no_migration_or_cron_job_of_the_undone_revision_runs(tmp_path):
         assert (site.state(), list(site.view.cron_jobs)) == (OLD, [])
 
     simulate(scenario, tmp_path, old=old, new=new)
-
-
-@pytest.mark.long
-def test_a_worker_of_release_0_5_needs_the_flag(tmp_path):
-    async def scenario(site):
-        async with site.swarm.stores()["m1"].update() as tx:
-            with tx.nodes.edit("w1") as node:
-                node.description.capabilities[:] = sorted(RELEASE_0_5)
-        with pytest.raises(WrongState, match="w1 runs an older version"):
-            await site.begin()
-        await site.restore(allow_incomplete=True)
-        assert site.state() == OLD
-
-    simulate(scenario, tmp_path)

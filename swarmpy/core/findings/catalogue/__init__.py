@@ -6,7 +6,13 @@ from swarmpy.core.findings.finding import KINDS, Kind
 from swarmpy.core.findings.policy import THRESHOLDS
 
 RETIRED_CODES = frozenset(
-    {"ConditionNotAwaited", "DependencyRequired", "NameWithNetwork", "RabbitmqHostname"}
+    {
+        "ConditionNotAwaited",
+        "DependencyRequired",
+        "MaintenancePageUnsupported",
+        "NameWithNetwork",
+        "RabbitmqHostname",
+    }
 )
 """Released warnings that no longer occur. Files may still silence them."""
 

@@ -50,12 +50,6 @@ HOST_RELEASED = warning(
     "{owner} also has a route for {objects}; once this stack's route is removed, a rollback does "
     "not get these requests back",
 )
-MAINTENANCE_PAGE_UNSUPPORTED = warning(
-    "MaintenancePageUnsupported",
-    "{objects}: these nodes run an older version, and send status 503 without the maintenance "
-    "page: {nodes}",
-    "upgrade them",
-)
 IPV6_CLIENTS_HIDDEN = note(
     "Ipv6ClientsHidden",
     "{objects}: IPv6 clients of published ports appear with a private address of the node, so "

@@ -110,8 +110,6 @@ class Follower:
             is_first_use = self.path not in self.state.in_use
             is_data = any(one.is_data for one in reports)
             return any(one.has_changes for one in reports) or (is_first_use and not is_data)
-        if any(one.is_data and one.blocked and not one.skipped for one in reports):
-            return False  # a node with 0.5 delivers nothing there, and does not list what it skips
         old_kinds, new_kinds = self._deployed_tree.kinds, self._tree.kinds
         changed = _changed_files(reports)
         if any(old_kinds.get(name) != new_kinds.get(name) for name in changed):

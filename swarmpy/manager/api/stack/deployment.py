@@ -48,7 +48,6 @@ from swarmpy.manager.api.stack.stack_warnings import (
     released_hosts,
     shared_hosts,
     unawaited_outcome,
-    unserved_maintenance_pages,
 )
 from swarmpy.manager.api.stack.upgrade_point import (
     make_point,
@@ -380,7 +379,6 @@ def _apply(
         *shared_hosts(tx, spec, stack.id, changes.ctx.now_ms),
         *released_hosts(tx, stack.id),
         *lost_hosts(tx, whole, stack.id),
-        *unserved_maintenance_pages(view, spec),
         *concurrent_deployment(request, revisions, planned),
         *broken_calls(view, planned),
         *unawaited_outcome(request, planned),

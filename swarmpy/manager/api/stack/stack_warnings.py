@@ -5,11 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from copy import deepcopy
 
-from swarmpy.core.cluster.capabilities import MAINTENANCE_PAGES, has_capability
 from swarmpy.core.findings.catalogue import rollout, traffic
 from swarmpy.core.findings.catalogue.origin import CONCURRENT_DEPLOYMENT
 from swarmpy.core.findings.catalogue.storage import VOLUMES_DELETED
-from swarmpy.core.model.events import node_display_name
 from swarmpy.core.model.file_versions import newest_of
 from swarmpy.core.model.kubernetes.kubernetes_index import TEMPLATE_PATHS
 from swarmpy.core.model.references import networks_of
@@ -22,7 +20,6 @@ from swarmpy.core.routes.hosts.host_claims import (
     patterns_of,
 )
 from swarmpy.core.routes.reports.status import match_keys, shadowed_matches
-from swarmpy.core.routes.role import is_ingress_node
 from swarmpy.core.stack.files import check_empty_secret
 from swarmpy.core.stack.origin import describe_deployer
 from swarmpy.core.stack.plan import StackPlan
@@ -133,20 +130,6 @@ def _is_working(view: View, route: Route, host: str) -> bool:
         return True
     rows = (row for name in covering_patterns(host) for row in view.certificates.by("host", name))
     return any(row.acme and row.chain_pem for row in rows)
-
-
-def unserved_maintenance_pages(view: View, spec: StackSpec) -> Iterator[Finding]:
-    """Name the ingress nodes of release 0.5, which ignore a maintenance page."""
-    routes = [route.name for route in spec.routes if route.maintenance_page]
-    if not routes:
-        return
-    nodes = sorted(
-        node_display_name(node)
-        for node in view.nodes
-        if is_ingress_node(node) and not has_capability(node, MAINTENANCE_PAGES)
-    )
-    if nodes:
-        yield traffic.MAINTENANCE_PAGE_UNSUPPORTED(*routes, nodes=", ".join(nodes))
 
 
 def concurrent_deployment(

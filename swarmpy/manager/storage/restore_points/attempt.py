@@ -7,7 +7,6 @@ from collections.abc import Callable, Mapping
 from contextlib import AsyncExitStack
 from typing import Final
 
-from swarmpy.core.cluster.capabilities import RESTORE_POINTS, require_capability
 from swarmpy.core.storage.backups.repositories import find_repository
 from swarmpy.core.storage.backups.source import source_node, without_command
 from swarmpy.core.storage.backups.transfers import pause_limit_s
@@ -137,7 +136,6 @@ class SetAttempt:
         for member in self._members.values():
             volume = view.volumes.get(member.id)
             node = source_node(volume, nodes_of(view, volume))
-            require_capability([node], RESTORE_POINTS)
             if node.id not in jobs:
                 jobs[node.id] = CaptureJob(
                     id=self._point.id,

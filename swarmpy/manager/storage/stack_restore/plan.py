@@ -6,10 +6,8 @@ import re
 from collections.abc import Container, Iterable, Iterator
 from functools import partial
 
-from swarmpy.core.cluster.capabilities import RESTORE_POINTS, has_capability
 from swarmpy.core.findings.catalogue.storage import STARTS_EMPTY
 from swarmpy.core.model.binds import is_within
-from swarmpy.core.model.events import node_display_name
 from swarmpy.core.model.volumes import (
     data_kind,
     describe,
@@ -267,11 +265,8 @@ class _Planner:
     def _unsaved_reason(self, row: Volume) -> str:
         if not row.node_ids:
             return ""
-        node = self._view.nodes.find(owner_id(row))
-        if node is None:
+        if self._view.nodes.find(owner_id(row)) is None:
             return "its node was removed"
-        if not has_capability(node, RESTORE_POINTS):
-            return f"node {node_display_name(node)} runs an older version"
         return row.missing
 
 
