@@ -123,6 +123,8 @@ def fill_and_upgrade(cluster, last_release, directory):
             add_receiver_and_repository(cluster, host, directory)
         if "git_source" in TABLES[last_release]:
             follow_repository(cluster, host, directory)
+        if "stack_variables" in TABLES[last_release]:
+            cluster.swarmpy(host, "stack", "env", "set", "shop", "REGION=north")
         backup = directory / last_release
         history.recordings[last_release] = record(cluster, host, history.viewer, backup)
     cluster.upgrade(host)
@@ -329,6 +331,11 @@ def check_a_secret_from_the_release_stays_write_only(cluster, before):
     assert "swordfish" not in result.stdout
 
 
+def check_a_stored_variable_stays_readable(cluster):
+    listed = cluster.json(cluster.hosts[0], "stack", "env", "ls", "shop", "--show-values")
+    assert listed == [{"name": "REGION", "readable": True, "value": "north"}]
+
+
 def check_deploying_the_same_files_restarts_nothing(cluster, before):
     host = cluster.hosts[0]
     assert len(before.containers) >= 6
@@ -458,6 +465,8 @@ def check_state_is_intact(cluster, history, before):
     check_every_row_is_intact_after_the_upgrade(cluster, before)
     check_node_inspect_shows_the_capabilities(cluster, before)
     check_a_secret_from_the_release_stays_write_only(cluster, before)
+    if before.rows.stack_variables:
+        check_a_stored_variable_stays_readable(cluster)
     check_released_rest_routes_and_metrics_are_still_served(cluster, history)
     check_an_account_credential_from_the_release_still_works(cluster, history)
 
