@@ -108,11 +108,11 @@ class RebalanceController(Controller):
 
 
 PREEMPTION_KEY = "room"
+"""The only key: a task that is preempted for one pending task may also free room for another."""
 PREEMPTION_DELAY_PER_TASK_S = 0.0002
 """A pass reads every task. The next one waits several times as long as that takes, so that a large
 swarm's leader stays responsive while tasks keep changing.
 """
-"""The only key: a task that is preempted for one pending task may also free room for another."""
 
 
 class PreemptionController(Controller):

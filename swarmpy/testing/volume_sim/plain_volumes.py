@@ -22,6 +22,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from swarmpy.core.model.volumes import engine_name, is_bound, is_moving
 from swarmpy.errors import SwarmPyError, Unavailable
 from swarmpy.pb import control_pb2 as api
+from swarmpy.pb.objects_pb2 import Retirement
 from swarmpy.pb.specs_pb2 import (
     VOLUME_SCOPE_NODE,
     VOLUME_SCOPE_PINNED,
@@ -156,15 +157,10 @@ class PlainVolumes:
         """Follow the remedy of `RemovalWaiting`, and return whether that was needed.
 
         A fault can fail the last deployment, which then keeps the services that it would remove.
-        A removal that waits for a successor without a node, or for changed data, is left stuck.
         """
         stores = self._swarm.stores().values()
         states = (row.retirement for store in stores for row in store.view.services)
-        if not any(
-            state.obstacle
-            and not (state.successor_is_unplaceable or state.HasField("data_changes"))
-            for state in states
-        ):
+        if not any(_waits_for_deployment(state) for state in states):
             return False
         await self._insist(self._deploy_again)
         return True
@@ -361,6 +357,15 @@ class PlainVolumes:
 def _node_of(journal: Journal) -> str:
     row = journal.row()
     return row.node_ids[0] if row is not None and is_bound(row) else ""
+
+
+def _waits_for_deployment(state: Retirement) -> bool:
+    """Return whether a removal has an obstacle that another deployment can clear."""
+    if not state.obstacle:
+        return False
+    if state.successor_is_unplaceable:
+        return False  # it waits for a node that can run the successor
+    return not state.HasField("data_changes")
 
 
 def _on(node: str) -> str:
