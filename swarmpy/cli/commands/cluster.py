@@ -20,6 +20,7 @@ from swarmpy.cli.output.serialize import plain
 from swarmpy.core.auth.pod_security import LEVELS
 from swarmpy.core.cluster.settings import canonical_range
 from swarmpy.core.network.reserved_ports import RANGE_SYNTAX, parse_range
+from swarmpy.core.routes.hosts.idna_names import ascii_host
 from swarmpy.errors import InvalidInput
 from swarmpy.pb.specs_pb2 import ClusterSpec, ImageCleanupPolicy
 
@@ -223,16 +224,18 @@ def _cleanup_policy(client: SyncClient, changes: dict[str, bool | float]) -> Ima
 
 def _shared_hosts(client: SyncClient, flags: UpdateFlags) -> list[str]:
     """Return the hosts that are shared after the update. Raises InvalidInput."""
-    hosts = {*client.cluster().spec.shared_hosts, *map(str.lower, flags.share_host)}
+    added = [ascii_host(host).lower() for host in flags.share_host]
+    removed = [ascii_host(host).lower() for host in flags.unshare_host]
+    hosts = {*client.cluster().spec.shared_hosts, *added}
     if "" in hosts:
         raise InvalidInput("--share-host: the host is empty", remedy="give a host, or '*'")
-    for host in map(str.lower, flags.unshare_host):
+    for host in removed:
         if host not in hosts:
             shared = ", ".join(sorted(hosts)) or "none"
             raise InvalidInput(
                 f"--unshare-host: {host!r} is not shared", remedy=f"shared hosts: {shared}"
             )
-    return sorted(hosts.difference(map(str.lower, flags.unshare_host)))
+    return sorted(hosts.difference(removed))
 
 
 def _reserved_ports(client: SyncClient, flags: UpdateFlags) -> list[str]:

@@ -171,6 +171,7 @@ MATCHES_MAX = 256
 WEIGHT_MAX = 1_000_000
 PRIORITY_MAX = 1_000_000
 MAINTENANCE_PAGE_MAX_BYTES = 64 << 10
+HOST_MAX = 253
 _LABEL = r"[a-z0-9_]([a-z0-9_-]{0,61}[a-z0-9_])?"
 HOST = re.compile(rf"(\*\.)?{_LABEL}(\.{_LABEL})*", re.IGNORECASE)
 
@@ -202,9 +203,12 @@ def check_route(spec: RouteSpec, errors: ErrorList) -> None:
 
 def check_host(path: str, host: str, errors: ErrorList) -> None:
     """Validate a hostname. Its first label may be the wildcard `*`."""
-    if not HOST.fullmatch(host) or len(host) > 253:
+    if len(host) > HOST_MAX:
+        errors.add(path, f"has {len(host)} characters", f"at most {HOST_MAX}", "shorten it")
+    elif not HOST.fullmatch(host):
         expected = "a name like shop.example or a wildcard like *.example"
-        errors.add(path, f"is {host!r}", expected, "omit the port and scheme")
+        remedy = "omit the port and scheme" if host.isascii() else "write its ASCII (xn--) form"
+        errors.add(path, f"is {host!r}", expected, remedy)
 
 
 def _check_count(path: str, count: int, errors: ErrorList) -> None:

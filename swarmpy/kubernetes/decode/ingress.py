@@ -17,6 +17,7 @@ from swarmpy.kubernetes.decode.ingress_annotations import (
 from swarmpy.kubernetes.decode.metadata import Metadata
 from swarmpy.kubernetes.decode.pod.scope import read_port, to_stored_name
 from swarmpy.kubernetes.decode.request import ApplyRequestBuilder, BasicAuthRoutes
+from swarmpy.manifest.host_names import ascii_hosts
 from swarmpy.manifest.reader import Reader
 from swarmpy.pb.control_pb2 import ObjectName
 from swarmpy.pb.http_pb2 import (
@@ -96,7 +97,7 @@ def _rules(
         if default is not None:
             yield "", HttpMatch(headers=options.headers), _backend(default, metadata), []
     for rule in section.readers("rules"):
-        host = rule.text("host")
+        host = "".join(ascii_hosts(rule, "host", [rule.text("host")]))
         http = rule.section("http")
         paths = list(_paths(http, host, metadata, options)) if http else []
         yield from ((host, *path) for path in paths)
@@ -164,7 +165,8 @@ def _certificates(
             tls.secret = to_stored_name(metadata.namespace, secret)
         else:
             tls.cluster = True
-        by_host.update(dict.fromkeys(entry.texts("hosts") or [""], tls))
+        hosts = ascii_hosts(entry, "hosts", entry.texts("hosts"))
+        by_host.update(dict.fromkeys(hosts or [""], tls))
     return by_host
 
 

@@ -14,6 +14,7 @@ from swarmpy.core.model.durations import duration_s
 from swarmpy.core.routes.auth_address import ALL_COOKIES, AuthAddress
 from swarmpy.errors import InvalidInput
 from swarmpy.kubernetes.decode.ingress_restrictions import may_restrict_access
+from swarmpy.manifest.host_names import ascii_hosts
 from swarmpy.pb.http_pb2 import (
     BALANCING_CLIENT_HASH,
     BALANCING_PEAK_EWMA,
@@ -242,7 +243,7 @@ def _seconds(text: str) -> float | None:
 
 
 def _aliases(annotations: Reader, name: str, options: IngressOptions) -> None:
-    options.aliases = _comma_separated(annotations, name)
+    options.aliases = ascii_hosts(annotations, name, _comma_separated(annotations, name))
 
 
 def _canary(annotations: Reader, name: str, options: IngressOptions) -> None:

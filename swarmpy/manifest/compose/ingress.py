@@ -17,6 +17,7 @@ from swarmpy.core.routes.host_redirect import target_host
 from swarmpy.core.validation.route import HOST, MAINTENANCE_PAGE_MAX_BYTES
 from swarmpy.errors import InvalidManifest
 from swarmpy.manifest.compose.context import Context
+from swarmpy.manifest.host_names import ascii_hosts
 from swarmpy.manifest.reader import Reader
 from swarmpy.manifest.text_file import read_text
 from swarmpy.manifest.tree import MappingNode, Scalar, SequenceNode
@@ -67,7 +68,7 @@ def read_ingress(
     value = extension.value("ingress")
     if isinstance(value, Scalar):
         backend = RouteBackend(service=service, port=port)
-        yield DeclaredRoute(RouteSpec(matches=[_short_match(value.text)], backends=[backend]))
+        yield DeclaredRoute(RouteSpec(matches=[_short_match(extension)], backends=[backend]))
     elif isinstance(value, SequenceNode):
         for path, item in extension.items("ingress"):
             yield _route(Reader(item, path, extension.problems), service, port, context)
@@ -76,10 +77,11 @@ def read_ingress(
         yield _route(section, service, port, context)
 
 
-def _short_match(text: str) -> HttpMatch:
+def _short_match(extension: Reader) -> HttpMatch:
     """Parse the short syntax HOST/PATH, such as `shop.example/cart`."""
-    host, slash, path = text.partition("/")
-    return HttpMatch(hosts=[host] if host else [], path=slash + path)
+    host, slash, path = extension.text("ingress").partition("/")
+    hosts = ascii_hosts(extension, "ingress", [host] if host else [])
+    return HttpMatch(hosts=hosts, path=slash + path)
 
 
 def _backend(item: Reader, service: str, port: int) -> RouteBackend:
@@ -112,7 +114,7 @@ def _route(item: Reader, service: str, port: int, context: Context) -> DeclaredR
 
 def _redirected_hosts(item: Reader, route: RouteSpec) -> list[str]:
     key = "redirect_from"
-    hosts = [host.lower() for host in _texts(item, key)]
+    hosts = [host.lower() for host in _hosts(item, key)]
     if hosts and not target_host(route):
         item.error(key, "has no host to redirect to", remedy="add a host that is not a wildcard")
         return []
@@ -171,7 +173,7 @@ def _page_text(item: Reader, key: str, context: Context) -> str:
 
 def _match(item: Reader) -> HttpMatch:
     return HttpMatch(
-        hosts=_texts(item, "host"),
+        hosts=_hosts(item, "host"),
         path=item.text("path"),
         path_match=item.choice("path_match", PATHS, PATH_MATCH_PREFIX),
         methods=_texts(item, "method"),
@@ -182,6 +184,10 @@ def _match(item: Reader) -> HttpMatch:
         clients=_texts(item, "client"),
         scheme=item.text("scheme"),
     )
+
+
+def _hosts(item: Reader, key: str) -> list[str]:
+    return ascii_hosts(item, key, _texts(item, key))
 
 
 def _texts(item: Reader, key: str) -> list[str]:

@@ -9,6 +9,7 @@ import re
 from collections.abc import Callable, Iterator, Sequence
 from itertools import product
 
+from swarmpy.core.routes.hosts.idna_names import ascii_host
 from swarmpy.errors import InvalidInput
 from swarmpy.pb.http_pb2 import (
     PATH_MATCH_EXACT,
@@ -22,7 +23,8 @@ from swarmpy.pb.http_pb2 import (
 _TOKEN = re.compile(r"""\s*(&&|\|\||[!(),]|[A-Za-z]+|`[^`]*`|"(?:[^"\\]|\\.)*")""")
 ALTERNATIVES_MAX = 64
 _ANY_HOST = re.compile(r"\(?\.[+*]\)?")
-_ANY_LABEL = re.compile(r"\(?\[(?:\^\\?\.|[^\].]+)\][+*]\)?((?:\\?\.[A-Za-z0-9-]+)+)")
+_LABEL = r"(?:[A-Za-z0-9-]|[^\x00-\x7f])+"
+_ANY_LABEL = re.compile(rf"\(?\[(?:\^\\?\.|[^\].]+)\][+*]\)?((?:\\?\.{_LABEL})+)")
 """A pattern for any single DNS label, followed by a fixed domain."""
 _PATHS = {
     "path": PATH_MATCH_EXACT,
@@ -134,7 +136,7 @@ def matches_of(name: str, texts: Sequence[str]) -> list[HttpMatch]:
         case "path" | "pathprefix" | "pathregexp" as kind:
             return [_path(text, _PATHS[kind]) for text in texts]
         case "host" | "hostheader":
-            found = HttpMatch(hosts=[text.lower() for text in texts])
+            found = HttpMatch(hosts=[ascii_host(text).lower() for text in texts])
         case "hostregexp":
             hosts = [_hosts(text) for text in texts]
             found = HttpMatch(hosts=hosts if all(hosts) else [])
@@ -173,7 +175,7 @@ def _hosts(pattern: str) -> str:
             f"host pattern {pattern!r} is not supported",
             remedy=r"use ^[^.]+\.shop\.example$ for any subdomain, or .+ for any host",
         )
-    return "*" + label[1].replace("\\", "").lower()
+    return ascii_host("*" + label[1].replace("\\", "")).lower()
 
 
 def _path(text: str, kind: PathMatch.ValueType) -> HttpMatch:

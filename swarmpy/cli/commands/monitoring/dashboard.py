@@ -18,6 +18,7 @@ from swarmpy.cli.output import render, time
 from swarmpy.cli.output.table import align_rows, write_lines
 from swarmpy.core.auth.ca_rotation import trusted_roots
 from swarmpy.core.cluster.dashboard import DEFAULT_PORT, ROUTE_ID, dashboard_urls, port_of
+from swarmpy.core.routes.hosts.idna_names import ascii_host
 from swarmpy.errors import InvalidInput
 from swarmpy.pb.dashboard_pb2 import DashboardSettings
 from swarmpy.pb.objects_pb2 import Cluster, Node
@@ -62,7 +63,9 @@ def enable(
         raise InvalidInput("--acme cannot be combined with --tls-secret", remedy="choose one")
     if (acme or tls_secret) and not host:
         raise InvalidInput("--acme and --tls-secret require --host", remedy="add --host NAME")
-    settings = DashboardSettings(enabled=True, port=port, host=host, allowed_hosts=allow_host)
+    settings = DashboardSettings(
+        enabled=True, port=port, host=ascii_host(host), allowed_hosts=map(ascii_host, allow_host or ())
+    )
     if acme:
         settings.tls.acme = True
     elif tls_secret:
