@@ -38,7 +38,7 @@ def test_a_host_is_converted(host: str, expected: str) -> None:
         ("bücher\u00a0shop.test", "contains ' '"),
         ("a\u200db.test", "U+200D"),
         ("\u0308a.test", "combining character"),
-        ("aمثال.test", "direction"),
+        ("a\u0645.test", "direction"),
         ("\u00ad", "only invisible"),
         ("ü" * 60 + ".test", "longer than 63"),
     ],

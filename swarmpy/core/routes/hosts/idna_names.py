@@ -29,14 +29,19 @@ def ascii_host(host: str) -> str:
 
     try:
         mapped = idna.uts46_remap(host, std3_rules=False)
-        if not mapped:
-            raise ValueError("it has only invisible characters")
-        return ".".join(map(_ascii_label, mapped.split(".")))
+        converted = ".".join(map(_ascii_label, mapped.split(".")))
     except ValueError as error:  # includes IDNAError
-        raise InvalidInput(
-            f"{host!r} is not a valid international host name: {error}",
-            remedy="correct it, or write its xn-- form",
-        ) from None
+        raise _invalid(host, str(error)) from None
+    if not converted:
+        raise _invalid(host, "it has only invisible characters")
+    return converted
+
+
+def _invalid(host: str, cause: str) -> InvalidInput:
+    return InvalidInput(
+        f"{host!r} is not a valid international host name: {cause}",
+        remedy="correct it, and omit any scheme and port",
+    )
 
 
 def _ascii_label(label: str) -> str:
