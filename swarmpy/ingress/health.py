@@ -61,10 +61,11 @@ class HealthChecker:
             await self._clock.sleep(INTERVAL_S)
 
     async def _check(self, upstream: Upstream, action: HttpAction) -> None:
+        tls = upstream.tls if upstream.HasField("tls") else None
         async with self._semaphore:
             try:
                 async with asyncio.timeout(TIMEOUT_S):
-                    failure = await http_get(upstream.host, upstream.port, action)
+                    failure = await http_get(upstream.host, upstream.port, action, tls)
             except (OSError, ValueError, TimeoutError, asyncio.IncompleteReadError):
                 failure = "no response"
         if failure:

@@ -25,7 +25,7 @@ services open{} - The stack's services: &service
   x-swarmpy closed - SwarmPy's settings for this service:
     <<: *container_extension
     ingress text|closed|closed[] - HTTP routes to the service. The short form is HOST/PATH:
-      host: text|text[] - Host names. *.shop.example matches one more label. The default is any host.
+      host: text|text[] - Host names. *.shop.example matches one more label. A name with non-ASCII letters is converted to its xn-- form. The default is any host.
       path: text - The path to match, by default as a prefix of whole segments. /api matches /api/x, but not /apis.
       path_match: enum(prefix,exact,regex) - How the path is matched. A regex is an RE2 pattern for the whole path.
       scheme: enum(http,https) - Matches only this scheme. With https, plain requests that match no other route are redirected.
@@ -36,7 +36,7 @@ services open{} - The stack's services: &service
       redirect_from: text|text[] - Other host names, whose requests are redirected permanently to the route's first host, with their path and query. The route's tls applies to them too.
       maintenance_page text|closed - An HTML file of at most 64 KiB, which is sent with status 503 while the service is stopped or has no ready task:
         content: text - The HTML itself, instead of a file.
-      port: integer - The container port. The default is the only TCP port under ports, or else 80.
+      port: integer - The container port. The default is the only TCP port under ports, or else 80, or 443 if the tasks expect TLS.
       weight: integer - Splits requests between services with the same conditions.
       mirror: integer - Copies this percentage of another service's requests to this one. That service must be in this file and have the same conditions. The responses are discarded.
       tls enum(acme,cluster)|closed - Serves HTTPS with a certificate from this source:
@@ -56,6 +56,7 @@ services open{} - The stack's services: &service
         response_headers: text|text[] - Identity headers to copy from a 2xx response into the request. The client's own are removed.
         response_cookies: text|text[] - Cookies that a 2xx response may set on the client. "*" means all.
         sign_in_url: text - Status 401 becomes a redirect to this URL. The requested URL is added as the parameter rd unless there is one. It can contain `$$scheme`, `$$host`, `$$http_host`, `$$request_uri` and `$$escaped_request_uri`.
+      trusted_headers: text|text[] - Identity headers that the route accepts from a trusted proxy, at most 32. They are removed from all other requests. The default is none.
       rate_limit closed - Limits the requests of each client:
         average: number - Requests per period.
         period: duration - The period that average refers to.
@@ -65,11 +66,15 @@ services open{} - The stack's services: &service
       response_headers: pairs - Response headers to set. An empty value removes one.
       balance: enum(fastest,round-robin,least-connections,client-hash) - How a task is chosen. The default is fastest, the faster of two random tasks.
       sticky_cookie: text - The name of a cookie for session affinity.
-      protocol: enum(http,h2c,grpc) - The protocol to the tasks. h2c and grpc are HTTP/2 without TLS.
+      protocol: enum(http,https,h2c,grpc) - The protocol to the tasks. https accepts any certificate unless backend_tls has a ca. h2c and grpc are HTTP/2 without TLS, but grpc with backend_tls uses TLS.
+      backend_tls closed - Connects to the tasks with TLS. The default protocol is then https:
+        ca text|closed - A PEM file of at most 64 KiB, without a private key. A task's certificate must be one of its certificates, or be signed by one:
+          content: text - The PEM text itself, instead of a file.
+        server_name: text - The name to send with SNI. With ca, the certificate must be valid for it.
       health_check: text - A path that every node requests from the tasks. The interval is 5s. After two failures, a task gets requests only if no other is available.
-      timeout: duration - The time limit for the first response byte.
+      timeout: duration - The time limit for the first response byte. The default is 10m.
       max_body: size - The largest request body.
-      max_in_flight: integer - The most concurrent requests per task.
+      max_in_flight: integer - The most concurrent requests per task. WebSockets and event streams do not count. The default is 16384.
       proxy_protocol: boolean - Sends the client address with PROXY protocol v2.
     update closed - Budgets, deadline and canary of rolling updates:
       max_surge: budget - Extra tasks during an update, as a number or a percentage.

@@ -5,8 +5,10 @@ from __future__ import annotations
 import asyncio
 import ssl
 from contextlib import closing
+from functools import cache
 from typing import Final
 
+from swarmpy.pb.http_pb2 import BackendTls
 from swarmpy.pb.types_pb2 import HttpAction
 from swarmpy.rpc.address import join_address
 
@@ -14,8 +16,10 @@ STATUS_LINE_MAX_BYTES: Final = 8192
 """Read buffer limit for the response's status line."""
 
 
-async def http_get(host: str, port: int, action: HttpAction) -> str:
+async def http_get(host: str, port: int, action: HttpAction, tls: BackendTls | None = None) -> str:
     """Return "" if the status is 200 to 399, otherwise the reason for the failure.
+
+    `tls` enables TLS as `action.tls` does, and can name the server for SNI.
 
     Raises OSError, ValueError or IncompleteReadError if the request cannot be sent or the server
     closes the connection.
@@ -24,8 +28,10 @@ async def http_get(host: str, port: int, action: HttpAction) -> str:
     headers |= {name.lower(): value for name, value in action.headers.items()}
     lines = [f"GET {action.path or '/'} HTTP/1.1", *(f"{k}: {v}" for k, v in headers.items())]
     request = "\r\n".join([*lines, "connection: close", "", ""]).encode()
+    context = _unverified() if action.tls or tls is not None else None
+    server_name = tls.server_name if tls is not None else ""
     reader, writer = await asyncio.open_connection(
-        host, port, ssl=_unverified() if action.tls else None, limit=STATUS_LINE_MAX_BYTES
+        host, port, ssl=context, server_hostname=server_name or None, limit=STATUS_LINE_MAX_BYTES
     )
     with closing(writer):
         writer.write(request)
@@ -41,9 +47,10 @@ async def http_get(host: str, port: int, action: HttpAction) -> str:
     return "" if 200 <= int(status) < 400 else f"HTTP status {status}"
 
 
+@cache
 def _unverified() -> ssl.SSLContext:
     """Probes check availability, not identity, so the certificate is not verified."""
-    context = ssl.create_default_context()
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
     context.verify_mode = ssl.CERT_NONE
     return context

@@ -8,6 +8,7 @@ import pytest
 
 from swarmpy.errors import InvalidManifest
 from swarmpy.manifest.export.routes import export_routes
+from swarmpy.manifest.export.stack import export_stack_file
 from swarmpy.manifest.load import load_stack_text
 from swarmpy.manifest.traefik.routers import deployed_labels
 from swarmpy.pb.objects_pb2 import Service, Stack
@@ -111,3 +112,41 @@ def test_the_options_survive_an_export():
     assert not export_routes(spec, services, lambda name: name.removeprefix("shop_"))
     exported = json.dumps(services["web"]["x-swarmpy"]["ingress"])
     assert load(FILE.format(ingress=exported)).spec.routes == spec.routes
+
+
+def test_trusted_headers_are_merged_and_survive_an_export():
+    routes = "[{trusted_headers: X-Forwarded-User}, {trusted_headers: [X-Forwarded-User, Email]}]"
+    spec = load(FILE.format(ingress=routes)).spec
+    assert [route.trusted_headers for route in spec.routes] == [["X-Forwarded-User", "Email"]]
+    text, missing = export_stack_file(spec)
+    assert not missing
+    assert load(text).spec.routes == spec.routes
+
+
+@pytest.mark.parametrize(
+    ("names", "message"),
+    [
+        ("'Remote User'", "letters, digits"),
+        ("X_Forwarded_For", "which the ingress sets"),
+        ("Content-Length", "which the ingress sets"),
+        ("PROXY", "HTTP_PROXY"),
+        pytest.param(", ".join(f"H{n}" for n in range(33)), "at most 32", id="many"),
+    ],
+)
+def test_an_invalid_trusted_header_is_refused(names, message):
+    with pytest.raises(InvalidManifest, match=f"trusted_headers.*{message}"):
+        load(FILE.format(ingress=f"{{trusted_headers: [{names}]}}"))
+
+
+def test_a_route_that_lets_any_client_send_a_trusted_header_causes_a_warning():
+    admin = "{path: /admin, trusted_headers: [Remote-User, X-Forwarded-User]}"
+    (warning,) = load(FILE.format(ingress=f"[{admin}, {{path: /}}]")).warnings
+    assert "lets clients send Remote-User, which" in warning
+    listed = "{path: /, trusted_headers: remote-user}"
+    assert not load(FILE.format(ingress=f"[{admin}, {listed}]")).warnings
+
+
+def test_the_earlier_default_limits_can_be_set_and_survive_an_export():
+    spec = load(FILE.format(ingress="{timeout: 60s, max_in_flight: 1024}")).spec
+    (route,) = load(export_stack_file(spec)[0]).spec.routes
+    assert (route.policy.timeout_s, route.policy.max_in_flight) == (60, 1024)

@@ -97,7 +97,7 @@ def test_harmless_label_only_warns(load: Load, labels: list[str], warning: str) 
         (["http.routers.r.rule=Host(`a.example:80`)"], "'a.example:80'"),
         (["http.routers.r.service=api@internal"], "see swarmpy ingress ls"),
         (["http.routers.r.service=x"], "defines service 'x'"),
-        (["http.services.s.loadbalancer.server.scheme=https"], "scheme 'https'"),
+        (["http.services.s.loadbalancer.server.scheme=ftp"], "scheme 'ftp'"),
         (["enable=maybe"], "use true or false"),
     ],
 )

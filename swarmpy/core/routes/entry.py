@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from copy import deepcopy
 from dataclasses import dataclass, replace
+from hashlib import blake2b
 
 from swarmpy.core.model.canary import POOL_SUFFIX
 from swarmpy.core.routes.auth_address import auth_port
@@ -102,6 +103,7 @@ def _entries(
             compress=stored.spec.compress if stored.spec.HasField("compress") else None,
             cors=stored.spec.cors if stored.spec.HasField("cors") else None,
             maintenance_page=stored.spec.maintenance_page,
+            trusted_headers=stored.spec.trusted_headers,
             auth_pools={index: pool.id for index, pool in auth_pools.items()},
         )
         yield TableEntry(rank, route, _to_tls(route), pools)
@@ -183,8 +185,9 @@ def _pool(
 ) -> UpstreamPool:
     """Return the pool for one service port. During a canary, it has the old or the new tasks.
 
-    A task that lacks the port is reached at one of the route's previous ports. Routes without such
-    tasks and without a policy share the pool, and therefore its upstream statistics.
+    A task that lacks the port is reached at one of the route's previous ports, with that port's TLS
+    settings. Routes with the same TLS settings, without such tasks and without a policy share the
+    pool, and therefore its upstream statistics.
     """
     port = (backend.port_name or str(backend.port)) + (POOL_SUFFIX if is_canary else "")
     upstreams = [*_upstreams(endpoints, backend, node_id)]
@@ -194,7 +197,7 @@ def _pool(
             known = {one.task_id for one in upstreams}
             others = _upstreams(endpoints, previous, node_id)
             upstreams += (one for one in others if one.task_id not in known)
-    pool_id = f"{endpoints.id}:{port}"
+    pool_id = f"{endpoints.id}:{port}{_tls_suffix(backend)}"
     has_policy = route.spec.HasField("policy")
     if has_policy or len(upstreams) > own_count:
         pool_id += f"@{route.id}"
@@ -225,6 +228,7 @@ def _upstreams(
     endpoints: ServiceEndpoints, wanted: RouteBackend, node_id: str
 ) -> Iterator[Upstream]:
     seen: set[str] = set()
+    suffix = _tls_suffix(wanted)
     for frontend in endpoints.frontends:
         port = frontend.port
         if port.name != wanted.port_name if wanted.port_name else port.target != wanted.port:
@@ -233,10 +237,21 @@ def _upstreams(
         is_mapped = endpoints.HasField("balancer") or may_fall_back
         for backend in frontend.backends:
             upstream = _upstream(backend, node_id)
+            if suffix:
+                upstream.id += suffix
+                upstream.tls.CopyFrom(wanted.tls)
             # Behind a published port, a task of another version may have another target.
             if (is_mapped or backend.target in {0, port.target}) and upstream.id not in seen:
                 seen.add(upstream.id)
                 yield upstream
+
+
+def _tls_suffix(backend: RouteBackend) -> str:
+    """Return the end of a backend's ids, so that only equal TLS settings share connections."""
+    if not backend.HasField("tls"):
+        return ""
+    settings = backend.tls.SerializeToString(deterministic=True)
+    return f":tls-{blake2b(settings, digest_size=8).hexdigest()}"
 
 
 def _upstream(backend: Backend, node_id: str) -> Upstream:

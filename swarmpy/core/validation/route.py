@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 
 from swarmpy.core.routes.auth_address import AuthAddress
 from swarmpy.core.routes.forward_auth import RESERVED_HEADERS, VARIABLES, fold
@@ -13,6 +13,7 @@ from swarmpy.core.validation.errors import DURATION_MAX_S, LONG_HOST_NAME, LONG_
 from swarmpy.pb.http_pb2 import (
     PATH_MATCH_REGEX,
     BackendPolicy,
+    BackendTls,
     Balancing,
     BasicAuth,
     Compression,
@@ -171,6 +172,8 @@ MATCHES_MAX = 256
 WEIGHT_MAX = 1_000_000
 PRIORITY_MAX = 1_000_000
 MAINTENANCE_PAGE_MAX_BYTES = 64 << 10
+CA_MAX_BYTES = 64 << 10
+TRUSTED_HEADERS_MAX = 32
 HOST_MAX = 253
 _LABEL = r"[a-z0-9_]([a-z0-9_-]{0,61}[a-z0-9_])?"
 HOST = re.compile(rf"(\*\.)?{_LABEL}(\.{_LABEL})*", re.IGNORECASE)
@@ -196,9 +199,23 @@ def check_route(spec: RouteSpec, errors: ErrorList) -> None:
     if not all(map(str.isprintable, spec.cors.headers.values())):
         errors.reject("cors.headers", "has an unprintable character", "remove it")
     _check_policy(spec.policy, errors.under("policy"))
+    _check_trusted_headers(spec.trusted_headers, errors.under("trusted_headers"))
     if (size := len(spec.maintenance_page)) > MAINTENANCE_PAGE_MAX_BYTES:
         expected = f"at most {MAINTENANCE_PAGE_MAX_BYTES >> 10} KiB"
         errors.add("maintenance_page", f"has {size} bytes", expected, "shorten it")
+
+
+def _check_trusted_headers(names: Sequence[str], errors: ErrorList) -> None:
+    if len(names) > TRUSTED_HEADERS_MAX:
+        expected = f"at most {TRUSTED_HEADERS_MAX}"
+        errors.add("", f"has {len(names)} entries", expected, "remove some")
+    _check_tokens("", names, errors)
+    for name in names:
+        folded = fold(name.encode())
+        if folded in RESERVED_HEADERS:
+            errors.reject("", f"has {name}, which the ingress sets", "remove it")
+        elif folded == b"proxy":
+            errors.reject("", f"has {name}, which CGI programs take for HTTP_PROXY", "remove it")
 
 
 def check_host(path: str, host: str, errors: ErrorList) -> None:
@@ -267,6 +284,48 @@ def _check_backend(backend: RouteBackend, errors: ErrorList) -> None:
     errors.check_number("mirror_percent", backend.mirror_percent, 0, 100)
     if backend.weight and backend.mirror_percent:
         errors.reject("weight", "cannot be combined with mirror_percent", "remove one of them")
+    _check_backend_tls(backend.tls, errors.under("tls"))
+
+
+def is_server_name(name: str) -> bool:
+    """Return whether a name can be sent with SNI."""
+    return (
+        bool(HOST.fullmatch(name)) and name.isascii() and len(name) <= HOST_MAX and "*" not in name
+    )
+
+
+def _check_backend_tls(tls: BackendTls, errors: ErrorList) -> None:
+    if tls.server_name and not is_server_name(tls.server_name):
+        expected = "a host name like unifi.example"
+        remedy = "omit any scheme, port and wildcard"
+        errors.add("server_name", f"is {tls.server_name!r}", expected, remedy)
+    if tls.ca_pem:
+        _check_ca(tls.ca_pem, errors.under("ca_pem"))
+
+
+def _check_ca(pem: str, errors: ErrorList) -> None:
+    """Validate the certificates that a backend is checked against. No message quotes them."""
+    if "PRIVATE KEY-----" in pem:
+        errors.reject("", "contains a private key", "keep only the certificates")
+    elif (size := len(pem.encode())) > CA_MAX_BYTES:
+        expected = f"at most {CA_MAX_BYTES >> 10} KiB"
+        errors.add("", f"has {size} bytes", expected, "keep only the CA of this backend")
+    elif not _has_certificates(pem):
+        remedy = "if the file is binary, convert it with openssl x509 -inform der"
+        errors.add("", "cannot be parsed", "certificates in PEM format", remedy)
+
+
+def _has_certificates(pem: str) -> bool:
+    """Parse with OpenSSL, as the router does. Stricter parsers refuse some old certificates."""
+    import ssl  # noqa: PLC0415  few routes need it
+
+    if not pem.isascii():
+        return False
+    try:
+        ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).load_verify_locations(cadata=pem)
+    except ssl.SSLError:
+        return False
+    return True
 
 
 def _check_tls(spec: RouteSpec, tls: RouteTls, errors: ErrorList) -> None:

@@ -95,7 +95,7 @@ def _rules(
     for key in ("defaultBackend", "backend"):
         default = section.section(key)
         if default is not None:
-            yield "", HttpMatch(headers=options.headers), _backend(default, metadata), []
+            yield "", HttpMatch(headers=options.headers), _backend(default, metadata, options), []
     for rule in section.readers("rules"):
         host = "".join(ascii_hosts(rule, "host", [rule.text("host")]))
         http = rule.section("http")
@@ -124,11 +124,11 @@ def _paths(
         if backend is None:
             entry.error("backend", "is missing", "a Service", "add it")
         else:
-            yield match, _backend(backend, metadata), filters
+            yield match, _backend(backend, metadata, options), filters
     http.done()
 
 
-def _backend(section: Reader, metadata: Metadata) -> RouteBackend:
+def _backend(section: Reader, metadata: Metadata, options: IngressOptions) -> RouteBackend:
     """Read either form: {service: {name, port: {number}}}, or {serviceName, servicePort}."""
     service = section.section("service")
     port = service.section("port") if service else None
@@ -147,7 +147,10 @@ def _backend(section: Reader, metadata: Metadata) -> RouteBackend:
         expected = "a Service and one of its ports"
         section.problems.add(section.place, section.path, "is incomplete", expected)
     return RouteBackend(
-        service=to_stored_name(metadata.namespace, name), port=number, port_name=port_name
+        service=to_stored_name(metadata.namespace, name),
+        port=number,
+        port_name=port_name,
+        tls=options.backend_tls,
     )
 
 

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 from swarmpy.core.findings.catalogue.manifest import NO_EFFECT
 from swarmpy.core.model.durations import duration_s
 from swarmpy.core.routes.auth_address import ALL_COOKIES, AuthAddress
+from swarmpy.core.validation.route import is_server_name
 from swarmpy.errors import InvalidInput
 from swarmpy.kubernetes.decode.ingress_restrictions import may_restrict_access
 from swarmpy.manifest.host_names import ascii_hosts
@@ -22,10 +23,12 @@ from swarmpy.pb.http_pb2 import (
     HTTP_VERSION_1,
     HTTP_VERSION_2,
     BackendPolicy,
+    BackendTls,
     Cors,
     ForwardAuth,
     HeaderMatch,
     HttpFilter,
+    HttpVersion,
     IpAllowList,
     RateLimit,
     Redirect,
@@ -41,7 +44,13 @@ UNSUPPORTED_FEATURES = "swarmpy/also"
 """Set on an encoded Ingress. Lists the route features that no annotation can express."""
 BALANCING = {"round_robin": BALANCING_ROUND_ROBIN, "ewma": BALANCING_PEAK_EWMA}
 CLIENT_ADDRESS_VARIABLES = ("$remote_addr", "$binary_remote_addr")
-PROTOCOLS = {"HTTP": HTTP_VERSION_1, "GRPC": HTTP_VERSION_2}
+PROTOCOLS = {
+    "HTTP": (HTTP_VERSION_1, False),
+    "HTTPS": (HTTP_VERSION_1, True),
+    "GRPC": (HTTP_VERSION_2, False),
+    "GRPCS": (HTTP_VERSION_2, True),
+}
+"""The HTTP version of each backend protocol, and whether it uses TLS."""
 ANY_URL, ROOT_URL = "^.*$", "^(https?://[^/]+)/?$"
 """Regular expressions for the URLs to redirect."""
 IGNORE_CASE, ANY_SUFFIX = "(?i)", ".*"
@@ -91,6 +100,7 @@ class IngressOptions:
     """The name of the Secret with the basic auth credentials for `realm`."""
     realm: str = ""
     policy: BackendPolicy = field(default_factory=BackendPolicy)
+    backend_tls: BackendTls | None = None
 
 
 def read_ingress_options(item: Reader, namespace: str) -> IngressOptions:
@@ -118,14 +128,16 @@ def read_ingress_options(item: Reader, namespace: str) -> IngressOptions:
         elif may_restrict_access(name, annotations.text(name)):
             options.restrictions.append(name)
         elif "ingress" in name:
-            path = annotations.path_of(name)
-            annotations.problems.warn(
-                annotations.position_of(name), path, "has no effect", NO_EFFECT
-            )
+            _warn(annotations, name, "has no effect")
     options.filters.sort(
         key=lambda http_filter: FILTER_ORDER.index(http_filter.WhichOneof("filter") or "")
     )
     return options
+
+
+def _warn(annotations: Reader, name: str, message: str) -> None:
+    place, path = annotations.position_of(name), annotations.path_of(name)
+    annotations.problems.warn(place, path, message, NO_EFFECT)
 
 
 def _comma_separated(annotations: Reader, name: str) -> list[str]:
@@ -227,7 +239,33 @@ def _hash_by_client(annotations: Reader, name: str, options: IngressOptions) -> 
 
 
 def _protocol(annotations: Reader, name: str, options: IngressOptions) -> None:
-    options.policy.version = annotations.choice(name, PROTOCOLS, HTTP_VERSION_1)
+    options.policy.version, has_tls = annotations.scalar(
+        name, f"one of {', '.join(PROTOCOLS)}", _parse_protocol, PROTOCOLS["HTTP"]
+    )
+    if has_tls:
+        server_name = annotations.text(f"{NGINX}proxy-ssl-name")
+        options.backend_tls = BackendTls(
+            server_name=server_name if is_server_name(server_name) else ""
+        )
+
+
+def _parse_protocol(text: str) -> tuple[HttpVersion.ValueType, bool] | None:
+    return PROTOCOLS.get(text.strip().upper())
+
+
+def _server_name(annotations: Reader, name: str, options: IngressOptions) -> None:
+    """Warn if `_protocol` does not use the name. Variables such as $host are valid in nginx."""
+    _, has_tls = _parse_protocol(annotations.text(f"{NGINX}backend-protocol")) or PROTOCOLS["HTTP"]
+    if not has_tls:
+        _warn(annotations, name, "has no effect without backend-protocol HTTPS or GRPCS")
+    elif not is_server_name(annotations.text(name)):
+        _warn(annotations, name, "has no effect: it is not a fixed host name")
+
+
+def _backend_verification(annotations: Reader, name: str, options: IngressOptions) -> None:
+    if annotations.text(name) != "off":
+        reason = "the backend's certificate is not checked, and no client certificate is sent"
+        _warn(annotations, name, f"has no effect: {reason}")
 
 
 def _body_size(annotations: Reader, name: str, options: IngressOptions) -> None:
@@ -275,6 +313,9 @@ READERS: Mapping[str, Callable[[Reader, str, IngressOptions], None]] = {
     "permanent-redirect": _redirect,
     "proxy-body-size": _body_size,
     "proxy-read-timeout": _timeout,
+    "proxy-ssl-name": _server_name,
+    "proxy-ssl-secret": _backend_verification,
+    "proxy-ssl-verify": _backend_verification,
     "rewrite-target": _rewrite,
     "server-alias": _aliases,
     "ssl-redirect": _ssl_redirect,

@@ -16,6 +16,7 @@ from swarmpy.kubernetes.decode.ingress_annotations import (
     IGNORE_CASE,
     ISSUERS,
     NGINX,
+    PROTOCOLS,
     ROOT_URL,
     UNSUPPORTED_FEATURES,
 )
@@ -25,7 +26,6 @@ from swarmpy.kubernetes.encode.kind import Column
 from swarmpy.kubernetes.encode.metadata import byte_quantity, int_if_whole, metadata, omit_empty
 from swarmpy.pb.http_pb2 import (
     BALANCING_CLIENT_HASH,
-    HTTP_VERSION_2,
     PATH_MATCH_EXACT,
     PATH_MATCH_PREFIX,
     PATH_MATCH_REGEX,
@@ -39,6 +39,7 @@ from swarmpy.pb.http_pb2 import (
 from swarmpy.pb.objects_pb2 import Route
 
 BALANCING_NAMES = {number: name for name, number in BALANCING.items() if number}
+PROTOCOL_NAMES = {protocol: name for name, protocol in PROTOCOLS.items()}
 
 
 def annotations_of(routes: Sequence[RouteSpec]) -> dict[str, str]:
@@ -61,10 +62,11 @@ def annotations_of(routes: Sequence[RouteSpec]) -> dict[str, str]:
         unsupported.update(
             field.name
             for field, _ in route.ListFields()
-            if field.name in {"compress", "cors", "preserve_path"}
+            if field.name in {"compress", "cors", "preserve_path", "trusted_headers"}
         )
         for entry in (
             *_policy_annotations(route.policy),
+            *_protocol_annotations(route),
             *_filter_annotations(route.filters),
             *_match_annotations(route),
         ):
@@ -92,14 +94,24 @@ def _policy_annotations(policy: BackendPolicy) -> Iterator[tuple[str, str] | str
             yield "proxy-body-size", byte_quantity(value).removesuffix("i").lower()
         elif field.name == "timeout_s":
             yield "proxy-read-timeout", f"{int_if_whole(value)}s"
-        elif field.name == "version" and value == HTTP_VERSION_2:
-            yield "backend-protocol", "GRPC"
         elif field.name == "balancing" and value == BALANCING_CLIENT_HASH:
             yield "upstream-hash-by", "$remote_addr"
         elif field.name == "balancing" and value in BALANCING_NAMES:
             yield "load-balance", BALANCING_NAMES[value]
-        else:
+        elif field.name != "version":  # see _protocol_annotations
             yield field.name
+
+
+def _protocol_annotations(route: RouteSpec) -> Iterator[tuple[str, str] | str]:
+    with_tls = [backend.tls for backend in route.backends if backend.HasField("tls")]
+    protocol = PROTOCOL_NAMES[route.policy.version, bool(with_tls)]
+    if protocol != "HTTP":
+        yield "backend-protocol", protocol
+    for tls in with_tls:
+        if tls.server_name:
+            yield "proxy-ssl-name", tls.server_name
+        if tls.ca_pem:
+            yield "backend_tls.ca"
 
 
 def _filter_annotations(filters: Sequence[HttpFilter]) -> Iterator[tuple[str, str] | str]:

@@ -13,6 +13,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
+from swarmpy.core.routes.fallback_port import DEFAULT_PORT
 from swarmpy.core.routes.host_redirect import target_host
 from swarmpy.core.validation.route import HOST, MAINTENANCE_PAGE_MAX_BYTES
 from swarmpy.errors import InvalidManifest
@@ -32,6 +33,7 @@ from swarmpy.pb.http_pb2 import (
     PATH_MATCH_PREFIX,
     PATH_MATCH_REGEX,
     BackendPolicy,
+    BackendTls,
     BasicAuth,
     Compression,
     ForwardAuth,
@@ -53,7 +55,13 @@ BALANCING = {
     "least-connections": BALANCING_LEAST_CONNECTIONS,
     "client-hash": BALANCING_CLIENT_HASH,
 }
-PROTOCOLS = {"http": HTTP_VERSION_1, "h2c": HTTP_VERSION_2, "grpc": HTTP_VERSION_2}
+PROTOCOLS = {
+    "http": HTTP_VERSION_1,
+    "https": HTTP_VERSION_1,
+    "h2c": HTTP_VERSION_2,
+    "grpc": HTTP_VERSION_2,
+}
+DEFAULT_TLS_PORT = 443
 
 
 class DeclaredRoute(NamedTuple):
@@ -64,10 +72,10 @@ class DeclaredRoute(NamedTuple):
 def read_ingress(
     extension: Reader, service: str, port: int, context: Context
 ) -> Iterator[DeclaredRoute]:
-    """Yield the unnamed routes to `service`. `port` is the default target port."""
+    """Yield the unnamed routes to `service`. `port` is its only TCP port, or else 0."""
     value = extension.value("ingress")
     if isinstance(value, Scalar):
-        backend = RouteBackend(service=service, port=port)
+        backend = RouteBackend(service=service, port=port or DEFAULT_PORT)
         yield DeclaredRoute(RouteSpec(matches=[_short_match(extension)], backends=[backend]))
     elif isinstance(value, SequenceNode):
         for path, item in extension.items("ingress"):
@@ -84,24 +92,56 @@ def _short_match(extension: Reader) -> HttpMatch:
     return HttpMatch(hosts=hosts, path=slash + path)
 
 
-def _backend(item: Reader, service: str, port: int) -> RouteBackend:
+def _backend(item: Reader, service: str, port: int, context: Context) -> RouteBackend:
+    tls = _backend_tls(item, context)
+    default_port = port or (DEFAULT_PORT if tls is None else DEFAULT_TLS_PORT)
     return RouteBackend(
         service=service,
-        port=item.integer("port", port, least=1),
+        port=item.integer("port", default_port, least=1),
         weight=item.integer("weight"),
         mirror_percent=item.integer("mirror"),
+        tls=tls,
     )
+
+
+def _backend_tls(item: Reader, context: Context) -> BackendTls | None:
+    """Return None if the tasks are reached without TLS."""
+    value = item.value("protocol")
+    protocol = value.text if isinstance(value, Scalar) else ""
+    section = item.section("backend_tls")
+    if section is None:
+        return BackendTls() if protocol == "https" else None
+    if protocol in {"http", "h2c"}:
+        what = f"cannot be combined with protocol {protocol}, which has no TLS"
+        item.error("backend_tls", what, remedy="use protocol https or grpc")
+        return None
+    names = ascii_hosts(section, "server_name", [section.text("server_name")])
+    tls = BackendTls(ca_pem=_ca_pem(section, context), server_name="".join(names))
+    section.done()
+    return tls
+
+
+def _ca_pem(section: Reader, context: Context) -> str:
+    """Return the PEM as OpenSSL needs it: in ASCII, also in its comments, and not indented."""
+    expected = "certificates in PEM format"
+    if "ca" in section.names() and not section.has("ca"):  # it must not turn the check off
+        section.error("ca", "is empty", expected)
+    text = _file_text(section, "ca", context, expected, strict=False)
+    # Files that were concatenated can each have a byte order mark.
+    pem = "".join(line.strip("\ufeff \t") + "\n" for line in text.splitlines())
+    return pem.encode("ascii", errors="replace").decode()
 
 
 def _route(item: Reader, service: str, port: int, context: Context) -> DeclaredRoute:
     route = RouteSpec(
         matches=[_match(item)],
         filters=_filters(item),
-        backends=[_backend(item, service, port)],
+        backends=[_backend(item, service, port, context)],
         priority=item.integer("priority"),
         preserve_path=item.boolean("preserve_path"),
         compress=Compression() if item.boolean("compress") else None,
         maintenance_page=_maintenance_page(item, context),
+        trusted_headers=_texts(item, "trusted_headers"),
     )
     _read_tls(item, route)
     policy = _policy(item)
@@ -133,27 +173,39 @@ def _redirected_hosts(item: Reader, route: RouteSpec) -> list[str]:
 def _maintenance_page(item: Reader, context: Context) -> bytes:
     """Return the page in UTF-8, or nothing if there is none or after recording an error."""
     key = "maintenance_page"
-    if not item.has(key):
-        return b""
-    try:
-        page = _page_text(item, key, context).removeprefix("\ufeff").encode(errors="replace")
-    except InvalidManifest as error:
-        item.error(key, error.message, remedy=error.remedy)
-        return b""
-    if not page.strip():
-        item.error(key, "is empty", "an HTML page")
-    elif b"\0" in page:
+    page = _file_text(item, key, context, "an HTML page").encode(errors="replace")
+    if b"\0" in page:
         item.error(key, "is not text", "an HTML page", "save the file as UTF-8")
     elif len(page) > MAINTENANCE_PAGE_MAX_BYTES:
         expected = f"at most {MAINTENANCE_PAGE_MAX_BYTES >> 10} KiB"
         item.error(key, f"has {len(page)} bytes", expected, "load large images from another site")
     else:
-        context.budget.charge(item.position_of(key), characters=len(page))
         return page
     return b""
 
 
-def _page_text(item: Reader, key: str, context: Context) -> str:
+def _file_text(
+    item: Reader, key: str, context: Context, expected: str, *, strict: bool = True
+) -> str:
+    """Return the text of a file that is stored with the route. `strict` is as for `read_text`.
+
+    The result is empty if the key is absent, or after recording an error.
+    """
+    if not item.has(key):
+        return ""
+    try:
+        text = _read_file(item, key, context, strict=strict).removeprefix("\ufeff")
+    except InvalidManifest as error:
+        item.error(key, error.message, remedy=error.remedy)
+        return ""
+    if not text.strip():
+        item.error(key, "is empty", expected)
+        return ""
+    context.budget.charge(item.position_of(key), characters=len(text))
+    return text
+
+
+def _read_file(item: Reader, key: str, context: Context, *, strict: bool) -> str:
     """Read a file name, or a mapping with `content`. Raises InvalidManifest."""
     value = item.value(key)
     if isinstance(value, MappingNode):
@@ -162,13 +214,13 @@ def _page_text(item: Reader, key: str, context: Context) -> str:
         section.done()
         return content
     if not isinstance(value, Scalar) or not value.text:
-        raise InvalidManifest("names no file", remedy="write a path such as ./maintenance.html")
+        raise InvalidManifest("names no file", remedy="write a path, or {content: TEXT}")
     if context.is_text_only:
         raise InvalidManifest(
             "files cannot be used here",
-            remedy="write the page as {content: HTML}, or use swarmpy stack deploy",
+            remedy="write the file's text as {content: TEXT}, or use swarmpy stack deploy",
         )
-    return read_text(context.path(value.text, item.position_of(key)), value.text)
+    return read_text(context.path(value.text, item.position_of(key)), value.text, strict=strict)
 
 
 def _match(item: Reader) -> HttpMatch:

@@ -44,7 +44,12 @@ def read_routes(
     names = _dns_names({name: specs[name] for name in services})
     traefik = TraefikTranslator(
         [
-            LabelledService(read_labels(one), spec.name, port_of(spec), _fallback_port(one, spec))
+            LabelledService(
+                read_labels(one),
+                spec.name,
+                _only_port(spec) or DEFAULT_PORT,
+                _fallback_port(one, spec),
+            )
             for one, spec in pairs
         ],
         context.stack,
@@ -125,10 +130,10 @@ def _redirect_routes(
             yield route
 
 
-def port_of(spec: ServiceSpec) -> int:
-    """Return the default target port for a service's routes."""
+def _only_port(spec: ServiceSpec) -> int:
+    """Return a service's TCP port, or 0 if it has none or several."""
     targets = _tcp_targets(spec)
-    return targets.pop() if len(targets) == 1 else DEFAULT_PORT
+    return targets.pop() if len(targets) == 1 else 0
 
 
 def _tcp_targets(spec: ServiceSpec) -> set[int]:
@@ -170,7 +175,7 @@ def _extension_routes(
     if extension is not None and extension.has("ingress"):
         if extension.has("cron"):
             extension.error("ingress", "cannot be set on a cron job", remedy="remove it")
-        for route in read_ingress(extension, spec.name, port_of(spec), context):
+        for route in read_ingress(extension, spec.name, _only_port(spec), context):
             filters = route.spec.filters
             for auth in (one.forward_auth for one in filters if one.HasField("forward_auth")):
                 try:
@@ -190,8 +195,17 @@ def _warn_of_open_identity(
     for route in routes:
         for backend, one in product(route.backends, route.filters):
             trusted[backend.service].update(one.forward_auth.response_headers)
+        # Every route drops the X-Forwarded headers that it does not list.
+        proxied = [
+            name
+            for name in route.trusted_headers
+            if not fold(name.encode()).startswith(b"x-forwarded-")
+        ]
+        for backend in route.backends:
+            trusted[backend.service].update(proxied)
     for route in routes:
         replaced = {b"authorization", b"cookie"}  # the service itself verifies these
+        replaced.update(fold(name.encode()) for name in route.trusted_headers)
         for one in route.filters:
             names = (*one.forward_auth.response_headers, *one.headers.request)
             replaced.update(fold(name.encode()) for name in names)
@@ -203,8 +217,8 @@ def _warn_of_open_identity(
                 service = services[backend.service][0]
                 message = (
                     f"route {route.name} lets clients send {', '.join(sorted(exposed))}, which "
-                    "another route sets after authentication; give each an empty value in "
-                    "request_headers, or in Traefik's customRequestHeaders"
+                    "another route sets after authentication or accepts only from a proxy; give "
+                    "each an empty value in request_headers, or in Traefik's customRequestHeaders"
                 )
                 service.problems.warn(service.place, service.path, message, OPEN_IDENTITY_HEADER)
 
@@ -243,6 +257,7 @@ def _merge_route(service: Reader, route: RouteSpec, routes: Mapping[bytes, Route
         what = f"has another maintenance_page than route {first.name}, for the same requests"
         service.error(EXTENSION, what, remedy="keep one of them")
     first.preserve_path |= route.preserve_path
+    first.trusted_headers[:] = dict.fromkeys([*first.trusted_headers, *route.trusted_headers])
     if route.HasField("compress") and not first.HasField("compress"):
         first.compress.CopyFrom(route.compress)
     if first.backends == route.backends and first.filters == route.filters:

@@ -18,12 +18,15 @@ from swarmpy.manifest.export.formatting import (
 )
 from swarmpy.manifest.traefik.routers import ROUTERS
 from swarmpy.pb.http_pb2 import (
+    HTTP_VERSION_2,
     BackendPolicy,
+    BackendTls,
     Compression,
     ForwardAuth,
     HttpFilter,
     HttpMatch,
     RateLimit,
+    RouteBackend,
     RouteSpec,
     RouteTls,
 )
@@ -52,13 +55,29 @@ def export_routes(stack: StackSpec, services: dict[str, Any], short: ShortName) 
             without_backends.remove(redirect)
         missing += [f"routes[{route.name}].{field}" for field in unsupported]
         for name, backend in zip(names, route.backends, strict=True):
-            share = {"weight": backend.weight, "mirror": backend.mirror_percent}
-            own = {**item, **non_empty({"port": backend.port, **share})}
+            own = {**item, **_backend(backend, route.policy)}
             services[name].setdefault("x-swarmpy", {}).setdefault("ingress", []).append(own)
     for route in without_backends:
         if not any(_is_defined_by_labels(one, short(route.name)) for one in labelled.values()):
             missing.append(f"routes[{route.name}]")
     return missing
+
+
+def _backend(backend: RouteBackend, policy: BackendPolicy) -> dict[str, Any]:
+    found = non_empty(
+        {"port": backend.port, "weight": backend.weight, "mirror": backend.mirror_percent}
+    )
+    if backend.HasField("tls"):
+        found |= _backend_tls(backend.tls, policy)
+    return found
+
+
+def _backend_tls(tls: BackendTls, policy: BackendPolicy) -> dict[str, Any]:
+    ca = {"content": tls.ca_pem} if tls.ca_pem else {}
+    settings = non_empty({"ca": ca, "server_name": tls.server_name})
+    if policy.version == HTTP_VERSION_2:
+        return {"protocol": "grpc", "backend_tls": settings}  # an empty mapping enables TLS too
+    return non_empty({"protocol": "https", "backend_tls": settings})
 
 
 def _is_defined_by_labels(labels: Mapping[str, str], name: str) -> bool:
@@ -82,6 +101,7 @@ def _item(route: RouteSpec, short: ShortName) -> tuple[dict[str, Any], list[str]
         "preserve_path": take(rest, "preserve_path"),
         "compress": route.HasField("compress"),
         "maintenance_page": {"content": page.decode(errors="replace")} if page else {},
+        "trusted_headers": take(rest, "trusted_headers"),
         "tls": _tls(take(rest, "tls"), short),
         **_policy(take(rest, "policy") or BackendPolicy()),
     }

@@ -397,13 +397,18 @@ def _read_service(target: LabelledService, name: str, route: RouteSpec) -> None:
         raise UnusableLabel(f"{prefix}server.url", "URLs are not supported", "use server.port")
     port = labels.integer(f"{prefix}server.port", target.port, low=1, high=65535)
     fallback = None if labels.take(f"{prefix}server.port") else target.fallback_port
-    route.backends.add(service=target.name, port=port, fallback_port=fallback)
+    backend = route.backends.add(service=target.name, port=port, fallback_port=fallback)
     scheme = labels.take(f"{prefix}server.scheme", "http")
     if scheme == "h2c":
         route.policy.version = HTTP_VERSION_2
+    elif scheme == "https":
+        backend.tls.SetInParent()
+        if labels.take(f"{prefix}serverstransport"):
+            reason = "the task's certificate is not checked, and no client certificate is sent"
+            labels.ignore(f"{prefix}serverstransport", reason)
     elif scheme != "http":
         message = f"upstream scheme {scheme!r} is not supported"
-        raise UnusableLabel(f"{prefix}server.scheme", message, "use a port with http or h2c")
+        raise UnusableLabel(f"{prefix}server.scheme", message, "use http, https or h2c")
     if not labels.flag(f"{prefix}passhostheader", default=True):
         labels.ignore(f"{prefix}passhostheader", "the Host header is always forwarded")
     cookie = labels.take(f"{prefix}sticky.cookie.name")

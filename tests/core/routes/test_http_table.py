@@ -16,6 +16,7 @@ from swarmpy.pb.dispatcher_pb2 import Backend, Frontend, ServiceEndpoints
 from swarmpy.pb.http_pb2 import (
     PATH_MATCH_EXACT,
     BackendPolicy,
+    BackendTls,
     HttpMatch,
     HttpRoute,
     RouteBackend,
@@ -254,3 +255,41 @@ def test_the_builder_forgets_a_route_that_is_removed_after_its_service() -> None
     assert builder._routes_by_service == {"gone": {"r"}}
     builder.build({}, [])
     assert builder._routes_by_service == {}
+
+
+def test_pools_and_upstreams_are_shared_only_with_equal_tls_settings() -> None:
+    settings = [
+        None,
+        BackendTls(),
+        BackendTls(),
+        BackendTls(server_name="a"),
+        BackendTls(ca_pem="a"),
+    ]
+    routes = [
+        route(f"r{number}", backends=[RouteBackend(service="web", port=80, tls=tls)])
+        for number, tls in enumerate(settings)
+    ]
+    table = ingress_table(routes, [service_endpoints("web", "t1")])
+    pools = [table.pools[one.shares[0].pool_id] for one in table.routes]
+    upstreams = [pool.upstreams[0] for pool in pools]
+    assert [one.tls if one.HasField("tls") else None for one in upstreams] == settings
+    assert (pools[0].id, upstreams[0].id) == ("id-web:80", "t1:4000")
+    assert len(table.pools) == len({one.id for one in upstreams}) == 4
+    assert {one.id.partition(":")[0] for one in upstreams} == {"t1"}
+    assert {pool.name for pool in pools} == {"web:80"}
+
+
+def test_old_tasks_keep_plain_http_during_an_update_to_https() -> None:
+    stored = route("web", backends=[RouteBackend(service="web", port=443, tls=BackendTls())])
+    stored.previous_backends.append(to("web"))
+    endpoints = service_endpoints("web", "old")
+    new = Backend(task_id="new", host="192.0.2.9", port=4001, target=443)
+    endpoints.frontends.add(port=PortConfig(target=443), backends=[new])
+    (pool,) = ingress_table([stored], [endpoints]).pools.values()
+    has_tls = {one.task_id: one.HasField("tls") for one in pool.upstreams}
+    assert has_tls == {"new": True, "old": False}
+
+
+def test_the_router_gets_the_trusted_headers() -> None:
+    (compiled,) = ingress_table([route("web", trusted_headers=["Remote-User"])], []).routes
+    assert compiled.trusted_headers == ["Remote-User"]

@@ -64,7 +64,10 @@ def enable(
     if (acme or tls_secret) and not host:
         raise InvalidInput("--acme and --tls-secret require --host", remedy="add --host NAME")
     settings = DashboardSettings(
-        enabled=True, port=port, host=ascii_host(host), allowed_hosts=map(ascii_host, allow_host or ())
+        enabled=True,
+        port=port,
+        host=ascii_host(host),
+        allowed_hosts=map(ascii_host, allow_host or ()),
     )
     if acme:
         settings.tls.acme = True

@@ -5,9 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from copy import deepcopy
 
+from swarmpy.core.cluster.capabilities import BACKEND_TLS, TRUSTED_HEADERS, has_capability
 from swarmpy.core.findings.catalogue import rollout, traffic
 from swarmpy.core.findings.catalogue.origin import CONCURRENT_DEPLOYMENT
 from swarmpy.core.findings.catalogue.storage import VOLUMES_DELETED
+from swarmpy.core.model.events import node_display_name
+from swarmpy.core.model.field_search import has_any
 from swarmpy.core.model.file_versions import newest_of
 from swarmpy.core.model.kubernetes.kubernetes_index import TEMPLATE_PATHS
 from swarmpy.core.model.references import networks_of
@@ -20,6 +23,7 @@ from swarmpy.core.routes.hosts.host_claims import (
     patterns_of,
 )
 from swarmpy.core.routes.reports.status import match_keys, shadowed_matches
+from swarmpy.core.routes.role import is_ingress_node
 from swarmpy.core.stack.files import check_empty_secret
 from swarmpy.core.stack.origin import describe_deployer
 from swarmpy.core.stack.plan import StackPlan
@@ -29,6 +33,7 @@ from swarmpy.manager.api.lookup import caller_may
 from swarmpy.manager.auth.namespaces import Namespaces, name_of
 from swarmpy.manager.history.stack_revisions import revisions_of
 from swarmpy.manager.queries.route_status import rivals_of
+from swarmpy.manager.queries.selectors import cluster_settings
 from swarmpy.manager.queries.stack_ownership import removed_undeclared
 from swarmpy.pb.access_pb2 import AccessQuestion
 from swarmpy.pb.control_pb2 import DeployStackRequest
@@ -130,6 +135,31 @@ def _is_working(view: View, route: Route, host: str) -> bool:
         return True
     rows = (row for name in covering_patterns(host) for row in view.certificates.by("host", name))
     return any(row.acme and row.chain_pem for row in rows)
+
+
+def ignored_route_options(view: View, spec: StackSpec) -> Iterator[Finding]:
+    """Name the ingress nodes whose version ignores an option of the stack's routes."""
+    for capability, kind in (
+        (BACKEND_TLS, traffic.BACKEND_TLS_UNSUPPORTED),
+        (TRUSTED_HEADERS, traffic.TRUSTED_HEADERS_UNSUPPORTED),
+    ):
+        routes = [route.name for route in spec.routes if has_any(route, capability.fields)]
+        if not routes:
+            continue
+        nodes = sorted(
+            node_display_name(node)
+            for node in view.nodes
+            if is_ingress_node(node) and not has_capability(node, capability)
+        )
+        if nodes:
+            yield kind(*routes, nodes=", ".join(nodes))
+
+
+def missing_trusted_proxy(view: View, spec: StackSpec) -> Iterator[Finding]:
+    """Name the routes that accept headers from a trusted proxy, if the swarm has none."""
+    routes = [route.name for route in spec.routes if route.trusted_headers]
+    if routes and not cluster_settings(view).trusted_proxies:
+        yield traffic.NO_TRUSTED_PROXY(*routes)
 
 
 def concurrent_deployment(

@@ -31,7 +31,7 @@ metadata:
     nginx.ingress.kubernetes.io/auth-type: digest
     nginx.ingress.kubernetes.io/auth-secret: nowhere
     nginx.ingress.kubernetes.io/auth-url: https://$host/auth
-    nginx.ingress.kubernetes.io/backend-protocol: HTTPS
+    nginx.ingress.kubernetes.io/backend-protocol: FCGI
     nginx.ingress.kubernetes.io/limit-rps: many
     nginx.ingress.kubernetes.io/proxy-read-timeout: long
     nginx.ingress.kubernetes.io/rewrite-target: /$1
