@@ -12,10 +12,8 @@ from typing import TYPE_CHECKING
 from swarmpy.core.findings.catalogue.manifest import NO_EFFECT
 from swarmpy.core.model.durations import duration_s
 from swarmpy.core.routes.auth_address import ALL_COOKIES, AuthAddress
-from swarmpy.core.validation.route import is_server_name
 from swarmpy.errors import InvalidInput
 from swarmpy.kubernetes.decode.ingress_restrictions import may_restrict_access
-from swarmpy.manifest.host_names import ascii_hosts
 from swarmpy.pb.http_pb2 import (
     BALANCING_CLIENT_HASH,
     BALANCING_PEAK_EWMA,
@@ -243,22 +241,27 @@ def _protocol(annotations: Reader, name: str, options: IngressOptions) -> None:
         name, f"one of {', '.join(PROTOCOLS)}", _parse_protocol, PROTOCOLS["HTTP"]
     )
     if has_tls:
-        server_name = annotations.text(f"{NGINX}proxy-ssl-name")
-        options.backend_tls = BackendTls(
-            server_name=server_name if is_server_name(server_name) else ""
-        )
+        options.backend_tls = BackendTls(server_name=_fixed_server_name(annotations))
 
 
 def _parse_protocol(text: str) -> tuple[HttpVersion.ValueType, bool] | None:
     return PROTOCOLS.get(text.strip().upper())
 
 
+def _fixed_server_name(annotations: Reader) -> str:
+    """Return proxy-ssl-name, or "" if it is not a host name. nginx also accepts variables."""
+    from swarmpy.core.validation.route import is_server_name  # noqa: PLC0415  not for listings
+
+    name = annotations.text(f"{NGINX}proxy-ssl-name")
+    return name if is_server_name(name) else ""
+
+
 def _server_name(annotations: Reader, name: str, options: IngressOptions) -> None:
-    """Warn if `_protocol` does not use the name. Variables such as $host are valid in nginx."""
+    """Warn if `_protocol` does not use the name."""
     _, has_tls = _parse_protocol(annotations.text(f"{NGINX}backend-protocol")) or PROTOCOLS["HTTP"]
     if not has_tls:
         _warn(annotations, name, "has no effect without backend-protocol HTTPS or GRPCS")
-    elif not is_server_name(annotations.text(name)):
+    elif not _fixed_server_name(annotations):
         _warn(annotations, name, "has no effect: it is not a fixed host name")
 
 
@@ -281,6 +284,8 @@ def _seconds(text: str) -> float | None:
 
 
 def _aliases(annotations: Reader, name: str, options: IngressOptions) -> None:
+    from swarmpy.manifest.host_names import ascii_hosts  # noqa: PLC0415  listings do not need it
+
     options.aliases = ascii_hosts(annotations, name, _comma_separated(annotations, name))
 
 
