@@ -209,7 +209,9 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
     },
     "Applies only to requests for the route's hosts, which have a rule.": {
         "HttpMatch": "path path_match",
-        "RouteSpec": "preserve_path maintenance_page",
+        "RouteSpec": "preserve_path maintenance_page trusted_headers",
+        "RouteBackend": "tls",
+        "BackendTls": "ca_pem server_name",
         "Redirect": "port",
         "ForwardAuth": "sign_in_url",
     },
