@@ -275,6 +275,7 @@ class Agent:
             read_connections=self.read_connections,
             name_containers=self.name_containers,
             is_held=lambda service_id: routes.is_held(service_id),  # noqa: PLW0108  # defined below
+            hold_left_s=lambda service_id: routes.hold_left_s(service_id),  # noqa: PLW0108
             policy_wait_reason=lambda task: routes.policy_wait_reason(task),  # noqa: PLW0108
             leases=(leases := self._create_leases(dependencies)),
         )

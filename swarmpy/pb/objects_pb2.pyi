@@ -2362,6 +2362,7 @@ class Listening(_message.Message):
     AFTER_MS_FIELD_NUMBER: _builtins.int
     OTHER_PORTS_FIELD_NUMBER: _builtins.int
     FALLBACK_PORT_FIELD_NUMBER: _builtins.int
+    OPEN_PORTS_FIELD_NUMBER: _builtins.int
     found: _builtins.bool
     """it has listened on one of them"""
     spec_version: _builtins.int
@@ -2378,6 +2379,10 @@ class Listening(_message.Message):
     def other_ports(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
         """if found: on which else it listened at that time"""
 
+    @_builtins.property
+    def open_ports(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """if found: the awaited ports that it has listened on so far"""
+
     def __init__(
         self,
         *,
@@ -2387,10 +2392,11 @@ class Listening(_message.Message):
         after_ms: _builtins.int = ...,
         other_ports: _abc.Iterable[_builtins.int] | None = ...,
         fallback_port: _builtins.int = ...,
+        open_ports: _abc.Iterable[_builtins.int] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["after_ms", b"after_ms", "awaited_ports", b"awaited_ports", "fallback_port", b"fallback_port", "found", b"found", "other_ports", b"other_ports", "spec_version", b"spec_version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["after_ms", b"after_ms", "awaited_ports", b"awaited_ports", "fallback_port", b"fallback_port", "found", b"found", "open_ports", b"open_ports", "other_ports", b"other_ports", "spec_version", b"spec_version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -3145,7 +3151,7 @@ class Task(_message.Message):
     @_builtins.property
     def awaited_ports(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
         """Container ports to which its published TCP ports and routes lead. It gets traffic once one of
-        them accepts connections.
+        them accepts connections, and so do all those that its predecessor listened on.
         """
 
     @_builtins.property

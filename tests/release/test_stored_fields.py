@@ -31,7 +31,9 @@ RELEASED = {
     "0.5.0": RELEASE_0_5,
     "0.6.0": RELEASE_0_6,
 }
-SAFE_TO_IGNORE: dict[str, str] = {}
+SAFE_TO_IGNORE: dict[str, str] = {
+    "Listening.open_ports": "only agents read it; without it, a task is ready on its first port",
+}
 """New fields and enum values that a manager of the latest release may ignore -> why.
 
 Such a manager keeps an unknown field when it edits a row, and drops it when it rebuilds the

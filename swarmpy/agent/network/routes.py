@@ -200,6 +200,10 @@ class RouteSync:
         """Return whether traffic to a service waits for its next ready task."""
         return service_id in self._holds
 
+    def hold_left_s(self, service_id: str) -> float:
+        """Return the time until a service's hold expires, as `HoldTimer.left_s` does."""
+        return self._holds.left_s(service_id, asyncio.get_running_loop().time())
+
     def policy_wait_reason(self, task: Task) -> str:
         """Return why the rules of a task's network policies may not exist yet, or ""."""
         addresses = {assigned.address.partition("/")[0] for assigned in task.addresses}

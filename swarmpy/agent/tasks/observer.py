@@ -19,6 +19,7 @@ from swarmpy.core.container.messages import SHUT_DOWN
 from swarmpy.core.container.port_readiness import (
     LATE_POLL_S,
     PortCheck,
+    PortWait,
     check_ports,
     check_unhealthy,
     has_no_port,
@@ -87,13 +88,21 @@ async def _watch_health(
 class TaskObserver:
     """Maintains the `ObservedState` that `next_step` takes as input."""
 
-    def __init__(self, task_id: str, status: TaskStatus, runtime: Runtime, time: SwarmTime) -> None:
+    def __init__(
+        self,
+        task_id: str,
+        status: TaskStatus,
+        runtime: Runtime,
+        time: SwarmTime,
+        hold_left_s: Callable[[str], float],
+    ) -> None:
         self.observed = ObservedState(status=status)
         self.healthy_run_id = ""
         """The run that has passed its health check before the runtime's own first check."""
         self._task_id = task_id
         self._runtime = runtime
         self._time = time
+        self._hold_left_s = hold_left_s
         self._stale = True
         """The container may have changed since the last inspection."""
         self._port_wait_since_ms: int | None = None
@@ -164,20 +173,16 @@ class TaskObserver:
         if found is None and self._port_wait_since_ms is None:
             return PortCheck()
         began_ms = self._begin_port_wait()
-        waited_ms = self.now_ms() - began_ms
-        migrated_ms = max(0, self.observed.migration_seen_ms - began_ms)
+        wait = PortWait(
+            waited_ms=self.now_ms() - began_ms,
+            migrated_ms=max(0, self.observed.migration_seen_ms - began_ms),
+            hold_left_s=self._hold_left_s(task.service_id),
+        )
         found = found or Listeners()  # they were readable before, so it has just exited
         found = replace(found, fallback_port=container.fallback_port)
         if is_failing:
-            return check_unhealthy(task, status, found, waited_ms, migrated_ms)
-        return check_ports(
-            task,
-            status,
-            found,
-            waited_ms,
-            is_healthy=bool(container.healthy),
-            migrated_ms=migrated_ms,
-        )
+            return check_unhealthy(task, status, found, wait)
+        return check_ports(task, status, found, wait, is_healthy=bool(container.healthy))
 
     async def _check_overdue(self, task: Task) -> PortCheck:
         """Notice a server that listens while its first pass of the health check is overdue."""

@@ -7,6 +7,7 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import cached_property
+from math import inf
 
 import structlog
 
@@ -115,6 +116,8 @@ class RunnerContext:
     """If None, a stopping task waits only for the requests that routers report."""
     is_held: Callable[[str], bool] = lambda _service_id: False
     """Returns whether traffic to a service waits for its next ready task."""
+    hold_left_s: Callable[[str], float] = lambda _service_id: inf
+    """Returns the time until that hold expires, as `HoldTimer.left_s` does."""
     policy_wait_reason: Callable[[Task], str] = lambda _task: ""
     leases: Leases | None = None
     """None if the node cannot fence containers."""
@@ -133,7 +136,9 @@ class TaskRunner:
         """`task.status` is the last known status."""
         self._task = task
         self._context = context
-        self._observer = TaskObserver(task.id, task.status, context.runtime, context.time)
+        self._observer = TaskObserver(
+            task.id, task.status, context.runtime, context.time, context.hold_left_s
+        )
         self._dirty = False
         self._unassigned = False
         self._starting = False

@@ -7,7 +7,7 @@
 The only persistent state is the last checkpointed status. A restarted agent resumes from it and
 learns everything else by inspecting the container.
 
-A task is STARTING until it passes its health check and listens on one of its awaited ports
+A task is STARTING until it passes its health check and listens on its awaited ports
 (core/container/port_readiness.py). With a health rule, it can also run with a failing check
 (core/health/observation.py).
 
@@ -169,9 +169,10 @@ def _while_running(task: Task, observed: ObservedState, container: Container, no
     if state < TASK_STATE_RUNNING and _is_starting(observed, container):
         report = _report(observed, TASK_STATE_STARTING, now_ms)
         if check.is_waiting:
-            ports = task.awaited_ports or task.previous_listening.other_ports
+            ports = check.closed_ports or task.awaited_ports or task.previous_listening.other_ports
             report.status.message = f"not listening on {describe_ports(ports)} yet"
-        is_new = state < TASK_STATE_STARTING or (check.is_waiting and not status.message)
+        has_new_message = check.is_waiting and report.status.message != status.message
+        is_new = state < TASK_STATE_STARTING or has_new_message
         return report if is_new or has_new_health else AwaitExit()
     targets = loopback_targets(task, container)
     has_changed = (

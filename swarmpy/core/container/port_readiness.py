@@ -1,10 +1,16 @@
 """Decides when a plain task with a published TCP port or a route is ready for traffic.
 
-    container starts ── passes its health check, if any ── listens on an awaited port ── RUNNING
+    container starts ── passes its health check, if any ── listens on an awaited port
+      ── listens on the further awaited ports that its predecessor listened on ── RUNNING
 
-The wait for a port has a limit. A task that reaches it gets traffic and a warning. It fails instead
-if it is a new version, its predecessor did listen, and it is healthy or listens elsewhere. A task
-does not wait if its predecessor did not listen either, or if its sockets cannot be read.
+The wait for the first port has a limit. A task that reaches it gets traffic and a warning. It
+fails instead if it is a new version, its predecessor did listen, and it is healthy or listens
+elsewhere. A task does not wait if its predecessor did not listen either, or if its sockets cannot
+be read.
+
+The wait for further ports ends at the same limit, or just before the service's hold does. It never
+fails a task. A task records only the ports that it has opened itself, so a port that stays closed
+does not delay its successor.
 
 A service that only other services call names no port. If it has a network or a dependent, its
 tasks wait for a port that their predecessor had. That is a guess, so it never fails or warns.
@@ -17,7 +23,9 @@ port. The manager ends that wait at the progress deadline.
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable
-from dataclasses import dataclass
+from copy import deepcopy
+from dataclasses import dataclass, replace
+from math import inf
 from typing import Final
 
 from swarmpy.core.container.state import Container, Listeners
@@ -38,6 +46,8 @@ POLL_MIN_S, POLL_MAX_S, POLL_SHARE = 0.05, 0.5, 0.05
 """The delay between two checks is this share of the time waited, within these bounds."""
 LATE_POLL_S: Final = 5.0
 """The delay for a task that got traffic without listening. Its successor needs to know."""
+HOLD_MARGIN_S: Final = 3.0
+"""The time that every node needs to learn that a task is ready, before its hold expires."""
 FALLBACK_MS: Final = 3_000
 """How long port 80 is awaited in preference to a fallback port, if no predecessor used either."""
 FIRST_EPHEMERAL_PORT: Final = 32768
@@ -79,6 +89,8 @@ class PortCheck:
     """The result of one check. The defaults leave a task's readiness to its container's state."""
 
     is_waiting: bool = False
+    closed_ports: frozenset[int] = frozenset()
+    """The further ports that it waits for, once its first port is open."""
     error: str = ""
     """Why the task must fail."""
     listening: Listening | None = None
@@ -86,6 +98,18 @@ class PortCheck:
     warning: str = ""
     next_s: float | None = None
     """The delay until the next check; None if none is needed."""
+
+
+@dataclass(frozen=True, slots=True)
+class PortWait:
+    """The times that limit a task's wait for its ports."""
+
+    waited_ms: int
+    """How long the task has needed checks."""
+    migrated_ms: int = 0
+    """The part of that time in which it may have been migrating."""
+    hold_left_s: float = inf
+    """The time until the hold of its service expires; infinite if there is no hold."""
 
 
 def needs_check(task: Task, status: TaskStatus, container: Container) -> bool:
@@ -97,7 +121,7 @@ def needs_check(task: Task, status: TaskStatus, container: Container) -> bool:
         return True
     if not status.HasField("listening"):
         return task.learns_ports  # release 0.5 did not report them for a task with a health check
-    return bool(status.listening.fallback_port) or not status.listening.found
+    return not _has_final_port(status.listening) or _may_open_more(task, status.listening)
 
 
 def has_no_port(task: Task, found: Listeners) -> bool:
@@ -107,19 +131,22 @@ def has_no_port(task: Task, found: Listeners) -> bool:
     return all(port >= FIRST_EPHEMERAL_PORT for port in found.reachable)
 
 
-def check_ports(  # noqa: PLR0911
-    task: Task,
-    status: TaskStatus,
-    found: Listeners,
-    waited_ms: int,
-    *,
-    is_healthy: bool,
-    migrated_ms: int = 0,
+def check_ports(
+    task: Task, status: TaskStatus, found: Listeners, wait: PortWait, *, is_healthy: bool
 ) -> PortCheck:
-    """Judge the sockets of a task that `needs_check`, and has needed it for `waited_ms`.
+    """Judge the sockets of a task that `needs_check`."""
+    if _has_final_port(status.listening) and not _gets_no_traffic(status):
+        first = PortCheck()
+    else:
+        first = _check_first_port(task, status, found, wait, is_healthy=is_healthy)
+    return _check_further_ports(task, status, found, wait, first)
 
-    `migrated_ms` is the part of that time in which it may have been migrating.
-    """
+
+def _check_first_port(  # noqa: PLR0911
+    task: Task, status: TaskStatus, found: Listeners, wait: PortWait, *, is_healthy: bool
+) -> PortCheck:
+    """Wait until the task listens on any one of its awaited ports."""
+    waited_ms = wait.waited_ms
     awaited = frozenset([DEFAULT_PORT] if found.fallback_port else task.awaited_ports)
     previous = task.previous_listening
     others = sorted(port for port in found.reachable - awaited if port < FIRST_EPHEMERAL_PORT)
@@ -151,7 +178,7 @@ def check_ports(  # noqa: PLR0911
     if may_fail:  # a start that is merely slow succeeds on a later attempt
         limit_ms *= 1 + task.previous.failures
     is_skipped = not previous.found and previous.awaited_ports == task.awaited_ports
-    if waited_ms - migrated_ms < limit_ms and not is_skipped:
+    if waited_ms - wait.migrated_ms < limit_ms and not is_skipped:
         return keep_waiting(waited_ms)
 
     when = "yet, and neither did its predecessor" if is_skipped else f"after {waited_ms // 1000} s"
@@ -169,25 +196,63 @@ def check_ports(  # noqa: PLR0911
     )
 
 
-def check_unhealthy(
-    task: Task, status: TaskStatus, found: Listeners, waited_ms: int, migrated_ms: int = 0
+def _check_further_ports(
+    task: Task, status: TaskStatus, found: Listeners, wait: PortWait, first: PortCheck
 ) -> PortCheck:
+    """Return `first`, the check of the first port, extended to the other awaited ports."""
+    previous, reported = task.previous_listening, status.listening
+    result = deepcopy(reported if first.listening is None else first.listening)
+    if first.is_waiting or not (result.found and task.awaited_ports):
+        return first
+    awaited = frozenset(task.awaited_ports)
+    if result.fallback_port:
+        awaited -= {DEFAULT_PORT}
+    inherited = awaited & {*previous.open_ports, *previous.other_ports, previous.fallback_port}
+
+    # After a restart in place, the predecessor is the task's own previous run.
+    expected = awaited.intersection(reported.open_ports) if reported.found else inherited
+    if (closed := expected - found.reachable) and _gets_no_traffic(status):
+        limit_ms = listen_limit_ms(previous, has_started=False)
+        if wait.waited_ms - wait.migrated_ms < limit_ms and wait.hold_left_s > HOLD_MARGIN_S:
+            return replace(keep_waiting(wait.waited_ms), closed_ports=closed)
+        # This wait is no start time, and would double the next limit.
+        result.after_ms = min(result.after_ms, previous.after_ms)
+
+    result.open_ports[:] = sorted({*reported.open_ports, *(awaited & found.reachable)})
+    warning = ""
+    if missing := inherited.difference(result.open_ports):
+        warning = coded(
+            CAUSE_NOT_LISTENING,
+            f"the task does not listen on {describe_ports(missing)}, although its predecessor did; "
+            "requests that lead there fail until it does",
+        )
+    next_s = first.next_s
+    if missing or (_may_open_more(task, result) and wait.waited_ms < MAX_LIMIT_MS):
+        # The first checks are frequent, because the next deployment may follow at once.
+        next_s = min(max(POLL_MAX_S, POLL_SHARE * wait.waited_ms / 1000), LATE_POLL_S)
+    if first.listening is None and result == reported:
+        return PortCheck(next_s=next_s)
+    return PortCheck(listening=result, warning=warning, next_s=next_s)
+
+
+def check_unhealthy(task: Task, status: TaskStatus, found: Listeners, wait: PortWait) -> PortCheck:
     """Judge the sockets of a task with a failing health check. It is ready only while it listens.
 
     It fails only if its deployment ignores the check, and then as a task without one does.
     """
     may_fail = task.health_rule.is_waived and status.state < TASK_STATE_RUNNING
     waiting = status if may_fail else TaskStatus(state=TASK_STATE_RUNNING, unready=True)
-    check = check_ports(task, waiting, found, waited_ms, is_healthy=False, migrated_ms=migrated_ms)
+    check = _check_first_port(task, waiting, found, wait, is_healthy=False)
     if check.listening is None:
         return check
     result, known = check.listening, status.listening
     is_server = task.awaited_ports or task.previous_listening.other_ports
     if is_server and not result.found:
-        return keep_waiting(waited_ms)
+        return keep_waiting(wait.waited_ms)
     is_same = (result.found, result.fallback_port) == (known.found, known.fallback_port)
     is_reported = is_same and status.HasField("listening")
-    return PortCheck(listening=None if is_reported else result, next_s=LATE_POLL_S)
+    first = PortCheck(listening=None if is_reported else result, next_s=LATE_POLL_S)
+    return _check_further_ports(task, status, found, wait, first)
 
 
 def _check_fallback(task: Task, status: TaskStatus, result: Listening, waited_ms: int) -> PortCheck:
@@ -244,6 +309,16 @@ def describe_ports(ports: Collection[int]) -> str:
     """Return "port 80" or "ports 80, 443". A long list is shortened."""
     shown = [*map(str, sorted(ports)[:5]), *(["..."] if len(ports) > 5 else [])]
     return f"port{'s' if len(ports) > 1 else ''} {', '.join(shown)}"
+
+
+def _has_final_port(listening: Listening) -> bool:
+    """Return whether the task has opened a first port that port 80 cannot replace later."""
+    return listening.found and not listening.fallback_port
+
+
+def _may_open_more(task: Task, listening: Listening) -> bool:
+    """Return whether an awaited port is not recorded as open. Release 0.6 recorded none."""
+    return not set(listening.open_ports).issuperset(task.awaited_ports)
 
 
 def _gets_no_traffic(status: TaskStatus) -> bool:

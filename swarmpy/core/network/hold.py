@@ -11,6 +11,7 @@ its own clock, so a hold also ends without a leader.
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping
+from math import inf
 
 from swarmpy.core.container.step import drain_timeout_s, stop_grace_period_s
 from swarmpy.core.model.diff import changed_keys, patched
@@ -135,6 +136,12 @@ class HoldTimer:
     def next_expiry_s(self) -> float | None:
         """When `apply` must be called again."""
         return min(self._expiries_s.values(), default=None)
+
+    def left_s(self, service_id: str, now_s: float) -> float:
+        """Return the time until a hold expires: negative if it has, and infinite without a mark."""
+        if service_id not in self._began_s:
+            return inf
+        return self._began_s[service_id] + self._endpoints[service_id].hold_s - now_s
 
     def apply(
         self, endpoints: Mapping[str, ServiceEndpoints], now_s: float

@@ -3,6 +3,7 @@
 import pytest
 
 from swarmpy.core.container.port_readiness import (
+    PortWait,
     awaited_ports,
     check_ports,
     inherited_readiness,
@@ -39,7 +40,7 @@ def task_after(previous):
 def outcome(task, found, is_healthy, status=STARTING):
     """Return how the wait ends, and after how many seconds."""
     for waited_s in range(600):
-        check = check_ports(task, status, found, waited_s * 1000, is_healthy=is_healthy)
+        check = check_ports(task, status, found, PortWait(waited_s * 1000), is_healthy=is_healthy)
         if check.error or not check.is_waiting:
             return "fails" if check.error else "warns" if check.warning else "ready", waited_s
     raise AssertionError("the wait has no limit")
@@ -84,12 +85,12 @@ def test_a_restart_in_place_never_fails():
 def test_a_task_that_listens_late_loses_its_warning():
     task, status = task_after(None), TaskStatus(state=TASK_STATE_RUNNING, warnings=["other"])
     container = Container("t", "c", running=True)
-    record_check(status, check_ports(task, STARTING, NOTHING, 60_000, is_healthy=False))
+    record_check(status, check_ports(task, STARTING, NOTHING, PortWait(60_000), is_healthy=False))
     assert len(status.warnings) == 2
     assert needs_check(task, status, container)
-    assert not check_ports(task, status, NOTHING, 0, is_healthy=False).is_waiting
+    assert not check_ports(task, status, NOTHING, PortWait(0), is_healthy=False).is_waiting
 
-    record_check(status, check_ports(task, status, on(80), 90_000, is_healthy=False))
+    record_check(status, check_ports(task, status, on(80), PortWait(90_000), is_healthy=False))
     assert (status.warnings, status.listening.after_ms) == (["other"], 90_000)
     assert not needs_check(task, status, container)
 
@@ -141,5 +142,5 @@ def test_a_learned_port_only_delays_a_task(previous, found, waited_s):
 def test_the_wait_for_a_learned_port_that_has_changed_is_no_start_time(port, after_ms):
     previous = Listening(found=True, other_ports=[80], after_ms=3_000)
     task = Task(learns_ports=True, spec_version=2, previous_listening=previous)
-    check = check_ports(task, STARTING, on(port), 60_000, is_healthy=False)
+    check = check_ports(task, STARTING, on(port), PortWait(60_000), is_healthy=False)
     assert check.listening.after_ms == after_ms

@@ -133,6 +133,16 @@ def test_a_hold_expires_and_the_next_one_gets_its_own_time():
     assert timer.next_expiry_s == 71
 
 
+def test_the_time_left_of_a_hold_is_known_after_it_has_expired():
+    timer, held = HoldTimer(), {"s": ServiceEndpoints(id="s", hold_s=10)}
+    timer.apply(held, 1)
+    assert timer.left_s("s", 4) == 7
+    timer.apply(held, 20)
+    assert timer.left_s("s", 20) == -9
+    timer.apply({"s": ServiceEndpoints(id="s")}, 30)
+    assert timer.left_s("s", 30) == float("inf")
+
+
 def test_a_task_that_gossip_reports_ends_the_hold():
     found = ServiceEndpoints(id="s", hold_s=10, members=[ServiceMember(task_id="t")])
     assert HoldTimer().apply({"s": found}, 1)["s"].hold_s == 0

@@ -2,7 +2,7 @@
 
 import pytest
 
-from swarmpy.core.container.port_readiness import check_ports, needs_check, record_check
+from swarmpy.core.container.port_readiness import PortWait, check_ports, needs_check, record_check
 from swarmpy.core.container.state import Container, Listeners
 from swarmpy.core.network.endpoints import service_endpoints
 from swarmpy.core.network.gossip_endpoints import endpoint_of
@@ -84,7 +84,7 @@ def test_port_80_is_preferred(previous, opens_at_s, expected):
         if needs_check(task, status, Container("t", "c", running=True)):
             ports = frozenset(port for port, at in opens_at_s.items() if at <= now_s)
             found = Listeners(ports, fallback_port=9091)
-            check = check_ports(task, status, found, now_s * 1000, is_healthy=False)
+            check = check_ports(task, status, found, PortWait(now_s * 1000), is_healthy=False)
             if check.listening is not None:
                 status.state = TASK_STATE_RUNNING
                 record_check(status, check)

@@ -1,11 +1,12 @@
 """A Starlette application on uvicorn, which opens its port only after the application has started.
 
-FAULT makes it a bad version.
+FAULT makes it a bad version. EARLY_PORT is a further port, which it opens first.
 """
 
 import asyncio
 import contextlib
 import os
+import socket
 import sys
 import threading
 import time
@@ -42,5 +43,7 @@ if __name__ == "__main__":
         sys.exit("fatal: a setting is missing")
     if FAULT:
         threading.Thread(target=crash_after, args=[float(FAULT)], daemon=True).start()
+    if early_port := os.environ.get("EARLY_PORT"):
+        early = socket.create_server(("0.0.0.0", int(early_port)))
     app = Starlette(routes=[Route("/", respond, methods=["GET", "POST"])], lifespan=lifespan)
     uvicorn.run(app, host="0.0.0.0", port=int(os.environ["PORT"]), access_log=False)

@@ -143,6 +143,28 @@ def test_ten_good_deployments_fail_no_request(stack):
     assert stack.swarmpy("status").returncode == 0
 
 
+def test_no_request_fails_if_another_port_opens_first(stack):
+    def with_three_ports(version):
+        """Nothing listens on port 9090."""
+        environment = {"VERSION": version, "PORT": 8000, "EARLY_PORT": 2222}
+        return {
+            "environment": environment,
+            "ports": [f"{PUBLISHED}:8000", "2222:2222", "9090:9090"],
+        }
+
+    passes_at_once = {"test": ["CMD", "/bin/busybox", "true"], "interval": "1s"}
+    updates = [{}, {"order": "start-first"}, {"healthcheck": passes_at_once}, {"replicas": 2}, {}]
+    with stack.start(**with_three_ports(1)).running() as load:
+        for version, settings in enumerate(updates, start=2):
+            assert stack.deploy(**with_three_ports(version), **settings).returncode == 0
+            assert load.next_responses() == {(200, f"version {version}")}
+        assert stack.swarmpy("stack", "rollback", "plain").returncode == 0
+        assert load.next_responses() == {(200, f"version {stack.version - 1}")}
+    assert load.failures() == []
+    assert max(one.duration_s for one in load.requests) < 60, "port 9090 is not awaited"
+    assert stack.swarmpy("status").returncode == 0
+
+
 @dataclass(frozen=True)
 class Bad:
     change: dict

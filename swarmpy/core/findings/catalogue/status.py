@@ -105,7 +105,8 @@ REASONS: Final = {one.code: one for one in (
         stage_of="TasksFailing"),
     Reason("PortNotListening", "warning; critical if it is every task", "A task gets requests, "
         "but [listens](../guides/published-ports.md#when-a-task-gets-traffic) on none of the "
-        "ports to which they lead.", stage_of="TasksFailing"),
+        "ports to which they lead, or lacks one that its predecessor had.",
+        stage_of="TasksFailing"),
     Reason("MigrationUndone", "warning", "A restore or failover has taken the data back to "
         "before this [migration](../guides/updates.md). Deploy again."),
     Reason("RemovalWaiting", "warning", "A service that its file no longer has "
