@@ -78,7 +78,14 @@ def metrics_of(report: IngressReport) -> Iterator[Metric]:
         )
         retries.add_metric([service.name], service.retries)
         ejected.add_metric([service.name], service.ejected)
+    refusals = CounterMetricFamily(
+        "swarmpy_ingress_refusals",
+        "Requests and connections that the router refused.",
+        labels=["reason"],
+    )
+    for code, count in sorted(report.refusals.items()):
+        refusals.add_metric([code], count)
     connections = GaugeMetricFamily(
         "swarmpy_ingress_connections_open", "Open client connections.", report.connections
     )
-    yield from (requests, durations, retries, ejected, connections)
+    yield from (requests, durations, retries, ejected, refusals, connections)

@@ -16,7 +16,7 @@ from swarmpy.core.routes.pattern import Pattern
 from swarmpy.core.routes.ranges import AddressRanges
 from swarmpy.core.routes.rate_limit import RateLimit
 from swarmpy.core.routes.request import Request
-from swarmpy.core.routes.url import after_prefix
+from swarmpy.core.routes.url import after_prefix, has_parent_segment
 from swarmpy.errors import InvalidInput
 from swarmpy.pb.http_pb2 import Cors, HeaderChange, HttpFilter, PathRewrite, Redirect
 from swarmpy.pb.http_pb2 import RateLimit as RateLimitSpec
@@ -61,9 +61,12 @@ class PrefixFilter(PathFilter):
 
     def apply(self, request: Request, now: float) -> LocalReply | None:
         path = self.rewrite(request.path, request.matched)
-        if path is not None:
-            request.prefix += request.matched.rstrip(b"/") if self._old is None else self._old
-            request.path = path
+        if path is None:
+            return None
+        if has_parent_segment(path):  # a text prefix /api also matches /api../x
+            return refused(refusals.AMBIGUOUS_PATH)
+        request.prefix += request.matched.rstrip(b"/") if self._old is None else self._old
+        request.path = path
         return None
 
 

@@ -105,6 +105,8 @@ def readings(path: bytes) -> set[bytes]:
 
 def has_parent_segment(path: bytes) -> bool:
     """Return whether some upstream would find a `..` segment in the path."""
+    if UNRESOLVED.search(path) is None:
+        return False
     return _PARENT_SEGMENT.search(_slashes_decoded(_unreserved_decoded(path))) is not None
 
 

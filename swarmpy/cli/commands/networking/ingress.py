@@ -19,6 +19,7 @@ from swarmpy.cli.output.table import Columns
 from swarmpy.core.model.events import task_name
 from swarmpy.core.routes.entry import weighted_backends
 from swarmpy.core.routes.host_redirect import services_of
+from swarmpy.core.routes.refusals import REFUSALS
 from swarmpy.core.routes.reports.explain import describe_match
 from swarmpy.core.routes.reports.stats import merge_reports
 from swarmpy.errors import InvalidInput
@@ -75,6 +76,19 @@ def rates(before: GetIngressResponse, now: GetIngressResponse, interval_s: float
 def _by_id(response: GetIngressResponse) -> dict[str, UpstreamReport]:
     total = merge_reports([node.report for node in response.nodes])
     return {report.upstream_id: report for report in total.upstreams}
+
+
+def refusal_lines(response: GetIngressResponse) -> list[str]:
+    """Return a heading and a line for each reason for which routers have refused requests."""
+    counts = merge_reports([node.report for node in response.nodes]).refusals
+    if not counts:
+        return []
+    count_width, code_width = len(str(max(counts.values()))), max(map(len, counts))
+    lines = ["Refused since the routers started:"]
+    for code in sorted(counts, key=lambda one: (-counts[one], one)):
+        reason = REFUSALS[code].reason if code in REFUSALS else ""  # a newer node may know more
+        lines.append(f"  {counts[code]:{count_width}}  {code:{code_width}}  {reason}")
+    return lines
 
 
 app = group_app(
@@ -155,7 +169,7 @@ def inspect(route: Annotated[str, typer.Argument(metavar="ROUTE")], flags: Inspe
 
 @app.command("top")
 def top(output: FormatOption = Format.TABLE) -> None:
-    """Display request statistics for the tasks behind routes.
+    """Display request statistics for the tasks behind routes, and count refused requests.
 
     On a terminal, the table refreshes until you press Ctrl-C.
     """
@@ -163,16 +177,20 @@ def top(output: FormatOption = Format.TABLE) -> None:
         samples = client.watch_ingress(INTERVAL_S)
         before = next(samples)
         if output is not Format.TABLE or not render.is_live():
-            rows = rates(before, next(samples), INTERVAL_S)
+            now = next(samples)
+            rows = rates(before, now, INTERVAL_S)
             render.show(rows, _RATE_COLUMNS, output, lambda row: row.to_dict())
+            for line in refusal_lines(now):
+                render.note(line)
             return
         with render.live_table(list(_RATE_COLUMNS)) as update:
             for now in samples:
                 rows = rates(before, now, INTERVAL_S)
                 before = now
+                routers = f"{len(now.nodes)} routers, {len(now.silent_ids)} not responding"
                 update(
                     [[column(row) for column in _RATE_COLUMNS.values()] for row in rows],
-                    f"{len(now.nodes)} routers, {len(now.silent_ids)} not responding",
+                    "\n".join([routers, *refusal_lines(now)]),
                 )
 
 

@@ -1,61 +1,118 @@
-"""Explains which route a URL matches, using the same matcher as the routers."""
+"""Explains which route a URL matches, using the same parser and matcher as the routers."""
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator, Sequence
-from urllib.parse import urlsplit
 
+from swarmpy.core.routes import refusals
+from swarmpy.core.routes.errors import RefusedRequest
+from swarmpy.core.routes.filters import PathFilter, build_filter
+from swarmpy.core.routes.headers import Forwarded, Headers
+from swarmpy.core.routes.hosts.idna_names import ascii_host
 from swarmpy.core.routes.matcher import Matcher, Rule, compile_rules
+from swarmpy.core.routes.path_guard import PathGuard, restricted_id
+from swarmpy.core.routes.request import Request
 from swarmpy.core.routes.table import IngressTable
-from swarmpy.core.routes.url import normalize_host, target_path
+from swarmpy.core.routes.url import HEALTH_PATH
 from swarmpy.errors import InvalidInput
 from swarmpy.pb.control_pb2 import ExplainUrlRequest, UrlExplanation
 from swarmpy.pb.http_pb2 import HttpMatch, HttpRoute, ServerCertificate
 
 UNKNOWN_CLIENT = "0.0.0.0"  # noqa: S104  an address that no client has
 PATHS_SHOWN = 5
+_URL = re.compile(
+    r"(?is)(?:(?P<scheme>https?)://|(?![^/?#]*://))"
+    r"(?:[^/?#]*@)?(?P<authority>[^/?#@:][^/?#@]*)(?P<target>(?:[/?][^#]*)?)(?:#.*)?"
+)
+"""A client sends neither the user nor the fragment."""
 
 
 def explain_url(request: ExplainUrlRequest, table: IngressTable) -> UrlExplanation:
     """Explain how the table handles a request. Raises InvalidInput if the URL is invalid."""
-    url = urlsplit(request.url if "://" in request.url else f"http://{request.url}")
-    if url.scheme not in {"http", "https"} or not url.hostname:
+    url = _URL.fullmatch(request.url.strip())
+    if url is None:
         raise InvalidInput(
             f"invalid URL {request.url!r}, expected a URL such as https://shop.example/cart",
             remedy="include at least a host name",
         )
-    host, path = normalize_host(url.hostname.encode()), target_path((url.path or "/").encode())
-    headers = "\r\n".join(f"{name}: {value}" for name, value in request.headers.items())
-    method, client = (request.method or "GET").encode(), request.client or UNKNOWN_CLIENT
-    routes = list(
-        _matching_routes(table, url.scheme, (host, path, method, headers.encode(), client))
-    )
+    scheme = (url["scheme"] or "http").lower()
+    try:
+        parsed = _parse(request, scheme, url["authority"], url["target"])
+        if parsed.path == HEALTH_PATH:
+            return UrlExplanation(summary="the router answers this health check itself")
+        _check_path(parsed, table, scheme)
+    except RefusedRequest as error:
+        refusal = error.refusal
+        summary = f"the request is refused with status {refusal.status}: {refusal.reason}"
+        return UrlExplanation(summary=summary, refusal=refusal.code)
+    return _explain_request(parsed, table, scheme)
+
+
+def _parse(request: ExplainUrlRequest, scheme: str, authority: str, target: str) -> Request:
+    """Parse the request that a client would send. Raises RefusedRequest."""
+    host, colon, port = authority.partition(":")
+    lines = [f"{name}: {value}" for name, value in request.headers.items()]
+    if "host" not in map(str.lower, request.headers):
+        lines.append(f"Host: {ascii_host(host)}{colon}{port}")
+    request_line = f"{request.method or 'GET'} /{target.removeprefix('/')}".encode()
+    block = "\r\n".join(lines).encode()
+    if len(request_line + b" HTTP/1.1\r\n" + block + b"\r\n\r\n") > refusals.HEAD_MAX_BYTES:
+        raise RefusedRequest(refusals.HEAD_SIZE)
+    client = Forwarded(request.client or UNKNOWN_CLIENT, 0, 0, is_tls=scheme == "https")
+    return Request(request_line, Headers(block), client)
+
+
+def _check_path(request: Request, table: IngressTable, scheme: str) -> None:
+    """Raise RefusedRequest if the matching route does not accept the spelling of the path."""
+    matcher = Matcher(map(compile_rules, table.routes), scheme)
+    rule = matcher.find(*_query(request))
+    if rule is None:
+        return
+    route, request.matched = table.routes[rule.route], rule.path
+    versions = [route.filters, *(one.filters for one in route.task_prefixes)]
+    chains = [[build_filter(one) for one in filters] for filters in versions]
+    if request.received_path:
+        restricted_ids = [restricted_id(one) for one in table.routes]
+        if PathGuard(route, chains).safe_path(request, matcher, restricted_ids) is None:
+            raise RefusedRequest(refusals.AMBIGUOUS_PATH)
+    normalized = request.path
+    for one in chains[0]:
+        if isinstance(one, PathFilter) and one.apply(request, 0.0) is not None:
+            raise RefusedRequest(refusals.AMBIGUOUS_PATH)
+    request.path = normalized
+
+
+def _query(request: Request) -> tuple[bytes, bytes, bytes, bytes, str]:
+    """Return the arguments of `Matcher.find`."""
+    headers = request.headers
+    return headers.hop.host, request.path, request.method, headers.lines, request.forwarded.client
+
+
+def _explain_request(request: Request, table: IngressTable, scheme: str) -> UrlExplanation:
+    host = request.headers.hop.host
+    routes = list(_matching_routes(table, scheme, request))
     explanation = UrlExplanation(routes=routes)
-    if url.scheme == "https":
+    if scheme == "https":
         explanation.certificate = _certificate_hosts(table.certificates, host.decode())
     if not routes:
-        explanation.summary = _describe_miss(table, host, url.scheme)
+        explanation.summary = _describe_miss(table, host, scheme)
         return explanation
     pool_ids = dict.fromkeys(share.pool_id for share in routes[0].shares)
     explanation.pools.extend(table.pools[pool_id] for pool_id in pool_ids)
-    explanation.summary = _describe_outcome(routes[0], explanation, url.scheme)
+    explanation.summary = _describe_outcome(routes[0], explanation, scheme)
     return explanation
 
 
-def _matching_routes(
-    table: IngressTable, scheme: str, query: tuple[bytes, bytes, bytes, bytes, str]
-) -> Iterator[HttpRoute]:
-    """Yield each matching route in order, reduced to the match that applied.
-
-    `query` holds the arguments of `Matcher.find`.
-    """
+def _matching_routes(table: IngressTable, scheme: str, request: Request) -> Iterator[HttpRoute]:
+    """Yield each matching route in order, reduced to the match that applied."""
     for route in table.routes:
         for match in route.matches:
             one = HttpRoute()
             one.CopyFrom(route)
             del one.matches[:]
             one.matches.append(match)
-            if Matcher([compile_rules(one)], scheme).find(*query) is not None:
+            if Matcher([compile_rules(one)], scheme).find(*_query(request)) is not None:
                 yield one
                 break
 
