@@ -23,19 +23,20 @@ UPGRADE_RESPONSE = (
     b"HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n"
     b"Sec-WebSocket-Accept: NM2wMSB9sZL53yEpUIOpcfYKwpc=\r\n\r\n"
 )
+RESPONSES = {b"GET ": UPGRADE_RESPONSE, b"HEAD": b"HTTP/1.1 200 OK\r\n\r\n"}
 
 
 def echo(sock: socket.socket) -> bool:
     """Echo the received data; return whether the connection is still open."""
     with contextlib.suppress(OSError):
         data = sock.recv(4096)
-        return bool(sock.send(UPGRADE_RESPONSE if data.startswith(b"GET ") else data))
+        return bool(sock.send(RESPONSES.get(data[:4], data)))
     return False
 
 
 def serve() -> None:
-    """Accept every upgrade and echo all data."""
-    listener = socket.create_server(("127.0.0.1", TUNNEL_PORT), backlog=CONNECTIONS)
+    """Upgrade every GET, answer HEAD as a page, and echo all other data."""
+    listener = socket.create_server(("127.0.0.1", TUNNEL_PORT), backlog=1024)
     poll = select.epoll()
     poll.register(listener, select.EPOLLIN)
     open_: dict[int, socket.socket] = {}

@@ -2,9 +2,16 @@
 
 from __future__ import annotations
 
-import pytest
+import posixpath
+import re
+from urllib.parse import unquote, urljoin, urlsplit
 
-from swarmpy.pb.http_pb2 import BALANCING_ROUND_ROBIN
+import pytest
+from hypothesis import example, given, settings
+from hypothesis import strategies as st
+
+from swarmpy.pb.http_pb2 import BALANCING_ROUND_ROBIN, PATH_MATCH_TEXT
+from tests.examples import examples
 from tests.ingress.support.backend import backend
 from tests.ingress.support.harness import get, run_worker, status_of
 from tests.ingress.support.http2 import Http2
@@ -20,6 +27,9 @@ ROUTES = f"""[
     {{path: /strip, preserve_path: true, strip_prefix: /strip}},
     {{path: /files, preserve_path: true, replace_prefix: /public}},
     {{path: /plain, replace_prefix: /public}},
+    {{path: '/a%7Cb{{', allow: 192.0.2.1}},
+    {{path: '/re%7C[0-9]+', path_match: regex, allow: 192.0.2.1}},
+    {{path: /über, replace_prefix: /over}},
 ]"""
 
 
@@ -40,6 +50,8 @@ def site():
         ("/img/../a//b", "/a/b"),
         ("/strip/https://a.example/%41", "/https://a.example/%41"),
         ("/files//a", "/public//a"),
+        ('/a|^`{}<>"[]\\;b#c', None),
+        ("/%C3%BCber/%C3%BC", "/over/%C3%BC"),
     ],
 )
 def test_the_upstream_gets_the_path(site, received, forwarded):
@@ -78,6 +90,18 @@ def test_the_upstream_gets_the_path(site, received, forwarded):
         ("/plain/..%2fb", 400),
         ("/%73trip/a", 400),
         ("//strip/a", 400),
+        ("/admin\\users", 400),
+        ("/a/..\\admin", 400),
+        ("/\\host/admin", 400),
+        ("/admin#", 400),
+        ("/admin;a/users", 400),
+        ("/%%361dmin", 400),
+        ("/sso/secret\\a", 400),
+        ("/plain/..\\b", 400),
+        ("/a|b{", 403),
+        ("/a%7cb%7B/c", 403),
+        ("/re|1", 403),
+        ("/re%7c1", 403),
     ],
 )
 def test_no_spelling_bypasses_a_restriction_or_a_prefix(site, path, status):
@@ -85,6 +109,57 @@ def test_no_spelling_bypasses_a_restriction_or_a_prefix(site, path, status):
     count = len(web.requests)
     assert status_of(worker.send(get(path))) == status
     assert len(web.requests) == count
+
+
+def _resolved(path):
+    return posixpath.normpath(re.sub("/+", "/", path))
+
+
+def _as_relative_url(path):
+    try:
+        return urlsplit(urljoin("http://x", re.sub("(?i)%2e", ".", path.replace("\\", "/")))).path
+    except ValueError:  # it reads a part with a bracket as an invalid host
+        return ""
+
+
+SERVERS = {
+    "literal": lambda path: path,
+    "WSGI": unquote,
+    "nginx": lambda path: _resolved(unquote(path.partition("#")[0])),
+    "IIS": lambda path: _resolved(unquote(path).replace("\\", "/")),
+    "Tomcat": lambda path: _resolved(unquote(re.sub(";[^/]*", "", path))),
+    "Node's URL": _as_relative_url,
+}
+"""Models of how servers find the resource of a path."""
+RESTRICTED = re.compile(r"/(admin|img/private|a(\||%7C)b\{)(/|$)")
+WORDS = ["admin", "%61dmin", "%%361dmin", "img", "private", "a|b{", "a%7cb%7B", "x", "", "."]
+WORDS += ["..", "%2e%2E", ".%%32e"]
+SEPARATORS = st.sampled_from(["/", "/", "/", "\\", "%2f", "%5C", ";", ";/", "#", "#/", "//"])
+PRINTABLE = st.sampled_from([chr(code) for code in range(33, 127) if chr(code) != "?"])
+PATHS = st.lists(st.tuples(st.sampled_from(WORDS), SEPARATORS | PRINTABLE), max_size=4).map(
+    lambda parts: "/" + "".join(word + separator for word, separator in parts)
+)
+
+
+@pytest.mark.slow
+@settings(max_examples=examples(2000), deadline=None)
+@given(start=PATHS, end=st.sampled_from(WORDS))
+@example(start="/x\\..\\", end="admin")
+@example(start="/img/private;/", end="x")
+def test_no_server_finds_a_restricted_resource_in_a_forwarded_path(site, start, end):
+    worker, web = site
+    if status_of(worker.send(get(start + end))) == 200:
+        target = web.requests[-1].target
+        assert not [name for name, read in SERVERS.items() if RESTRICTED.match(read(target))]
+
+
+def test_a_text_prefix_cannot_be_extended_to_a_parent_segment():
+    with backend() as web:
+        table = routed("{path: /api, replace_prefix: /v1}", web=web.port)
+        table.routes[0].matches[0].path_match = PATH_MATCH_TEXT
+        with run_worker(table) as worker:
+            assert status_of(worker.send(get("/api../admin"))) == 400
+            assert status_of(worker.send(get("/api.v2"))) == 200
 
 
 def test_each_task_gets_the_prefix_of_its_version():

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from swarmpy.pb.http_pb2 import HttpMatch
+from swarmpy.pb.http_pb2 import HttpFilter, HttpMatch
 from tests.ingress.support.backend import Backend, ReceivedRequest, backend, echo, sends
 from tests.ingress.support.harness import LAST, Harness, read_all, run_worker, table
 
@@ -194,6 +194,17 @@ def test_forwarding_headers_are_set_and_cannot_be_forged(router: Harness, origin
         "forwarded": 'for=127.0.0.1;host="x";proto=http',
         "x-request-id": seen.header("x-request-id")[0],
     }
+
+
+def test_a_clients_request_id_is_kept_unless_the_route_removes_it(
+    router: Harness, origin: Backend
+) -> None:
+    router.send(last("/", "X-Request-Id: mine"))
+    assert origin.requests[-1].header("x-request-id") == ["mine"]
+    removal = HttpFilter(headers={"request": {"X-Request-Id": ""}})
+    with run_worker(table(origin.port, filters=[removal])) as removing:
+        removing.send(last("/", "X-Request-Id: mine"))
+    assert origin.requests[-1].header("x-request-id") == ["test-1"]
 
 
 def test_local_reply_includes_the_request_id(router: Harness) -> None:

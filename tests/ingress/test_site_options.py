@@ -6,7 +6,7 @@ from tests.ingress.support.backend import backend
 from tests.ingress.support.harness import get, run_worker, status_of
 from tests.ingress.support.http2 import Http2
 from tests.ingress.support.stacks import routed
-from tests.ingress.test_hold_and_drain import peek, stepped
+from tests.ingress.support.stepped import peek, stepped
 
 PAGE = "maintenance_page: {content: <p>Später</p>}"
 BODY = "<p>Später</p>".encode()

@@ -150,3 +150,29 @@ def test_the_health_path_precedes_every_route_and_is_not_counted():
 def test_a_router_without_a_table_is_not_healthy():
     with run_worker(IngressTable()) as worker:
         assert status_of(worker.send(get(HEALTH))) == 503
+
+
+@pytest.mark.parametrize(
+    ("proxy", "names", "expected"),
+    [
+        ("127.0.0.1", [], {"remote-user": "bob", "remote_user": "eve"}),
+        (
+            "127.0.0.1",
+            ["X-Forwarded-User", "Remote-User"],
+            {"x-forwarded-user": "ann", "remote-user": "bob"},
+        ),
+        ("192.0.2.1", ["X-Forwarded-User", "Remote-User"], {}),
+    ],
+)
+@pytest.mark.parametrize("client", [[], [FOR + "192.0.2.1"]])
+def test_only_a_trusted_proxy_can_send_the_identity_headers_of_a_route(
+    proxy, names, expected, client
+):
+    sent = ["x-forwarded-USER: ann", "Remote-User: bob", "X-Forwarded-Other-User: eve"]
+    sent += ["X_Forwarded_User: eve", "Remote_User: eve"]
+    with backend() as task:
+        first = table(task.port)
+        first.routes[0].trusted_headers.extend(names)
+        with run_worker(trusting(first, proxy)) as router:
+            assert status_of(router.send(get("/", *sent, *client))) == 200
+    assert {name: value for name, value in task.requests[0].headers if "user" in name} == expected

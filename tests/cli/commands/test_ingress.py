@@ -34,6 +34,7 @@ class Router(FakeIngress):
     async def report(self) -> IngressReport:
         report = await super().report()
         self.requests += self.step
+        report.refusals["head_size"] = 7
         for pool in self.tables[-1].pools.values() if self.tables else ():
             for task in pool.upstreams:
                 report.upstreams.add(
@@ -100,7 +101,9 @@ def test_top_shows_rates_over_all_routers(
 ) -> None:
     send_requests(swarm, 10)
     monkeypatch.setattr(ingress, "INTERVAL_S", 0.01)
-    assert "shop_web.1" in run("ingress", "top").stdout
+    result = run("ingress", "top")
+    assert "shop_web.1" in result.stdout
+    assert f"{7 * len(swarm.simulation.hosts)}  head_size  the URL and headers" in result.stderr
     (row,) = json.loads(run("ingress", "top", "--format", "json").stdout)
     assert (row["task"], row["requests_per_s"]) == ("shop_web.1", 2000)
 

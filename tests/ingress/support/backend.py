@@ -15,6 +15,7 @@ import h11
 from swarmpy.pb.http_pb2 import ServerCertificate
 from swarmpy.security.tls_context import load_certificate
 
+HEAD_MAX_BYTES = 2 << 20
 RESPONSE = b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%b"
 
 
@@ -63,14 +64,14 @@ class Backend:
 
     def serve(self, sock: socket.socket) -> None:
         with sock, contextlib.suppress(OSError):
-            connection = h11.Connection(h11.SERVER)
+            connection = h11.Connection(h11.SERVER, HEAD_MAX_BYTES)
             while (seen := self._next(connection, sock)) is not None:
                 self.requests.append(seen)
                 respond = self.responders.get(seen.target.partition("?")[0], echo)
                 if not respond(seen, sock):
                     return
                 rest = connection.trailing_data[0]
-                connection = h11.Connection(h11.SERVER)
+                connection = h11.Connection(h11.SERVER, HEAD_MAX_BYTES)
                 if rest:
                     connection.receive_data(rest)
 
