@@ -9,8 +9,8 @@ import structlog
 
 from swarmpy.core.cluster.dashboard import ROUTE_ID as DASHBOARD
 from swarmpy.core.model.protocol import TCP
+from swarmpy.core.routes.other_proxies.takeover import host_ports, mesh_ports
 from swarmpy.core.routes.table import IngressTable, TableBuilder
-from swarmpy.core.routes.takeover import host_ports, mesh_ports
 from swarmpy.interfaces import Ingress
 from swarmpy.interfaces.ingress import DashboardRelay
 from swarmpy.pb.dispatcher_pb2 import ServiceEndpoints

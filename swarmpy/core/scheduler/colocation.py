@@ -18,7 +18,7 @@ from swarmpy.core.model.requests import reservations_of
 from swarmpy.core.model.service import can_be_scaled, is_from_compose, phase
 from swarmpy.core.model.task import has_node, is_live
 from swarmpy.core.model.volumes import VolumeLookup, is_before_switch, volume_uses
-from swarmpy.core.routes.own_proxy import proxy_kind, site_kind, watches
+from swarmpy.core.routes.other_proxies.own_proxy import proxy_kind, site_kind, watches
 from swarmpy.core.scheduler.constraint import matches
 from swarmpy.core.scheduler.context import StackLookup
 from swarmpy.core.scheduler.node_info import NodeInfo

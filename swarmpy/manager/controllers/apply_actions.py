@@ -74,7 +74,7 @@ from swarmpy.core.model.slots import slots_of
 from swarmpy.core.model.task import is_serving, is_valid_transition
 from swarmpy.core.model.volumes import data_kind, may_have_data, volume_uses
 from swarmpy.core.network.loopback import stamp_claims
-from swarmpy.core.routes.traefik_drain import traefik_drain_s
+from swarmpy.core.routes.other_proxies.traefik_drain import traefik_drain_s
 from swarmpy.core.stack.outcome import set_outcome
 from swarmpy.core.storage.affinity import empty_copy_warning
 from swarmpy.core.storage.recovery.rewinds import record_rewind

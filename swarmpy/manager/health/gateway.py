@@ -8,7 +8,7 @@ from typing import Final
 from swarmpy.core.model.service import is_job, is_one_off
 from swarmpy.core.model.task import is_serving, readiness_since_ms
 from swarmpy.core.network.paths.broken import has_broken_path
-from swarmpy.core.routes.own_proxy import site_kind, watches
+from swarmpy.core.routes.other_proxies.own_proxy import site_kind, watches
 from swarmpy.core.status.node import node_problems
 from swarmpy.core.status.problem import Problem
 from swarmpy.core.status.service import ServiceState, ServiceStatus

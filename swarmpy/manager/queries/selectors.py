@@ -10,7 +10,7 @@ from swarmpy.core.model.service import rules_of
 from swarmpy.core.network.balancer import has_labels
 from swarmpy.core.network.reserved_ports import ReservedPorts
 from swarmpy.core.orchestrator.node_wait import node_wait_ms
-from swarmpy.core.routes.own_proxy import proxy_kind
+from swarmpy.core.routes.other_proxies.own_proxy import proxy_kind
 from swarmpy.core.scheduler.context import SchedulingContext, StackLookup
 from swarmpy.manager.queries.volumes import volume_finder
 from swarmpy.pb.objects_pb2 import Cluster, LoadBalancer, Route, Service, Stack, Task

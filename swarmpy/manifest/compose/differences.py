@@ -20,7 +20,7 @@ from swarmpy.core.findings.catalogue import compose as codes
 from swarmpy.core.findings.finding import Kind
 from swarmpy.core.model.requests import has_gpus
 from swarmpy.core.network.overlay import gateway_of
-from swarmpy.core.routes.own_proxy import watches
+from swarmpy.core.routes.other_proxies.own_proxy import watches
 from swarmpy.core.scheduler.affinity import affinity_terms
 from swarmpy.core.scheduler.constraint import HOSTNAME
 from swarmpy.manifest.compose.files import DeclaredFile

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from swarmpy.core.routes.traefik_drain import traefik_drain_s
+from swarmpy.core.routes.other_proxies.traefik_drain import traefik_drain_s
 from swarmpy.pb.objects_pb2 import Service, Task
 from swarmpy.pb.types_pb2 import TASK_STATE_RUNNING
 

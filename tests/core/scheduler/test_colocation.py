@@ -3,7 +3,7 @@
 import pytest
 
 from swarmpy.core.model.volumes import no_volume
-from swarmpy.core.routes.own_proxy import proxy_kind
+from swarmpy.core.routes.other_proxies.own_proxy import proxy_kind
 from swarmpy.core.scheduler.context import SchedulingContext, StackLookup
 from swarmpy.manager.queries.selectors import planned_colocation
 from swarmpy.pb.objects_pb2 import Service, Stack

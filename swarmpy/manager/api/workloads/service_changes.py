@@ -33,7 +33,7 @@ from swarmpy.core.model.service import (
 )
 from swarmpy.core.orchestrator.depends_on import is_awaited_to_completion
 from swarmpy.core.orchestrator.task_factory import changes_tasks
-from swarmpy.core.routes.takeover import taken_ports
+from swarmpy.core.routes.other_proxies.takeover import taken_ports
 from swarmpy.core.update.status import has_working_task, is_known_bad, is_known_good
 from swarmpy.errors import InUse
 from swarmpy.manager.history.service_revisions import verdict_of
