@@ -137,6 +137,16 @@ def test_a_large_http2_head_fails_only_its_own_request():
     assert_recorded(worker, "head_size")
 
 
+@pytest.mark.parametrize("fields", [[("a", "~" * 70_000)], [("a", "b" * 3000)] * 100])
+def test_a_head_that_ends_an_http2_connection_is_logged_and_counted(fields):
+    with site() as worker, worker.connect() as sock:
+        client = Http2(sock)
+        client.request("/open", *fields)
+        with contextlib.suppress(ConnectionResetError):
+            assert client.goaway_code()
+    assert_recorded(worker, "invalid_http2")
+
+
 def test_a_header_that_http2_forbids_sends_the_client_to_http1():
     with site() as worker, worker.connect() as sock:
         client = Http2(sock)

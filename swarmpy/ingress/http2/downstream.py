@@ -8,6 +8,7 @@ from typing import Final
 
 from ngh2 import NGH2Error
 from ngh2.events import (
+    ConnectionClosed,
     DataReceived,
     Event,
     RequestReceived,
@@ -117,6 +118,8 @@ class Http2Downstream(Http2Connection):
             if stream is not None:
                 self.remove_stream(event.stream_id)
                 stream.exchange.abort()
+        elif isinstance(event, ConnectionClosed) and event.error_code != NO_ERROR:
+            self.on_violation()
 
     def _begin(self, event: RequestReceived) -> None:
         stream_id = event.stream_id

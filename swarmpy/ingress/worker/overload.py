@@ -21,7 +21,7 @@ SPARE_DESCRIPTORS: Final = 0.1
 """The share of the limit that is kept free for new clients."""
 WAIT_MIN_S: Final = 1.0
 """A client that has been silent for less is not closed for its descriptor."""
-BUFFERS_MIN_BYTES: Final = 128 << 20
+BUFFERS_MIN_BYTES: Final = 256 << 20
 SMALL_BYTES: Final = 16 << 10
 """A connection that holds less is not closed for its memory."""
 PAUSED_S: Final = 60.0
@@ -30,9 +30,9 @@ SOCKET_BUFFER_BYTES: Final = 1 << 20
 
 
 def buffer_limit_bytes() -> int:
-    """Return one worker's limit. With a worker for two cores, all get an eighth of the memory."""
+    """Return one worker's limit. With a worker for two cores, all get a quarter of the memory."""
     memory_bytes = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
-    return max(BUFFERS_MIN_BYTES, memory_bytes // 4 // max(os.cpu_count() or 1, 2))
+    return max(BUFFERS_MIN_BYTES, memory_bytes // 2 // max(os.cpu_count() or 1, 2))
 
 
 class OverloadGuard:
