@@ -1,7 +1,9 @@
-"""The variables that 0.5 has stored serve commits before, during and after an upgrade."""
+"""The variables that 0.5 has stored serve commits after an upgrade."""
 
 import pytest
 
+from swarmpy import __version__
+from tests.e2e.cluster import until
 from tests.gitops.servers import Repository
 from tests.release.checkout import environment_for, release_tree
 
@@ -10,15 +12,13 @@ pytestmark = [pytest.mark.long, pytest.mark.timeout(400)]
 STACK = "services: {web: {image: process, entrypoint: [sleep, '%d'], environment: [KEY]}}"
 
 
-def test_stored_variables_survive_a_rolling_upgrade_and_stay_unreadable(swarm, tmp_path):
+def test_stored_variables_survive_an_upgrade_and_stay_unreadable(swarm, tmp_path):
     repository = Repository(tmp_path)
     current = dict(swarm.environment)
     released = {**current, **environment_for(release_tree("0.5.0"))}
 
-    def upgrade(number):
-        swarm.stop(number)
-        swarm.start(number)
-        swarm.until_ready(number, managers=2, nodes=2)
+    def versions():
+        return {row["description"]["swarmpy_version"] for row in swarm.json(1, "node", "ls")}
 
     def deploy_commit(seconds):
         repository.commit("Change web", {"compose.yaml": STACK % seconds})
@@ -38,11 +38,13 @@ def test_stored_variables_survive_a_rolling_upgrade_and_stay_unreadable(swarm, t
     swarm.environment = current
     deploy = ("stack", "deploy", "--detach", "-c", str(repository.path / "compose.yaml"), "shop")
     rotate = ("stack", "env", "set", "shop", "KEY=rotated")
-    for number in (1, 2):
-        assert "variable KEY" in swarm.swarmpy(1, *deploy, code=2).stderr
-        assert "upgrade" in swarm.swarmpy(1, *rotate, code=1).stderr
-        upgrade(number)
-        assert "private" in deploy_commit(901 + number)
+    for step in (swarm.stop, swarm.start):  # 0.5 cannot run beside this version
+        for number in (1, 2):
+            step(number)
+    swarm.until_ready(1, managers=2, nodes=2)
+    until(lambda: versions() == {__version__}, 60, "both nodes have reported their version")
+    assert "variable KEY" in swarm.swarmpy(1, *deploy, code=2).stderr
+    assert "private" in deploy_commit(902)
 
     listed = swarm.json(1, "stack", "env", "ls", "shop", "--show-values")
     assert listed == [{"name": "KEY", "readable": False, "value": None}]
