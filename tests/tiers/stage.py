@@ -24,6 +24,7 @@ TOOLS = {
     "BUILDX": "buildx/bin/docker-buildx",
     "DOCKER_CLI": "docker/bin/docker",
     "DOCKER_COMPOSE": "docker/bin/docker-compose",
+    "GITEA": "gitea/bin/gitea",
     "HELM": "kubernetes/bin/helm",
     "JOURNEY_PACKAGES": "journeys",
     "KUBECTL": "kubernetes/bin/kubectl",

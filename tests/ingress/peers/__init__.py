@@ -1,0 +1,1 @@
+"""Sends the same exchanges through the ingress, nginx, Caddy and Traefik, and compares them."""

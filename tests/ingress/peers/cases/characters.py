@@ -1,0 +1,72 @@
+"""Every byte in each part of a message."""
+
+from __future__ import annotations
+
+import string
+from collections.abc import Callable
+from urllib.parse import quote
+
+from tests.ingress.peers.case import Case, Request, Response
+from tests.ingress.peers.cases.responses import answer, ok
+from tests.ingress.peers.messages import ENCODING
+
+
+def _in_path(name: str, character: str) -> Case:
+    sent = Request(target=f"/x{character}y")
+    encoded = Request(target=f"/x{quote(character, encoding=ENCODING)}y")
+    return Case(name, sent, arrives_as=[sent, encoded])
+
+
+def _in_query(name: str, character: str) -> Case:
+    return Case(name, Request(target=f"/?q=x{character}y"))
+
+
+def _in_host(name: str, character: str) -> Case:
+    return Case(name, Request(host=f"x{character}y.test"))
+
+
+def _in_method(name: str, character: str) -> Case:
+    return Case(name, Request(method=f"X{character}Y"))
+
+
+def _in_header_name(name: str, character: str) -> Case:
+    return Case(name, Request(lines=[f"x{character}y: 1"]))
+
+
+def _in_header_value(name: str, character: str) -> Case:
+    return Case(name, Request(lines=[f"X-Value: x{character}y"]))
+
+
+def _in_response_header_name(name: str, character: str) -> Case:
+    return answer(name, ok(f"x{character}y: 1"))
+
+
+def _in_response_header_value(name: str, character: str) -> Case:
+    line = f"X-Value: x{character}y"
+    is_control = character < " " or character == "\x7f"
+    # A header with a control character may be repaired, but the response must arrive.
+    return answer(name, ok(line), response=Response(lines=[] if is_control else [line]))
+
+
+_PLACES: dict[str, Callable[[str, str], Case]] = {
+    "a path": _in_path,
+    "a query": _in_query,
+    "a host": _in_host,
+    "a method": _in_method,
+    "a header name": _in_header_name,
+    "a header value": _in_header_value,
+    "a response header name": _in_response_header_name,
+    "a response header value": _in_response_header_value,
+}
+_DISTINCT = sorted(string.punctuation + " \t\r\n\x00\x01\x7f\x80\xff0Za")
+"""All punctuation, and a few characters of each other kind."""
+_OTHERS = [chr(code) for code in range(256) if chr(code) not in _DISTINCT]
+
+
+def _cases(place: str, characters: list[str]) -> list[Case]:
+    make = _PLACES[place]
+    return [make(f"byte {ord(one):02x} in {place}", one) for one in characters]
+
+
+GROUPS = {f"punctuation in {place}": _cases(place, _DISTINCT) for place in _PLACES}
+LONG_GROUPS = {f"other bytes in {place}": _cases(place, _OTHERS) for place in _PLACES}
