@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import os
 import random
+import shutil
 import subprocess
 from urllib.parse import quote
 
@@ -35,7 +36,6 @@ scrape_configs:
       - targets: ["127.0.0.1:{port}"]
 """
 GITEA_CONFIG = """
-RUN_USER = {user}
 [server]
 HTTP_ADDR = 127.0.0.1
 HTTP_PORT = {port}
@@ -71,10 +71,12 @@ def route_to(port, scheme):
 @pytest.fixture
 def prometheus(tmp_path, scheme):
     """The origin of a Prometheus that scrapes itself."""
+    if shutil.which("prometheus") is None:  # the build in .tools has no web interface
+        pytest.skip("prometheus is not installed: run scripts/install-test-tools")
     port, config = free_port(), tmp_path / "prometheus.yml"
     config.write_text(PROMETHEUS_CONFIG.format(port=port))
     argv = [
-        tool("SWARMPY_TEST_PROMETHEUS"),
+        "prometheus",
         f"--config.file={config}",
         f"--storage.tsdb.path={tmp_path / 'data'}",
         f"--web.listen-address=127.0.0.1:{port}",
@@ -93,7 +95,7 @@ def gitea(tmp_path, scheme):
         command = [*WITHOUT_ROOT, *command]
     account = ["--username", USER, "--password", PASSWORD, "--email", f"{USER}@{HOST}"]
     with route_to(port, scheme) as origin:
-        config.write_text(GITEA_CONFIG.format(user="gitea", port=port, origin=origin))
+        config.write_text(GITEA_CONFIG.format(port=port, origin=origin))
         subprocess.run([*command, "migrate"], check=True)
         subprocess.run([*command, "admin", "user", "create", *account], check=True)
         with listening([*command, "web"], port, tmp_path / "log"):
@@ -130,8 +132,10 @@ def test_prometheus_answers_queries(browser, prometheus, protocol):
             [series] = response.json()["data"]["result"]
             assert series["metric"]["job"] == "x"
 
-        page.goto(f'{prometheus}/graph?g0.expr=up{{job="x"}}&g0.tab=1')
-        expect(page.locator(".data-table")).to_contain_text('job="x"')
+        page.goto(f"{prometheus}/classic/graph")
+        page.fill("textarea[name=expr]", 'up{job="x"}')
+        page.get_by_role("button", name="Execute").click()
+        expect(page.locator(".console_table")).to_contain_text('job="x"')
 
 
 def test_gitea_hosts_a_repository(browser, gitea, protocol, tmp_path):

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from tests.ingress.peers.cases import ALL_CASES, QUICK_CASES, WAITING_CASES
 from tests.ingress.peers.comparison import Result, compare, compare_side_by_side, ready_proxies
-from tests.ingress.peers.proxies import Proxy, missing_programs
+from tests.ingress.peers.servers import Proxy, missing_programs
 
 
 def results_of(proxies: Sequence[Proxy], text: str, *, is_quick: bool) -> Iterator[Result]:

@@ -12,7 +12,7 @@ from pathlib import Path
 
 from tests.ingress.peers.case import Case, NotDelivered, Transport
 from tests.ingress.peers.clients import send_once
-from tests.ingress.peers.proxies import Proxy, run_proxies
+from tests.ingress.peers.servers import Proxy, run_proxies
 
 DELIVERED = "ok"
 START_TIMEOUT_S = 60.0

@@ -27,7 +27,7 @@ from tests.ingress.peers.comparison import (
     outcome,
     ready_proxies,
 )
-from tests.ingress.peers.proxies import missing_programs
+from tests.ingress.peers.servers import missing_programs
 from tests.tiers.stage import ROOT
 
 RULES = ROOT / "docs/reference/network-rules.md"
