@@ -7,6 +7,7 @@ import json
 import os
 import resource
 import shutil
+import socket
 import ssl
 import subprocess
 from collections.abc import Iterator, Sequence
@@ -14,6 +15,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from swarmpy.core.routes.table import IngressTable
+from swarmpy.ingress.worker.listener import Listener
 from swarmpy.pb.http_pb2 import (
     HTTP_VERSION_2,
     BackendPolicy,
@@ -40,7 +42,7 @@ from tests.ingress.peers.case import (
     Endpoint,
     Transport,
 )
-from tests.ingress.support.harness import run_worker
+from tests.ingress.support.harness import Harness, run_worker
 from tests.ingress.support.proxies import listening
 from tests.ingress.support.tasks import free_port
 from tests.tiers.stage import ROOT
@@ -233,7 +235,16 @@ def _ingress(_folder: Path, site: Site) -> Iterator[Proxy]:
         hosts=[HOST], chain_pem=site.certificate.read_bytes(), key_pem=site.key.read_bytes()
     )
     with run_worker(table, [certificate]) as worker:
+        _disable_nagle(worker)
         yield Proxy("ingress", worker.port, worker.tls_port)
+
+
+def _disable_nagle(worker: Harness) -> None:
+    """Configure the listeners as a node does. Otherwise, a response over TLS waits for 40 ms."""
+    for handler in worker.loop.handlers():
+        if isinstance(handler, Listener):
+            with socket.fromfd(handler.fd, socket.AF_INET, socket.SOCK_STREAM) as sock:
+                sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
 
 
 @contextlib.contextmanager

@@ -42,13 +42,17 @@ def proxies(tmp_path_factory):
         yield running
 
 
+def describe(outcomes):
+    return "; ".join(f"{transport}: {', '.join(row)}" for transport, row in outcomes.items())
+
+
 def assert_all_pass(results):
     failures = [
-        f"{result.case.name}: {result.problem}. Ingress, nginx, Caddy, Traefik: {result.outcomes}"
+        f"{result.case.name}: {result.problem} ({describe(result.outcomes)})"
         for result in results
         if result.problem
     ]
-    assert not failures, "\n".join(failures)
+    assert not failures, "\n".join(["Outcomes are: ingress, nginx, Caddy, Traefik.", *failures])
 
 
 @pytest.mark.system

@@ -298,7 +298,7 @@ FRAMING = [
     chunks("a chunk size with 0x", "0x2\r\nok\r\n0\r\n\r\n"),
     chunks("bare LF after a chunk size", "2\nok\r\n0\n\r\n"),
     chunks("bare LF after chunk data", "2\r\nok\n0\r\n\r\n"),
-    chunks("bare LF after a trailer", "2\r\nok\r\n0\r\nX-Sum: 1\n\r\n"),
+    chunks("bare LF after a trailer", chunked("ok", "X-Sum: 1\nX-Other: 2")),
     chunks("chunk extensions", '2;a=1;b="c d"\r\nok\r\n0;e\r\n\r\n'),  # AWS SDKs
     chunks("a control character in a chunk extension", "2;a=\x01\r\nok\r\n0\r\n\r\n"),
     chunks("a chunk extension of 4 KB", f"2;a={'b' * 4000}\r\nok\r\n0\r\n\r\n"),

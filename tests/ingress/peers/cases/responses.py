@@ -106,7 +106,7 @@ STATUS_LINES = [
     status_line("HTTP/0.9 200 OK"),
     status_line("ICY 200 OK"),  # SHOUTcast
     answer("empty line before a response", "\r\n" + ok(CLOSES), Step.CLOSE),
-    answer("response without a head", "ok", Step.CLOSE),
+    answer("response without a head", "ok\n\n", Step.CLOSE),
     answer("100 and 103 first", CONTINUE + EARLY_HINTS, ok(CLOSES), Step.CLOSE),  # IIS and Rails
     answer("102 first", join_lines("HTTP/1.1 102 Processing"), ok(CLOSES), Step.CLOSE),
     answer("100 with a length first", join_lines("HTTP/1.1 100 X", "Content-Length: 0"), ok()),
