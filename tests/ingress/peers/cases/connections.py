@@ -205,7 +205,7 @@ HANDSHAKES = [
     cipher("ECDHE-RSA-CHACHA20-POLY1305"),
     cipher("ECDHE-RSA-AES128-SHA256"),
     cipher("ECDHE-RSA-AES128-SHA", Difference.OBSOLETE_TLS),  # Android 4.4 and Java 7
-    cipher("AES128-GCM-SHA256", Difference.OBSOLETE_TLS),
+    cipher("AES128-GCM-SHA256"),
     *(
         Case(
             f"ClientHello split after {size} bytes",
