@@ -11,6 +11,7 @@ from functools import partial
 
 import h2.config
 import h2.connection
+import h2.errors
 import h2.events
 import h2.exceptions
 import h2.settings
@@ -182,7 +183,10 @@ class Http2Connection:
             elif isinstance(event, h2.events.StreamEnded):
                 response.body = b"".join(pieces).decode(ENCODING)
                 return _decompress(response)
-        raise NotDelivered("reset")
+            elif isinstance(event, h2.events.StreamReset):
+                wants_http1 = event.error_code == h2.errors.ErrorCodes.HTTP_1_1_REQUIRED
+                raise NotDelivered("HTTP/1.1 required" if wants_http1 else "reset")
+        raise AssertionError("the stream ended without an event")
 
     def _send_body(self, stream: int, body: bytes, trailers: Sequence[str]) -> None:
         session, sent = self._session, 0
