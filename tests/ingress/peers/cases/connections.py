@@ -119,7 +119,7 @@ REUSE = [
     ),
     Case(  # printf | nc
         "half-close after a request",
-        script=[0.1, Step.ECHO_REQUEST],
+        script=[2, Step.ECHO_REQUEST],
         client=clients.half_close,
         transports=PLAIN,
     ),

@@ -338,7 +338,12 @@ SIZES = [
         with_headers(f"Authorization: Bearer {'A' * size * 1000}", name=f"header of {size} KB")
         for size in (16, 40, 64, 100, 1000, 1100)
     ),
-    with_headers(*(f"X-{n}: {'a' * 4000}" for n in range(250)), name="250 headers of 4 KB"),
+    *(
+        with_headers(
+            *(f"X-{n}: {'a' * 4000}" for n in range(count)), name=f"{count} headers of 4 KB"
+        )
+        for count in (30, 250)
+    ),
     *(
         with_headers(*numbered_lines(count), name=f"{count} headers")
         for count in (110, 500, 2000, 10000)
