@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from tests.ingress.peers.cases import characters, connections, requests, responses
 
-GROUPS = characters.GROUPS | requests.GROUPS | responses.GROUPS | connections.GROUPS
+_NAMED_GROUPS = requests.GROUPS | responses.GROUPS | connections.GROUPS
+GROUPS = characters.SAMPLES | _NAMED_GROUPS
 """The cases that run in CI, by topic."""
-LONG_GROUPS = characters.LONG_GROUPS
-QUICK_CASES = [case for group in (GROUPS | LONG_GROUPS).values() for case in group]
+LONG_GROUPS = characters.GROUPS
+QUICK_CASES = [case for group in (LONG_GROUPS | _NAMED_GROUPS).values() for case in group]
 WAITING_CASES = connections.WAITING
 """Each takes minutes, so they run side by side."""
 ALL_CASES = [*QUICK_CASES, *WAITING_CASES]

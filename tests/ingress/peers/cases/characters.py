@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import string
 from collections.abc import Callable
+from dataclasses import replace
 from urllib.parse import quote
 
-from tests.ingress.peers.case import Case, Request, Response
+from tests.ingress.peers.case import Case, Request, Response, Transport
 from tests.ingress.peers.cases.responses import answer, ok
 from tests.ingress.peers.messages import ENCODING
 
@@ -58,15 +59,20 @@ _PLACES: dict[str, Callable[[str, str], Case]] = {
     "a response header name": _in_response_header_name,
     "a response header value": _in_response_header_value,
 }
-_DISTINCT = sorted(string.punctuation + " \t\r\n\x00\x01\x7f\x80\xff0Za")
+_DISTINCT = string.punctuation + " \t\r\n\x00\x01\x7f\x80\xff0Za"
 """All punctuation, and a few characters of each other kind."""
-_OTHERS = [chr(code) for code in range(256) if chr(code) not in _DISTINCT]
 
 
-def _cases(place: str, characters: list[str]) -> list[Case]:
-    make = _PLACES[place]
-    return [make(f"byte {ord(one):02x} in {place}", one) for one in characters]
+def _every_byte(place: str) -> list[Case]:
+    return [_PLACES[place](f"byte {code:02x} in {place}", chr(code)) for code in range(256)]
 
 
-GROUPS = {f"punctuation in {place}": _cases(place, _DISTINCT) for place in _PLACES}
-LONG_GROUPS = {f"other bytes in {place}": _cases(place, _OTHERS) for place in _PLACES}
+def _sample(place: str) -> list[Case]:
+    """Return a quick part of `_every_byte`: handshakes take most of the time."""
+    cases = _every_byte(place)
+    transports = [Transport.PLAIN, Transport.HTTP2]
+    return [replace(cases[ord(character)], transports=transports) for character in _DISTINCT]
+
+
+GROUPS = {f"every byte in {place}": _every_byte(place) for place in _PLACES}
+SAMPLES = {f"punctuation in {place}": _sample(place) for place in _PLACES}
