@@ -7,8 +7,8 @@ from tests.ingress.peers.cases import characters, connections, requests, respons
 _NAMED_GROUPS = requests.GROUPS | responses.GROUPS | connections.GROUPS
 GROUPS = characters.SAMPLES | _NAMED_GROUPS
 """The cases that run in CI, by topic."""
-LONG_GROUPS = characters.GROUPS
-QUICK_CASES = [case for group in (LONG_GROUPS | _NAMED_GROUPS).values() for case in group]
+LONG_GROUPS = characters.GROUPS | {"crowds": connections.CROWDS}
+QUICK_CASES = [case for group in (_NAMED_GROUPS | LONG_GROUPS).values() for case in group]
 WAITING_CASES = connections.WAITING
 """Each takes minutes, so they run side by side."""
 ALL_CASES = [*QUICK_CASES, *WAITING_CASES]

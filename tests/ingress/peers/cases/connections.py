@@ -245,7 +245,6 @@ GROUPS = {
     "TLS handshakes": HANDSHAKES,
     "an h2c backend": backend_cases(H2C_HOST),
     "an HTTPS backend": backend_cases(HTTPS_HOST),
-    "crowds": CROWDS,
 }
 
 _WAITING = [
