@@ -184,8 +184,8 @@ HOP_CACHE_SIZE: Final = 256
 CACHED_HOP_MAX_BYTES: Final = 32 << 10
 """An entry of that cache can be as large as its header block, so larger blocks get none."""
 _COOKIES: Final = re.compile(rb"(?im)^cookie:[ \t]*([^\r]*)")
-_HOST: Final = re.compile(rb"(?:\[[\w:.%-]+\])?[\w!$&'()*+.:;=~-]*")
-"""Some upstreams would find another host in a value with a comma, or with percent-encoding."""
+_HOST: Final = re.compile(rb"(?:\[[\w:.%-]+\])?[\w!$&()*+.:=~\[\]-]*")
+"""Some upstreams would find another host in a value with another character, such as a comma."""
 PROTECTED_HEADERS: Final = frozenset(
     {b"host", b"content-length", b"transfer-encoding", b"cookie", b"authorization"}
 )

@@ -22,6 +22,8 @@ _CHALLENGE_OFFER: Final = b"\x0a" + CHALLENGE.encode()
 HTTP2: Final = "h2"
 HTTP1: Final = "http/1.1"
 PROTOCOLS: Final = (HTTP2, HTTP1)
+CIPHERS: Final = "@SECLEVEL=2:ECDHE+AESGCM:ECDHE+CHACHA20:ECDHE+AES:!SHA1:!AESCCM"
+"""For TLS 1.2. Some distributions build Python with a default that has obsolete ciphers."""
 CLIENT_CONTEXTS_MAX: Final = 256
 
 
@@ -61,6 +63,7 @@ class Certificates:
     def _context(self, certificate: ServerCertificate, protocols: Iterable[str]) -> ssl.SSLContext:
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         context.minimum_version = ssl.TLSVersion.TLSv1_2
+        context.set_ciphers(CIPHERS)
         context.options |= ssl.OP_NO_RENEGOTIATION
         context.set_alpn_protocols(list(protocols))
         context.num_tickets = 1  # workers do not share ticket keys, so more are of little use

@@ -43,12 +43,14 @@ class Difference(enum.StrEnum):
 
     AMBIGUOUS_FRAMING = "Ambiguous framing"
     AMBIGUOUS_PATHS = "Ambiguous paths"
+    AMBIGUOUS_HOSTS = "Ambiguous hosts"
     NORMALIZED_PATHS = "Normalized paths"
     UNTIDY_RESPONSES = "Untidy responses"
     FORWARDING_HEADERS = "Forwarding headers"
     OTHER_HEADERS = "Other headers"
     METHODS = "Methods"
     UPGRADE_TO_HTTP2 = "Upgrade to HTTP/2"
+    STRICT_HTTP2 = "Strict HTTP/2"
     OBSOLETE_TLS = "Obsolete TLS"
 
 

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from dataclasses import replace
 from urllib.parse import quote
 
-from tests.ingress.peers.case import Case, Request, Response, Transport
+from tests.ingress.peers.case import Case, Difference, Request, Response, Transport
 from tests.ingress.peers.cases.responses import answer, ok
 from tests.ingress.peers.messages import ENCODING
 
@@ -15,15 +15,18 @@ from tests.ingress.peers.messages import ENCODING
 def _in_path(name: str, character: str) -> Case:
     sent = Request(target=f"/x{character}y")
     encoded = Request(target=f"/x{quote(character, encoding=ENCODING)}y")
-    return Case(name, sent, arrives_as=[sent, encoded])
+    difference = Difference.STRICT_HTTP2 if character == " " else None
+    return Case(name, sent, arrives_as=[sent, encoded], difference=difference)
 
 
 def _in_query(name: str, character: str) -> Case:
-    return Case(name, Request(target=f"/?q=x{character}y"))
+    difference = Difference.STRICT_HTTP2 if character == " " else None
+    return Case(name, Request(target=f"/?q=x{character}y"), difference=difference)
 
 
 def _in_host(name: str, character: str) -> Case:
-    return Case(name, Request(host=f"x{character}y.test"))
+    difference = Difference.AMBIGUOUS_HOSTS if character in "\"#%',;<>?@\\^`{|}" else None
+    return Case(name, Request(host=f"x{character}y.test"), difference=difference)
 
 
 def _in_method(name: str, character: str) -> Case:

@@ -66,7 +66,10 @@ def backend_cases(host: str) -> list[Case]:
         Case("odd query", replace(page, target='/?q={"a":"\xc3\xa4|^"}')),
         Case("odd header values", replace(page, lines=["X-Name: J\xf6rg ", "X-Empty:"])),
         Case("300 headers", replace(page, lines=numbered_lines(300))),
-        Case("header of 100 KB", replace(page, lines=[f"X-Value: {'a' * 100_000}"])),
+        Case("header of 60 KB", replace(page, lines=[f"X-Value: {'a' * 60_000}"])),
+        Case(
+            "header of 100 KB", replace(page, lines=[f"X-Value: {'a' * 100_000}"]), transports=HTTP1
+        ),
         Case("HTTP/1.0", replace(page, version="HTTP/1.0"), transports=HTTP1),
         Case("upload of 2 MB", replace(page, method="PUT", body=LARGE_BODY[: 2 << 20])),
         Case("chunked upload", replace(UPLOAD, host=host, lines=[CHUNKED]), transports=HTTP1),

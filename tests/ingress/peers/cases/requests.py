@@ -176,12 +176,16 @@ HOSTS = [
         for host in (
             *("app.test:8443", "app.test:", "app.test:port", "app.test:99999", "app.test:80:80"),
             *("app.test.", "app..test", ".app.test", "APP.Test", "my_app.test", "*.test"),
-            *("xn--bcher-kva.test", "b\xc3\xbccher.test", "ann@app.test", "app.test,other.test"),
-            *("127.0.0.1", "[::1]", "[::1]:80", "::1", "[fe80::1%25eth0]", "%2Frun%2Fapp.sock"),
+            *("xn--bcher-kva.test", "b\xc3\xbccher.test"),
+            *("127.0.0.1", "[::1]", "[::1]:80", "::1", "[fe80::1%25eth0]"),
         )
     ),
+    *(
+        Case(f"host {host!a}", Request(host=host), difference=Difference.AMBIGUOUS_HOSTS)
+        for host in ("ann@app.test", "app.test,other.test", "%2Frun%2Fapp.sock")
+    ),
     Case("host of 1,000 letters", Request(host="a" * 1000)),
-    Case("empty host", Request(host=""), arrives_as=[ANY_HOST]),
+    Case("empty host", Request(host=""), arrives_as=[ANY_HOST], difference=Difference.STRICT_HTTP2),
     Case("HTTP/1.1 without Host", ANY_HOST, transports=HTTP1),
     # HAProxy's httpchk, check_http and keepalived
     Case("HTTP/1.0 without Host", replace(ANY_HOST, version="HTTP/1.0"), transports=HTTP1),
@@ -250,7 +254,7 @@ HEADERS = [
         with_headers(line, difference=Difference.OTHER_HEADERS)
         for line in ("Proxy: http://other.test", "X_Forwarded_User: ann", "Content_Length: 2")
     ),
-    with_headers("X_Request_Id: 1"),
+    with_headers("X_Request_Id: 1", difference=Difference.OTHER_HEADERS),
 ]
 
 FRAMING = [
@@ -260,7 +264,9 @@ FRAMING = [
         Request("PATCH", lines=[CHUNKED], body=LARGE_BODY),
         transports=HTTP1,
     ),
-    framed("Content-Length: 2", "Content-Length: 2", body="ok"),
+    framed(
+        "Content-Length: 2", "Content-Length: 2", body="ok", difference=Difference.AMBIGUOUS_FRAMING
+    ),
     framed("Content-Length: 2", "Content-Length: 3", body="ok"),
     framed("Content-Length: 2, 2", body="ok"),
     framed("Content-Length: +2", body="ok"),
@@ -268,7 +274,7 @@ FRAMING = [
     framed("Content-Length: 00000000000000000002", body="ok"),
     framed("Content-Length:\t2 ", body="ok"),
     framed("Content-Length:", body="", request=Request("PUT")),
-    framed("Content-Length:", " 2", body="ok"),
+    framed("Content-Length:", " 2", body="ok", difference=Difference.AMBIGUOUS_FRAMING),
     framed("Content-Length: 2", "Transfer-Encoding: identity", body="ok"),
     framed("Content-Length: 2", "Transfer-Encoding:", body="ok"),
     framed("Transfer-Encoding: Chunked", body=chunked("ok")),
@@ -296,9 +302,15 @@ FRAMING = [
     chunks("a chunk size of 16 digits", "0000000000000002\r\nok\r\n0\r\n\r\n"),
     chunks("a chunk size of 20 digits", "00000000000000000002\r\nok\r\n0\r\n\r\n"),
     chunks("a chunk size with 0x", "0x2\r\nok\r\n0\r\n\r\n"),
-    chunks("bare LF after a chunk size", "2\nok\r\n0\n\r\n"),
+    chunks(
+        "bare LF after a chunk size", "2\nok\r\n0\n\r\n", difference=Difference.AMBIGUOUS_FRAMING
+    ),
     chunks("bare LF after chunk data", "2\r\nok\n0\r\n\r\n"),
-    chunks("bare LF after a trailer", chunked("ok", "X-Sum: 1\nX-Other: 2")),
+    chunks(
+        "bare LF after a trailer",
+        chunked("ok", "X-Sum: 1\nX-Other: 2"),
+        difference=Difference.AMBIGUOUS_FRAMING,
+    ),
     chunks("chunk extensions", '2;a=1;b="c d"\r\nok\r\n0;e\r\n\r\n'),  # AWS SDKs
     chunks("a control character in a chunk extension", "2;a=\x01\r\nok\r\n0\r\n\r\n"),
     chunks("a chunk extension of 4 KB", f"2;a={'b' * 4000}\r\nok\r\n0\r\n\r\n"),
@@ -323,30 +335,54 @@ FRAMING = [
     ),
     *(
         chunks(f"the undeclared trailer {line!a}", chunked("ok", line))
-        for line in ("Content-Length: 2", "Host: other.test", CHUNKED, "Cookie: a=1")
+        for line in ("Host: other.test", "Cookie: a=1")
+    ),
+    *(
+        chunks(
+            f"the undeclared trailer {line!a}",
+            chunked("ok", line),
+            difference=Difference.AMBIGUOUS_FRAMING,
+        )
+        for line in ("Content-Length: 2", CHUNKED)
     ),
 ]
 
+
+def long_url(size_kb: int) -> Case:
+    return Case(f"URL of {size_kb} KB", Request(target="/?s=" + "a" * size_kb * 1000))
+
+
+def long_header(size_kb: int) -> Case:
+    line = f"Authorization: Bearer {'A' * size_kb * 1000}"
+    return with_headers(line, name=f"header of {size_kb} KB")
+
+
+def many_headers(count: int, size: int = 1) -> Case:
+    lines = [f"X-Amz-Meta-{number}: {'a' * size}" for number in range(count)]
+    return with_headers(*lines, name=f"{count} headers with values of length {size}")
+
+
+BEYOND_HTTP2_LIMITS = [
+    long_url(1000),
+    long_header(100),
+    long_header(1000),
+    many_headers(10000),
+    many_headers(250, 4000),
+]
 SIZES = [
-    # SAML, Grafana and Kibana
+    *(long_url(size_kb) for size_kb in (8, 40)),  # SAML, Grafana and Kibana
+    *(long_header(size_kb) for size_kb in (16, 40, 64, 1100)),  # Kerberos, with many groups
+    *(many_headers(count) for count in (110, 500, 2000)),
+    many_headers(30, 4000),
+    *(replace(case, transports=HTTP1) for case in BEYOND_HTTP2_LIMITS),
     *(
-        Case(f"URL of {size} KB", Request(target="/?s=" + "a" * size * 1000))
-        for size in (8, 40, 1000)
-    ),
-    # Kerberos, for a user with many groups
-    *(
-        with_headers(f"Authorization: Bearer {'A' * size * 1000}", name=f"header of {size} KB")
-        for size in (16, 40, 64, 100, 1000, 1100)
-    ),
-    *(
-        with_headers(
-            *(f"X-{n}: {'a' * 4000}" for n in range(count)), name=f"{count} headers of 4 KB"
+        replace(
+            case,
+            name=f"{case.name} in HTTP/2",
+            transports=[Transport.HTTP2],
+            difference=Difference.STRICT_HTTP2,
         )
-        for count in (30, 250)
-    ),
-    *(
-        with_headers(*numbered_lines(count), name=f"{count} headers")
-        for count in (110, 500, 2000, 10000)
+        for case in BEYOND_HTTP2_LIMITS
     ),
     *(
         with_headers(
@@ -362,16 +398,19 @@ HTTP2_FIELDS = [
     http2("host instead of :authority", ("host", HOST)),
     http2("equal host and :authority", AUTHORITY, ("host", HOST)),
     http2("different host and :authority", AUTHORITY, ("host", "other.test")),
-    http2("neither host nor :authority", request=ANY_HOST),
+    http2("neither host nor :authority", request=ANY_HOST, difference=Difference.STRICT_HTTP2),
     *(
         http2(
             f"the value {value!a}",
             AUTHORITY,
             ("x-value", value),
             request=Request(lines=[f"X-Value: {value}"]),
+            difference=Difference.STRICT_HTTP2,
         )
-        for value in ("a ", " a", "a\t", " ", "")
+        for value in ("a ", " a", "a\t", " ")
     ),
+    http2("an empty value", AUTHORITY, ("x-value", ""), request=Request(lines=["X-Value:"])),
+    http2("an empty te", AUTHORITY, ("te", ""), difference=Difference.STRICT_HTTP2),
     http2("an uppercase name", AUTHORITY, ("X-Value", "1")),
     http2("an empty cookie", AUTHORITY, ("cookie", "")),
     *(
@@ -383,12 +422,17 @@ HTTP2_FIELDS = [
             ("transfer-encoding", "chunked"),
             ("upgrade", "websocket"),
             ("te", "gzip"),
-            ("te", ""),
             ("content-length", "0"),
         ]
     ),
     http2("a body without a length", AUTHORITY, request=UPLOAD),
-    http2("the same length twice", AUTHORITY, *[("content-length", "2")] * 2, request=UPLOAD),
+    http2(
+        "the same length twice",
+        AUTHORITY,
+        *[("content-length", "2")] * 2,
+        request=UPLOAD,
+        difference=Difference.STRICT_HTTP2,
+    ),
     http2(
         "a length and a trailer",
         AUTHORITY,
@@ -402,6 +446,7 @@ HTTP2_FIELDS = [
         AUTHORITY,
         request=Request(target="https://app.test/"),
         arrives_as=[Request()],
+        difference=Difference.STRICT_HTTP2,
     ),
     Case(
         "HTTP/2 with the scheme http",

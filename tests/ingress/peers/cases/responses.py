@@ -196,6 +196,7 @@ FRAMING = [
         "HTTP/1.0 that only announces chunks",
         join_lines("HTTP/1.0 200 OK", CHUNKED) + "ok",
         Step.CLOSE,
+        difference=Difference.UNTIDY_RESPONSES,
     ),
     answer(  # ab, and nginx in front
         "chunks for an HTTP/1.0 client",
