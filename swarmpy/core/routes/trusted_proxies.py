@@ -74,7 +74,7 @@ class TrustedProxies:
 
 
 class TrustedHeaders:
-    """The identity headers that a route accepts from a trusted proxy, and from nobody else."""
+    """The identity headers that a route accepts from a trusted proxy, and from no other client."""
 
     __slots__ = ("_folded", "_names")
 

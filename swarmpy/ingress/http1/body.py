@@ -4,7 +4,7 @@ A chunked body may arrive split at any byte:
 
     5;name=value CRLF hello CRLF 0 CRLF Trailer: value CRLF CRLF
 
-Its lines are written anew, without extensions, so the next server cannot read them differently.
+Its lines are rewritten, without extensions, so the next server cannot read them differently.
 In a request, every line must also end in CRLF: if a proxy in front is lenient in another way,
 requests can be smuggled.
 """

@@ -47,7 +47,7 @@ from tests.ingress.support.proxies import listening
 from tests.ingress.support.tasks import free_port
 from tests.tiers.stage import ROOT
 
-NOBODY = "192.0.2.0/24"
+UNUSED_RANGE = "192.0.2.0/24"
 """The clients that may use the restricted path."""
 
 NGINX = """
@@ -216,7 +216,7 @@ def _ingress(_folder: Path, site: Site) -> Iterator[Proxy]:
         upstream = Upstream(id=name, host="127.0.0.1", port=port, tls=tls)
         return UpstreamPool(id=name, name=name, policy=policy, upstreams=[upstream])
 
-    denial = HttpFilter(ip_allow_list=IpAllowList(ranges=[NOBODY]))
+    denial = HttpFilter(ip_allow_list=IpAllowList(ranges=[UNUSED_RANGE]))
     routes = [
         route("restricted", "http", HttpMatch(path=RESTRICTED_PATH), filters=[denial]),
         route("h2c", "h2c", HttpMatch(hosts=[H2C_HOST])),
@@ -314,7 +314,10 @@ def _traefik(folder: Path, site: Site) -> Iterator[Proxy]:
         scheme: {"loadBalancer": {"servers": [{"url": f"{scheme}://127.0.0.1:{port}"}]}}
         for scheme, port in ports.items()
     }
-    middlewares = {"deny": {"ipAllowList": {"sourceRange": [NOBODY]}}, "gzip": {"compress": {}}}
+    middlewares = {
+        "deny": {"ipAllowList": {"sourceRange": [UNUSED_RANGE]}},
+        "gzip": {"compress": {}},
+    }
     certificate = {"certFile": str(site.certificate), "keyFile": str(site.key)}
     config = {
         "http": {"routers": routers, "services": services, "middlewares": middlewares},
