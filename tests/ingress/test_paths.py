@@ -179,3 +179,10 @@ def test_each_task_gets_the_prefix_of_its_version():
             assert status_of(worker.send(get("/api/..%2fadmin"))) == 400
     assert {(one.target, one.body) for one in new.requests} == {("/api/a?b", body)}
     assert {(one.target, one.body) for one in old.requests} == {("/v1/a?b", body)}
+
+
+def test_a_pattern_restricts_a_path_in_any_letter_case():
+    routes = "[{path: /}, {path: '(?i)/admin(/.*)?', path_match: regex, allow: 192.0.2.1}]"
+    with backend() as web, run_worker(routed(routes, web=web.port)) as worker:
+        statuses = [status_of(worker.send(get(path))) for path in ("/Admin/a", "/ADMIN", "/Admins")]
+    assert statuses == [403, 403, 200]

@@ -196,3 +196,17 @@ def test_explain_refuses_what_a_router_refuses(target, method, headers, code):
 def test_explain_sends_the_host_that_a_browser_would(url):
     [route] = explain_url(ExplainUrlRequest(url=url), table_of(STACK)).routes
     assert route.matches[0].hosts == ["xn--bcher-kva.example"]
+
+
+@pytest.mark.parametrize(
+    ("path", "client", "end"),
+    [
+        ("/office", "", "clients outside 192.0.2.1 get status 403"),
+        ("/office", "192.0.2.2", "192.0.2.2 is refused with status 403"),
+        ("/office", "192.0.2.1", "1 task available"),
+        ("/admin", "", "it requires a login"),
+    ],
+)
+def test_explain_names_the_restrictions_of_the_matching_route(path, client, end):
+    request = ExplainUrlRequest(url=f"x{path}", client=client)
+    assert explain_url(request, table_of(STACK, web=1)).summary.endswith(end)

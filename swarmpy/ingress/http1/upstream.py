@@ -53,6 +53,7 @@ class Upstream(UpstreamStats):
         "is_removed",
         "pools",
         "shared",
+        "streams_max",
         "task_id",
         "tls",
     )
@@ -75,6 +76,8 @@ class Upstream(UpstreamStats):
         self.idle: list[Http1Upstream] = []
         self.shared: Connection | None = None
         """The multiplexed connection, if the upstream uses HTTP/2."""
+        self.streams_max: int = 1
+        """Its limit for such a connection, once announced. It would refuse further streams."""
         self.pools: int = 0
         """Number of pools that contain this upstream."""
         self.is_removed: bool = False

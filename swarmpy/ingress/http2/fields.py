@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from functools import lru_cache
+from http import HTTPStatus
 from typing import Final, TypeAlias
 
 from swarmpy.core.routes import refusals
@@ -18,6 +19,8 @@ _HOP_BY_HOP: Final = frozenset(
     {b"connection", b"keep-alive", b"proxy-connection", b"te", b"transfer-encoding", b"upgrade"}
 )
 CHUNKED_LINE: Final = b"Transfer-Encoding: chunked"
+_PHRASES: Final = {b"%d" % status.value: status.phrase.encode() for status in HTTPStatus}
+"""HTTP/2 has no reason phrase, but some HTTP/1.1 clients need one."""
 
 
 def request_from_fields(fields: Iterable[Field], *, has_body: bool) -> tuple[bytes, bytes]:
@@ -115,7 +118,7 @@ def response_from_fields(fields: Iterable[Field], *, has_body: bool) -> Response
         if name == b"content-length":
             length = int(value)
         lines.append(name + b": " + value)
-    lines[0] = b"HTTP/1.1 " + status + b" "
+    lines[0] = b"HTTP/1.1 " + status + b" " + _PHRASES.get(status, b"Unknown")
     if length == CHUNKED and int(status) >= 200:
         lines.append(CHUNKED_LINE if has_body else b"Content-Length: 0")
     head = b"\r\n".join([*lines, b""])

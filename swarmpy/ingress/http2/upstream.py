@@ -7,7 +7,6 @@ length is chunked, and trailers follow the last chunk.
 from __future__ import annotations
 
 import contextlib
-from typing import Final
 
 from ngh2 import NGH2Error, Setting
 from ngh2.events import (
@@ -16,6 +15,7 @@ from ngh2.events import (
     InformationalResponseReceived,
     ResponseReceived,
     SettingsReceived,
+    StreamClosed,
     TrailersReceived,
 )
 
@@ -32,6 +32,7 @@ from swarmpy.ingress.http1.upstream import (
 )
 from swarmpy.ingress.http2.connection import (
     CANCEL,
+    PROTOCOL_ERROR,
     REFUSED_STREAM,
     STREAM_END_EVENTS,
     STREAMS_MAX,
@@ -54,19 +55,16 @@ from swarmpy.ingress.worker.protocols import (
 )
 from swarmpy.ingress.worker.tls import HTTP2
 
-FIRST_STREAMS_MAX: Final = 100
-"""The limit until the upstream has announced its own (RFC 9113, 6.5.2)."""
-
 
 class Http2Upstream(Http2Connection):
     """Dispatches events to streams."""
 
     __slots__ = (
         "_begun_at",
+        "_has_responded",
         "_idle_since",
         "_is_connected",
         "_streams",
-        "_streams_max",
         "upstream",
     )
 
@@ -77,8 +75,7 @@ class Http2Upstream(Http2Connection):
         loop.add(self, self._events)
         self.upstream = upstream
         self._streams: dict[int, UpstreamStream] = {}
-        self._streams_max: int = FIRST_STREAMS_MAX
-        """A request beyond the upstream's limit would wait for the end of another one."""
+        self._has_responded: bool = False
         self._is_connected: bool = False
         self._begun_at: float = loop.now
         self._idle_since: float = loop.now
@@ -90,7 +87,7 @@ class Http2Upstream(Http2Connection):
     def has_capacity(self) -> bool:
         """Whether the connection can accept another request."""
         is_open = not self.is_closed and self.session.can_send_request
-        return is_open and len(self._streams) < self._streams_max
+        return is_open and len(self._streams) < self.upstream.streams_max
 
     @property
     def has_request(self) -> bool:
@@ -119,10 +116,10 @@ class Http2Upstream(Http2Connection):
         self._idle_since = self.loop.now
 
     def on_frame(self, event: Event) -> None:
-        self._is_connected = True
-        if isinstance(event, SettingsReceived):
+        if isinstance(event, SettingsReceived):  # a server's first frame
+            self._is_connected = True
             announced = self.session.remote_settings[Setting.MAX_CONCURRENT_STREAMS]
-            self._streams_max = min(announced, STREAMS_MAX)
+            self.upstream.streams_max = min(announced, STREAMS_MAX)
         stream_id: int = getattr(event, "stream_id", 0)
         stream = self._streams.get(stream_id)
         if stream is None:
@@ -130,12 +127,29 @@ class Http2Upstream(Http2Connection):
                 self.acknowledge(stream_id, len(event.data))
         elif isinstance(event, STREAM_END_EVENTS):
             del self._streams[stream_id]
-            stream.fail(REFUSED if event.error_code == REFUSED_STREAM else DROPPED)
+            self._fail(stream, event.error_code, is_local=isinstance(event, StreamClosed))
         else:
+            self._has_responded = True
             try:
                 stream.on_frame(event)
             except MalformedMessage as error:
                 stream.fail(INVALID_RESPONSE, error.reason)
+
+    def _fail(self, stream: UpstreamStream, error_code: int, *, is_local: bool) -> None:
+        if error_code == REFUSED_STREAM:
+            # Servers end a connection after a number of requests, and refuse those that follow.
+            stream.is_reused = self._has_responded
+            stream.fail(REFUSED)
+        elif error_code == PROTOCOL_ERROR and is_local:
+            stream.fail(INVALID_RESPONSE, "it violates HTTP/2; perhaps a header ends in a space")
+        else:
+            stream.fail(DROPPED)
+
+    def before_send(self, frames: bytes) -> bytes:
+        """Handle the streams that the session has ended itself."""
+        for event in self.session.events():
+            self.on_frame(event)
+        return frames
 
     def on_writable(self, stream_id: int) -> None:
         stream = self._streams.get(stream_id)
@@ -185,7 +199,7 @@ class UpstreamStream:
         self.handler = handler
         self.deadline: float = 0.0
         self.is_reused: bool = False
-        """Always False, because streams are never reused."""
+        """Whether it was refused on a connection that had carried earlier requests."""
         self._stream_id: int = 0
         self._timeout_s: float = 0.0
         """Inactivity timeout, for both directions."""

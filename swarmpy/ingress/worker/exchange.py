@@ -427,20 +427,29 @@ class Exchange(ResponseHandler):
             self._release_upstream()  # the client stalled, not the upstream
             self._refuse(refusals.BODY_TIMEOUT)
             return
-        if backend is not None and backend.is_reused and reason in {REFUSED, DROPPED}:
+        is_stale = backend is not None and backend.is_reused and reason in {REFUSED, DROPPED}
+        if is_stale:
             upstream.close_idle()  # a stale pooled connection; the others are likely stale too
         else:
             self._avoid = upstream
             pool.record_failure(upstream, now, now - self._sent_at, reason)
         self._release_upstream()
         sent = self._retry_buffer
-        if sent is not None and self._is_worth_retrying(reason) and pool.may_retry(now):
+        adds_no_load = is_stale and reason == REFUSED
+        can_retry = self._is_worth_retrying(reason)
+        if sent is not None and can_retry and (adds_no_load or pool.may_retry(now)):
             if self._send(pool, sent):
                 self._downstream.resume_request()
-            return
+        else:
+            self._reply_gateway_error(reason, detail, is_tls=upstream.tls is not None)
+
+    def _reply_gateway_error(self, reason: int, detail: str, *, is_tls: bool) -> None:
+        cause = CAUSES[reason]
+        if is_tls and reason == REFUSED:
+            cause += ", or its TLS handshake or certificate check failed"
         error = GATEWAY_ERROR_OF.get(reason, 0)
-        reply = explained_reply(502 if error else 504, CAUSES[reason].encode(), self.id)
-        self._reply(reply, CAUSES[reason] + (f": {detail}" if detail else ""), error)
+        reply = explained_reply(502 if error else 504, cause.encode(), self.id)
+        self._reply(reply, f"{cause}: {detail}" if detail else cause, error)
 
     def _is_worth_retrying(self, reason: int) -> bool:
         if self._tries >= TRIES_MAX:

@@ -219,7 +219,10 @@ class TlsConnect:
             self.error = f"its certificate is not valid or not trusted: {error.verify_message}"
             raise
         except ssl.SSLError as error:
-            self.error = f"the TLS handshake failed ({error.reason}); the port may not expect TLS"
+            self.error = (
+                f"{error.reason or 'the server sent an alert'}; check that the port expects TLS, "
+                "and whether it needs backend_tls.server_name or protocol: grpc"
+            )
             raise
         self.output += self.session.pending_output()
         return is_done

@@ -65,7 +65,6 @@ def test_http2_is_negotiated_for_grpc():
         ({"ca_pem": OTHER.chain_pem + OWN.chain_pem, "server_name": "unifi"}, 200),
         ({"ca_pem": OWN.chain_pem, "server_name": "other"}, 502),
         ({"ca_pem": OTHER.chain_pem}, 502),
-        ({"ca_pem": "no certificate"}, 502),
     ],
 )
 def test_a_ca_decides_which_task_gets_the_request(settings, status):
@@ -73,7 +72,13 @@ def test_a_ca_decides_which_task_gets_the_request(settings, status):
         assert status_of(router.send(get("/", method="POST"))) == status
     assert len(task.requests) == (status == 200)
     [entry] = router.router.log.flush().requests
-    assert ("certificate" in entry.cause) == (status == 502)
+    assert (": its certificate is not valid" in entry.cause) == (status == 502)
+
+
+def test_an_unusable_ca_admits_no_task():
+    with backend({}, OWN) as task, run_worker(with_tls(table(task.port), ca_pem="x")) as router:
+        assert router.send(LAST).endswith(b"certificate check failed\n")
+    assert not task.requests
 
 
 def test_the_log_says_that_a_task_does_not_expect_tls():
@@ -90,7 +95,7 @@ def test_the_log_says_that_a_task_does_not_expect_tls():
         with run_worker(with_tls(table(listener.getsockname()[1]))) as router:
             assert status_of(router.send(LAST)) == 502
         listener.shutdown(socket.SHUT_RDWR)
-    assert "may not expect TLS" in router.router.log.flush().requests[0].cause
+    assert "check that the port expects TLS" in router.router.log.flush().requests[0].cause
 
 
 def test_a_websocket_is_tunnelled():

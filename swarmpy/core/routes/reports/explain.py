@@ -7,11 +7,13 @@ from collections.abc import Iterator, Sequence
 
 from swarmpy.core.routes import refusals
 from swarmpy.core.routes.errors import RefusedRequest
+from swarmpy.core.routes.filter import restrictions
 from swarmpy.core.routes.filters import PathFilter, build_filter
 from swarmpy.core.routes.headers import Forwarded, Headers
 from swarmpy.core.routes.hosts.idna_names import ascii_host
 from swarmpy.core.routes.matcher import Matcher, Rule, compile_rules
 from swarmpy.core.routes.path_guard import PathGuard, restricted_id
+from swarmpy.core.routes.ranges import AddressRanges
 from swarmpy.core.routes.request import Request
 from swarmpy.core.routes.table import IngressTable
 from swarmpy.core.routes.url import HEALTH_PATH
@@ -101,6 +103,7 @@ def _explain_request(request: Request, table: IngressTable, scheme: str) -> UrlE
     pool_ids = dict.fromkeys(share.pool_id for share in routes[0].shares)
     explanation.pools.extend(table.pools[pool_id] for pool_id in pool_ids)
     explanation.summary = _describe_outcome(routes[0], explanation, scheme)
+    explanation.summary += _describe_restrictions(routes[0], request.forwarded.client)
     return explanation
 
 
@@ -128,6 +131,20 @@ def _describe_outcome(route: HttpRoute, explanation: UrlExplanation, scheme: str
         page = " with its maintenance page" if route.maintenance_page else ""
         return f"{matched} but returns 503{page}: no task is ready"
     return f"{matched}; {count} task{'s' * (count != 1)} available"
+
+
+def _describe_restrictions(route: HttpRoute, client: str) -> str:
+    """Return a clause for each filter that refuses the request, or may refuse it."""
+    clauses = []
+    for one in restrictions(route.filters):
+        ranges = one.ip_allow_list.ranges
+        if not one.HasField("ip_allow_list"):
+            clauses.append("it requires a login")
+        elif client == UNKNOWN_CLIENT:
+            clauses.append(f"clients outside {', '.join(ranges)} get status 403")
+        elif not AddressRanges(ranges).contains(client):
+            clauses.append(f"{client} is refused with status 403")
+    return "".join(f"; {clause}" for clause in clauses)
 
 
 def _describe_miss(table: IngressTable, host: bytes, scheme: str) -> str:
