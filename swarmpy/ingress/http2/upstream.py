@@ -12,6 +12,7 @@ from ngh2 import NGH2Error, Setting
 from ngh2.events import (
     DataReceived,
     Event,
+    GoAwayReceived,
     InformationalResponseReceived,
     ResponseReceived,
     SettingsReceived,
@@ -120,6 +121,11 @@ class Http2Upstream(Http2Connection):
             self._is_connected = True
             announced = self.session.remote_settings[Setting.MAX_CONCURRENT_STREAMS]
             self.upstream.streams_max = min(announced, STREAMS_MAX)
+        elif isinstance(event, GoAwayReceived):
+            # The session reports nothing for a stream that it has not sent yet.
+            for later_id in [one for one in self._streams if one > event.last_stream_id]:
+                if later := self._streams.pop(later_id, None):
+                    self._fail(later, REFUSED_STREAM, is_local=False)
         stream_id: int = getattr(event, "stream_id", 0)
         stream = self._streams.get(stream_id)
         if stream is None:

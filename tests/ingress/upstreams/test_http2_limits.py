@@ -4,15 +4,18 @@ from __future__ import annotations
 
 import contextlib
 import shutil
+import socket
 from collections import Counter
 
 import pytest
 
 from swarmpy.pb.http_pb2 import HTTP_VERSION_2, BackendPolicy
+from tests.ingress.limits.test_waits import clients_of
 from tests.ingress.support.harness import get, table
 from tests.ingress.support.proxies import listening
-from tests.ingress.support.stepped import stepped
+from tests.ingress.support.stepped import POST, peek, stepped
 from tests.ingress.support.tasks import free_port
+from tests.ingress.test_http2 import frame
 
 pytestmark = pytest.mark.system
 
@@ -72,3 +75,23 @@ def test_a_header_that_http2_forbids_is_named_as_the_cause(tmp_path):
     with in_front_of_nginx(tmp_path, "add_header X-Value 'a '") as worker:
         assert burst(worker, 1) == {b"HTTP/1.1 502 Bad Gateway": 1}
     assert "ends in a space" in worker.router.log.flush().requests[0].cause
+
+
+def test_a_request_that_is_not_yet_sent_when_the_task_says_goaway_is_repeated():
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        first = table(listener.getsockname()[1], policy=BackendPolicy(version=HTTP_VERSION_2))
+        with stepped(first) as worker:
+            worker.request()
+            [upstream] = worker.router.config.upstreams.values()
+            upstream.streams_max = 10
+            connection = upstream.shared
+            client = worker.sockets.enter_context(worker.connect())
+            worker.until(lambda: len(clients_of(worker)) == 2)
+            clients_of(worker)[1].on_data(POST)
+            connection.on_data(frame(4, 0) + frame(7, 0, (1).to_bytes(4) + bytes(4)))
+            connection.on_end()
+            worker.step()
+            client.setblocking(False)
+            assert not peek(client)
+            assert upstream.shared is not connection
+            assert upstream.shared.has_request
