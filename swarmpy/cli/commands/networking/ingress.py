@@ -169,7 +169,7 @@ def inspect(route: Annotated[str, typer.Argument(metavar="ROUTE")], flags: Inspe
 
 @app.command("top")
 def top(output: FormatOption = Format.TABLE) -> None:
-    """Display request statistics for the tasks behind routes, and count refused requests.
+    """Display request statistics of tasks, and count refused requests.
 
     On a terminal, the table refreshes until you press Ctrl-C.
     """
