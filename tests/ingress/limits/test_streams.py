@@ -72,7 +72,10 @@ def test_paused_downloads_stall_nobody_on_an_http2_route():
             sock = open_.enter_context(router.connect())
             sock.sendall(get("/video"))
             assert status_of(sock.recv(99)) == 200
-        assert router.send(get("/video")).endswith(b"\r\n\r\n" + bytes(size))
+        response = b""
+        with contextlib.suppress(TimeoutError):
+            response = router.send(get("/video"))
+        assert len(response.partition(b"\r\n\r\n")[2]) == size
 
 
 @pytest.mark.interpreted
