@@ -186,3 +186,13 @@ def test_a_pattern_restricts_a_path_in_any_letter_case():
     with backend() as web, run_worker(routed(routes, web=web.port)) as worker:
         statuses = [status_of(worker.send(get(path))) for path in ("/Admin/a", "/ADMIN", "/Admins")]
     assert statuses == [403, 403, 200]
+
+
+@pytest.mark.parametrize(
+    "path", ["/img//x/%61/a%2Fb/c\\d;e%2Ff/./g//../h#i", "/img/" + "a;" * 50_000]
+)
+def test_a_path_that_is_too_costly_to_check_is_refused_only_beside_a_restriction(site, path):
+    worker, web = site
+    assert status_of(worker.send(get(path))) == 400
+    with run_worker(routed("{preserve_path: true}", web=web.port)) as unrestricted:
+        assert status_of(unrestricted.send(get(path))) == 200

@@ -8,6 +8,7 @@ so a lookup does not scan them all.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from functools import lru_cache
 from operator import attrgetter
 from typing import Final, TypeAlias
 
@@ -153,10 +154,13 @@ class Rule:
 
 def _matches_a_spelling(pattern: Pattern, path: bytes) -> bool:
     """A pattern may be written with or without percent-encoding."""
-    if pattern.fullmatch(path):
-        return True
+    return any(pattern.fullmatch(one) for one in _spellings(path))
+
+
+@lru_cache(1)  # all patterns of a lookup get the same path
+def _spellings(path: bytes) -> frozenset[bytes]:
     decoded = match_form(path)
-    return any(pattern.fullmatch(one) for one in {decoded, encoded_form(decoded)} - {path})
+    return frozenset({path, decoded, encoded_form(decoded)})
 
 
 def compile_rules(route: HttpRoute) -> list[Rule]:

@@ -7,7 +7,6 @@ route adds.
 from __future__ import annotations
 
 from collections.abc import Collection, Sequence
-from typing import Final
 
 from swarmpy.core.routes.filter import Filter, restrictions
 from swarmpy.core.routes.filters import PathFilter
@@ -16,9 +15,6 @@ from swarmpy.core.routes.matcher import Matcher
 from swarmpy.core.routes.request import Request
 from swarmpy.core.routes.url import AMBIGUOUS, has_parent_segment, normalize_path, readings
 from swarmpy.pb.http_pb2 import HttpRoute
-
-CHECKED_MAX_BYTES: Final = 32 << 10
-"""Checking all readings of a longer path would block the worker, so it counts as a bypass."""
 
 
 def restricted_id(route: HttpRoute) -> str:
@@ -51,16 +47,24 @@ class PathGuard:
             path = request.path
         else:
             return request.path
-        if len(path) > CHECKED_MAX_BYTES:
+        if any(restricted_ids) and self._may_bypass(path, request, matcher, restricted_ids):
             return None
-        headers, client = request.headers, request.forwarded.client
-        for reading in readings(path):
-            rule = matcher.find(headers.hop.host, reading, request.method, headers.lines, client)
-            if rule is not None and restricted_ids[rule.route] not in {"", self._route_id}:
-                return None
         if all(_is_filtered_alike(filters, path, request) for filters in self._chains):
             return path
         return None
+
+    def _may_bypass(
+        self, path: bytes, request: Request, matcher: Matcher, restricted_ids: Sequence[str]
+    ) -> bool:
+        found = readings(path)
+        if found is None:
+            return True
+        headers, client = request.headers, request.forwarded.client
+        for reading in found:
+            rule = matcher.find(headers.hop.host, reading, request.method, headers.lines, client)
+            if rule is not None and restricted_ids[rule.route] not in {"", self._route_id}:
+                return True
+        return False
 
 
 def _is_filtered_alike(filters: Sequence[Filter], path: bytes, request: Request) -> bool:

@@ -23,6 +23,8 @@ AMBIGUOUS: Final = re.compile(rb"[\\;#]|%(?:2[Ff]|5[Cc])|" + UNRESERVED.pattern)
 
 An encoded letter stays if decoding has produced it: `%%36%31` becomes `%61`.
 """
+READINGS_MAX: Final = 64
+READINGS_MAX_BYTES: Final = 128 << 10
 _OTHER_SLASH: Final = re.compile(rb"(?i)%2f|%5c|\\")
 _PARAMETERS: Final = re.compile(rb";[^/]*")
 _PARENT_SEGMENT: Final = re.compile(rb"/\.\.(?:[/;#]|\Z)")
@@ -80,10 +82,11 @@ def after_prefix(path: bytes, prefix: bytes) -> bytes | None:
     return path[end:]
 
 
-def readings(path: bytes) -> set[bytes]:
+def readings(path: bytes) -> set[bytes] | None:
     """Return the paths that different upstreams could take `path` for.
 
-    Servers differ in which of these steps they take.
+    Servers differ in which of these steps they take. Return None if there are too many readings, or
+    too long ones, to check them without delaying other requests.
     """
     steps: list[Callable[[bytes], bytes]] = [
         _without_fragment,
@@ -100,6 +103,8 @@ def readings(path: bytes) -> set[bytes]:
     found = {path}
     for step in steps:
         found.update([step(one) for one in found])
+        if len(found) > READINGS_MAX or len(found) * len(path) > READINGS_MAX_BYTES:
+            return None
     return found
 
 
