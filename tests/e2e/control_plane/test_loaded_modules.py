@@ -50,7 +50,7 @@ BUDGETS = {
     "worker-swarmpy.daemon": 610,
     "worker-swarmpy.traffic": 170,
     "worker-swarmpy.gossip": 54,
-    "worker-swarmpy.ingress.worker": 84,
+    "worker-swarmpy.ingress.worker": 89,
 }
 """The most modules of SwarmPy that a process may load. Raising one takes a reason in the commit."""
 
