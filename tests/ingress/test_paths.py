@@ -196,3 +196,12 @@ def test_a_path_that_is_too_costly_to_check_is_refused_only_beside_a_restriction
     assert status_of(worker.send(get(path))) == 400
     with run_worker(routed("{preserve_path: true}", web=web.port)) as unrestricted:
         assert status_of(unrestricted.send(get(path))) == 200
+
+
+@pytest.mark.parametrize("host", ["office", "OFFICE.", "office:80", "office:x", "office:80:80"])
+def test_no_spelling_of_a_restricted_host_reaches_the_route_for_all_hosts(host):
+    routes = "[{path: /}, {host: office, allow: 192.0.2.1}]"
+    with backend() as web, run_worker(routed(routes, web=web.port)) as worker:
+        request = get("/").replace(b"Host: x", f"Host: {host}".encode())
+        assert status_of(worker.send(request)) == 403
+        assert status_of(worker.send(get("/"))) == 200

@@ -1,4 +1,4 @@
-"""Ways in which a client can behave. Each function raises NotDelivered if the proxy fails it."""
+"""Client behaviours. Each function raises NotDelivered if its exchange fails."""
 
 from __future__ import annotations
 
