@@ -2087,6 +2087,26 @@ Global___PublishLogsResponse: _TypeAlias = PublishLogsResponse  # noqa: Y015
 class ExecRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
+    @_typing.final
+    class EnvironmentEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     ID_FIELD_NUMBER: _builtins.int
     TASK_ID_FIELD_NUMBER: _builtins.int
     ARGV_FIELD_NUMBER: _builtins.int
@@ -2095,6 +2115,9 @@ class ExecRequest(_message.Message):
     CONTAINER_FIELD_NUMBER: _builtins.int
     SIZE_FIELD_NUMBER: _builtins.int
     PORT_FIELD_NUMBER: _builtins.int
+    USER_FIELD_NUMBER: _builtins.int
+    ENVIRONMENT_FIELD_NUMBER: _builtins.int
+    WORKING_DIR_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     task_id: _builtins.str
     tty: _builtins.bool
@@ -2103,6 +2126,10 @@ class ExecRequest(_message.Message):
     """empty: the first container"""
     port: _builtins.int
     """Instead of running argv, relay stdin and stdout to this TCP port. Only the leader sets it."""
+    user: _builtins.str
+    """USER[:GROUP], as names or numbers; empty: the container's"""
+    working_dir: _builtins.str
+    """empty: the container's"""
     @_builtins.property
     def argv(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """empty: attach to the main process, from its first output"""
@@ -2110,6 +2137,10 @@ class ExecRequest(_message.Message):
     @_builtins.property
     def size(self) -> Global___TerminalSize:
         """of the terminal when argv starts; older nodes ignore it"""
+
+    @_builtins.property
+    def environment(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """added to the container's variables"""
 
     def __init__(
         self,
@@ -2122,10 +2153,13 @@ class ExecRequest(_message.Message):
         container: _builtins.str = ...,
         size: Global___TerminalSize | None = ...,
         port: _builtins.int = ...,
+        user: _builtins.str = ...,
+        environment: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        working_dir: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["size", b"size"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["argv", b"argv", "container", b"container", "id", b"id", "port", b"port", "size", b"size", "stdin", b"stdin", "task_id", b"task_id", "tty", b"tty"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["argv", b"argv", "container", b"container", "environment", b"environment", "id", b"id", "port", b"port", "size", b"size", "stdin", b"stdin", "task_id", b"task_id", "tty", b"tty", "user", b"user", "working_dir", b"working_dir"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -1898,6 +1898,7 @@ class NetworkSpec(_message.Message):
     IPV6_FIELD_NUMBER: _builtins.int
     IPV6_SUBNET_FIELD_NUMBER: _builtins.int
     DOCKER_FIELD_NUMBER: _builtins.int
+    GATEWAY_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     driver: _builtins.str
     """"overlay", "bridge" (one for each node) or "host" """
@@ -1913,6 +1914,8 @@ class NetworkSpec(_message.Message):
     """dual stack"""
     ipv6_subnet: _builtins.str
     """CIDR; generated if empty and ipv6 is set"""
+    gateway: _builtins.str
+    """an IPv4 address in `subnet`; empty: its second-to-last address"""
     @_builtins.property
     def labels(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
     @_builtins.property
@@ -1931,10 +1934,11 @@ class NetworkSpec(_message.Message):
         ipv6: _builtins.bool = ...,
         ipv6_subnet: _builtins.str = ...,
         docker: Global___DockerSpec | None = ...,
+        gateway: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_encrypted", b"_encrypted", "docker", b"docker", "encrypted", b"encrypted"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_encrypted", b"_encrypted", "attachable", b"attachable", "docker", b"docker", "driver", b"driver", "encrypted", b"encrypted", "internal", b"internal", "ipv6", b"ipv6", "ipv6_subnet", b"ipv6_subnet", "labels", b"labels", "mtu_bytes", b"mtu_bytes", "name", b"name", "subnet", b"subnet"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_encrypted", b"_encrypted", "attachable", b"attachable", "docker", b"docker", "driver", b"driver", "encrypted", b"encrypted", "gateway", b"gateway", "internal", b"internal", "ipv6", b"ipv6", "ipv6_subnet", b"ipv6_subnet", "labels", b"labels", "mtu_bytes", b"mtu_bytes", "name", b"name", "subnet", b"subnet"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__encrypted: _TypeAlias = _typing.Literal["encrypted"]  # noqa: Y015
     _WhichOneofArgType__encrypted: _TypeAlias = _typing.Literal["_encrypted", b"_encrypted"]  # noqa: Y015

@@ -188,6 +188,11 @@ DEVICE_NODES: Final = _register(
     "device-nodes", "look for a device", fields=("ContainerSpec.device_node_ids",)
 )
 DISK_USAGE: Final = _register("disk-usage", "report disk usage or prune")
+EXEC_OPTIONS: Final = _register(
+    "exec-options",
+    "set the user, variables or working directory of a command",
+    fields=("ExecRequest.user", "ExecRequest.environment", "ExecRequest.working_dir"),
+)
 EXTENDED_SCHEDULES: Final = _register(
     "extended-schedules",
     "use a schedule with seconds, '?' or @every",
@@ -282,6 +287,9 @@ GIT_SOURCES: Final = _register(
     tables=("git_sources",),
     fields=("FollowStackRequest.stack", "BindSource.repository_path"),
 )
+NETWORK_GATEWAYS: Final = _register(
+    "network-gateways", "move the gateway of a network", fields=("NetworkSpec.gateway",)
+)
 NODE_WAITS: Final = _register(
     "node-waits", "set x-swarmpy.wait_for_node", fields=("ServiceSpec.wait_for_node_s",)
 )
@@ -289,6 +297,7 @@ NOTIFICATIONS: Final = _register("notifications", "add a receiver", tables=("rec
 ONE_OFF_TASKS: Final = _register(
     "one-off-tasks", "run a one-off task", fields=("Service.one_off", "Task.one_off")
 )
+OPTIONAL_TIMEZONE: Final = _register("optional-timezone", "start a task without /etc/timezone")
 ORPHANED_WORKLOADS: Final = _register(
     "orphaned-workloads",
     "delete a workload without its pods",
