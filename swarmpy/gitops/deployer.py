@@ -41,6 +41,7 @@ from swarmpy.manifest.load import LoadedStack, load_stack
 from swarmpy.manifest.problems import REMEDY, Problems
 from swarmpy.manifest.text_file import from_system, name_of, system_path
 from swarmpy.manifest.traefik.routers import deployed_labels
+from swarmpy.pb.binds_pb2 import BindSource
 from swarmpy.pb.control_pb2 import (
     DeployStackRequest,
     DeployStackResponse,
@@ -243,7 +244,14 @@ def _without_referenced(findings: Sequence[Finding], referenced: set[str]) -> It
 def _hash(spec: StackSpec, loaded: LoadedStack) -> bytes:
     spec = deepcopy(spec)
     spec.ClearField("source")  # it has the comments
-    return content_hash(spec, *loaded.bind_sources)
+    return content_hash(spec, *map(_hashed, loaded.bind_sources))
+
+
+def _hashed(source: BindSource) -> BindSource:
+    """Omit what 0.6 did not hash, so that an upgrade makes no commit look like a change."""
+    copy = deepcopy(source)
+    copy.ClearField("create_if_new")
+    return copy
 
 
 def _placeholders(unbuilt: BuildInputs | None) -> list[str]:
@@ -278,7 +286,7 @@ class _ComposeCommit:
         part = selected(self.inputs, [name])
         [service] = part.services
         paths = set(mount_sources(service.task))
-        mounted = (one for one in self.loaded.bind_sources if one.path in paths)
+        mounted = (_hashed(one) for one in self.loaded.bind_sources if one.path in paths)
         return content_hash(service, *part.routes, *part.configs, *part.secrets, *mounted)
 
     async def _look_up_images(self) -> ResolveImagesResponse:

@@ -179,6 +179,7 @@ class BindSource(_message.Message):
     ERROR_FIELD_NUMBER: _builtins.int
     COMPOSE_FILE_FIELD_NUMBER: _builtins.int
     REPOSITORY_PATH_FIELD_NUMBER: _builtins.int
+    CREATE_IF_NEW_FIELD_NUMBER: _builtins.int
     path: _builtins.str
     """as in Mount.source"""
     name: _builtins.str
@@ -191,6 +192,8 @@ class BindSource(_message.Message):
     """the project's first file; a node that has it has the project"""
     repository_path: _builtins.str
     """from the root of a followed repository, if `name` starts with ".." """
+    create_if_new: _builtins.bool
+    """As in the long syntax without `create_host_path`: like `create`, unless it replaces another mount."""
     @_builtins.property
     def content(self) -> Global___FileTree:
         """unset if it is absent, or if `error` is set"""
@@ -205,10 +208,11 @@ class BindSource(_message.Message):
         error: _builtins.str = ...,
         compose_file: _builtins.str = ...,
         repository_path: _builtins.str = ...,
+        create_if_new: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["content", b"content"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["compose_file", b"compose_file", "content", b"content", "create", b"create", "error", b"error", "name", b"name", "path", b"path", "repository_path", b"repository_path"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["compose_file", b"compose_file", "content", b"content", "create", b"create", "create_if_new", b"create_if_new", "error", b"error", "name", b"name", "path", b"path", "repository_path", b"repository_path"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -12,7 +12,7 @@ from collections.abc import Callable, Collection, Iterator, Mapping, MutableMapp
 from dataclasses import asdict, dataclass, field
 from typing import TYPE_CHECKING, cast
 
-from swarmpy.core.model.binds import delivered_mounts
+from swarmpy.core.model.binds import TIMEZONE_PATH, delivered_mounts
 from swarmpy.core.model.pod import needs_sandbox
 from swarmpy.core.model.slots import SlotId
 from swarmpy.core.model.volumes import engine_name
@@ -313,8 +313,12 @@ class FakeMounts:
         for mount in fake.spec.mounts[:]:
             if mount.type == MOUNT_TYPE_BIND and not mount.create:
                 source = mount.source.removesuffix(mount.sub_path) or "/"
-                if not self.host_paths.exists(source):
+                if not (self.host_paths.exists(source) or self._is_omitted(mount)):
                     raise TaskRefused(f"bind mount source {source} does not exist on the node")
+
+    def _is_omitted(self, mount: Mount) -> bool:
+        is_optional = mount.source == TIMEZONE_PATH and not mount.create
+        return is_optional and not self.host_paths.exists(TIMEZONE_PATH)
 
     async def check_required(self, task: Task, spec: ContainerSpec) -> None:
         """Raise TaskRefused if a container's image lacks a VOLUME that its task requires."""
@@ -346,7 +350,7 @@ class FakeMounts:
         self.check_sources(fake)
         self._containers[fake].tmpfs.clear()
         for mount in fake.spec.mounts[:]:
-            if mount.type == MOUNT_TYPE_BIND:
+            if mount.type == MOUNT_TYPE_BIND and not self._is_omitted(mount):
                 self.host_paths.create(NewPath(path=mount.source))
             elif mount.type == MOUNT_TYPE_VOLUME and mount.source:
                 device = self._runtime.volume_data._device_of(self._engine_name(fake, mount))
@@ -378,7 +382,7 @@ class FakeMounts:
         if target in storage.anonymous:
             return self._runtime.volume_data.create_external(storage.anonymous[target])
         mounts = (one for one in fake.spec.mounts if posixpath.normpath(one.target) == target)
-        if (mount := next(mounts, None)) is None:
+        if (mount := next(mounts, None)) is None or self._is_omitted(mount):
             return None
         if mount.type == MOUNT_TYPE_TMPFS:
             return storage.tmpfs.setdefault(target, {})

@@ -18,6 +18,8 @@ PROJECT_FILE_LABEL: Final = "swarmpy.project-file"
 """On the secret of a project file: its path in the project."""
 PROJECTS_DIRECTORY: Final = "/var/lib/swarmpy-projects"
 """It is outside the state directory, so that leaving the swarm never deletes the data."""
+TIMEZONE_PATH: Final = "/etc/timezone"
+"""Many files mount it, and current distributions no longer have it. A node omits that mount."""
 
 
 class BindLocation(NamedTuple):

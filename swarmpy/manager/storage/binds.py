@@ -115,6 +115,7 @@ async def inspect_and_plan(
         host_paths=view.volumes.by("kind", "host_path"),
         delivering_nodes={node.id for node in able if has_capability(node, DELIVERED_FILES)},
         file=file,
+        anonymous_volumes=view.volumes.by("kind", "anonymous"),
     )
     cluster = ClusterSnapshot(
         list(view.nodes),

@@ -34,6 +34,8 @@ class WrittenBind:
     text: str
     """As it is written."""
     create: bool
+    create_if_new: bool
+    """Both are as in `BindSource`."""
 
 
 class _CannotTravelError(Exception):
@@ -54,7 +56,9 @@ def describe_sources(binds: Iterable[WrittenBind], compose_file: Path | None) ->
                 _describe(source, bind.text, file)
             elif file is not None and checkout and not bind.text.startswith("/"):
                 _describe_in_checkout(source, file.parent, checkout)
-        sources[bind.path].create |= bind.create and not _is_file(bind.path, file)
+        if not _is_file(bind.path, file):
+            sources[bind.path].create |= bind.create
+            sources[bind.path].create_if_new |= bind.create_if_new
     # Large local data, which is often not needed, must not displace the configuration.
     for source in sorted(sources.values(), key=lambda one: one.content.ByteSize()):
         room_bytes -= source.content.ByteSize()

@@ -23,7 +23,13 @@ from docker.errors import APIError, ImageNotFound, NotFound
 from swarmpy.core.auth.pod_security import RESTRICTED, non_root_user
 from swarmpy.core.container.messages import describe_start_error
 from swarmpy.core.container.unsupported import DOCKER
-from swarmpy.core.model.binds import bind_mounts, is_below, needs_link_check, stack_of
+from swarmpy.core.model.binds import (
+    TIMEZONE_PATH,
+    bind_mounts,
+    is_below,
+    needs_link_check,
+    stack_of,
+)
 from swarmpy.core.model.pod import SANDBOX, all_containers, needs_sandbox
 from swarmpy.core.network.attachments import is_attachment
 from swarmpy.core.routes.fallback_port import lowest_exposed
@@ -126,11 +132,24 @@ def create(client: APIClient, plan: ContainerPlan, warnings: list[str]) -> str |
     except ImageNotFound:
         return None
     except APIError as error:
+        if _omit_absent_timezone(plan, error):
+            return create(client, plan, warnings)
         created_id = _existing_id(client, plan) if error.status_code == 409 else ""
         if not created_id:
             raise
     connect(client, created_id, dict(plan.extra_networks))
     return created_id
+
+
+def _omit_absent_timezone(plan: ContainerPlan, error: APIError) -> bool:
+    """Remove the mount of /etc/timezone if the engine's host lacks it. Return whether it did."""
+    if not str(error.explanation).endswith(f"bind source path does not exist: {TIMEZONE_PATH}"):
+        return False
+    host = plan.body["HostConfig"]
+    mounts = host["Mounts"]
+    host["Mounts"] = [one for one in mounts if one.get("Source") != TIMEZONE_PATH]
+    log.info("mount_omitted", container=plan.name, source=TIMEZONE_PATH)
+    return host["Mounts"] != mounts
 
 
 def _body(client: APIClient, plan: ContainerPlan) -> Json:

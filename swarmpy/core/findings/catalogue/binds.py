@@ -4,6 +4,15 @@ from swarmpy.core.findings.finding import note, risk, warning
 
 _IF_DATA = "if it is data, add x-swarmpy: {{data: {{{target}: local}}}} to the service"
 WITH_NEXT_UPDATE = "when the image, command or environment of its service next changes"
+REPLACE_IN_TASK = (
+    "to save the node's version of a file and replace it, run in the project: "
+    "swarmpy cp{container} {service}:{remote} {saved} && "
+    "swarmpy service exec{container} {service} -- tee {remote} < {local} > /dev/null && "
+    "swarmpy service restart {service}; to keep the node's files, add "
+    "x-swarmpy: {{data: {{{target}: local}}}} to the service"
+)
+COPY_ON_NODE = "to replace a file, stop its services and copy it to {path} on the node; " + _IF_DATA
+"""The remedies for an edit of a file that something else has written on the node."""
 
 LOCAL_FILES_NOT_SENT = risk(
     "LocalFilesNotSent", "{object}: its local content is not sent, because {reason_text}", _IF_DATA
@@ -33,11 +42,18 @@ IGNORED_FILES_KEPT = note(
     "{object}: the node keeps {files}, which this deployment lacks and Git may not have",
     "to delete such files, add x-swarmpy: {{data: {{{target}: project}}}} to the service",
 )
+SOURCE_ABSENT = risk(
+    "SourceAbsent",
+    "no source exists for {objects}, so {effect} there",
+    "correct the path, or add the source and deploy again; if it is optional, nothing is needed",
+    meaning="The tasks start without a read-only source or a file that does not exist.",
+)
 READ_ONLY_SOURCE_EMPTY = warning(
     "ReadOnlySourceEmpty",
-    "the project does not have {objects}, so an empty directory is mounted",
-    "correct the path, or add the directory to the project",
+    "no source exists for {objects}, so an empty directory is created and mounted read-only",
+    "correct the path, unless another mount writes to it",
 )
+MOUNT_OMITTED = note("MountOmitted", "{object} does not exist on {nodes}, and is not mounted there")
 EARLIER_DIRECTORY_UNUSED = risk(
     "EarlierDirectoryUnused",
     "{object}: the earlier data in {previous} on {nodes} is not used",

@@ -6,6 +6,8 @@ version of a service names its own files. The node decides again when it starts 
 
 from __future__ import annotations
 
+import posixpath
+import shlex
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import cached_property, partial
@@ -17,7 +19,7 @@ from swarmpy.core.model.binds import DIRECTORY_KEY, PROJECT_FILE_LABEL, bind_mou
 from swarmpy.core.model.pod import mount_path
 from swarmpy.core.storage.binds.delivery import NAMES_MAX, is_within, listing
 from swarmpy.core.storage.binds.plan import BindPlan
-from swarmpy.core.storage.binds.sources import Source
+from swarmpy.core.storage.binds.sources import Source, Use, workloads_of
 from swarmpy.core.storage.binds.state import BindState
 from swarmpy.core.storage.binds.tree import is_directory, parse_directory
 from swarmpy.pb.binds_pb2 import (
@@ -190,6 +192,7 @@ class Follower:
                 target=target,
                 reason_text=_why_blocked(report),
             )
+            finding.remedy = self._remedy_for_written_file(report) or finding.remedy
             self.plan.findings.append(demoted(finding, unless=is_new))
         elif not (is_known or self._created or self.path == source.path):
             if source.project.error:
@@ -204,6 +207,32 @@ class Follower:
                 self.plan.findings.append(demoted(finding, unless=is_edit))
             elif self._deployed_tree is not None and not source.is_local:
                 self.plan.findings.append(binds.DELIVERED_FILES_KEPT(source.name))
+
+    def _remedy_for_written_file(self, report: DeliveryReport) -> str:
+        """Return the steps that replace a file which no delivery changes, or "" without one."""
+        files = {one.path: one.data for one in self._tree.entries if not one.directory}
+        names = [name for name in report.blocked if name in report.written and name in files]
+        if not names:
+            return ""
+        name, services = names[0], {one.name for one in self.plan.spec.services}
+        uses = [x for x in self.source.uses if x.workload in services and not x.mount.read_only]
+        is_text = b"\0" not in files[name] and name.isprintable()
+        # A running program may have a binary file open, and the commands reach only one node.
+        if not (is_text and uses and len(self.node_ids) == 1 and self.source.project.name):
+            return binds.COPY_ON_NODE.format(path=self.path, target=self._target)
+        service, container, mount = uses[0]
+        return binds.REPLACE_IN_TASK.format(
+            service=service,
+            container=f" -c {container.name}" if self._is_sidecar(uses[0]) else "",
+            remote=shlex.quote(posixpath.join(mount_path(mount.target), name)),
+            local=shlex.quote(posixpath.join(self.source.name, name)),
+            saved=shlex.quote(f"./{posixpath.basename(name)}.old"),
+            target=self._target,
+        )
+
+    def _is_sidecar(self, use: Use) -> bool:
+        main = workloads_of(self.plan.spec)[use.workload].task.containers[0]
+        return use.container.name != main.name
 
     @property
     def _target(self) -> str:

@@ -7,17 +7,18 @@ from dataclasses import replace
 from functools import cached_property
 from pathlib import PurePosixPath
 
-from swarmpy.core.model.actions import AssignTask
-from swarmpy.core.model.binds import bind_locations, bind_mounts
+from swarmpy.core.model.actions import AssignTask, SetPendingReason
+from swarmpy.core.model.binds import bind_locations, bind_mounts, is_within
 from swarmpy.core.model.task import has_node, occupies_slot
 from swarmpy.core.model.volumes import is_bound, mount_sources, mounted_volumes, path_key
 from swarmpy.core.orchestrator.task_factory import new_task
+from swarmpy.core.scheduler.context import SchedulingContext
 from swarmpy.core.scheduler.node_info import NodeInfo, build_node_infos
 from swarmpy.core.scheduler.place import place
 from swarmpy.core.stack.forecast import ClusterSnapshot
 from swarmpy.core.storage.binds.state import BindState
 from swarmpy.core.storage.model import data_group, written_keys
-from swarmpy.pb.objects_pb2 import Service
+from swarmpy.pb.objects_pb2 import Service, Task
 from swarmpy.pb.specs_pb2 import ServiceSpec, TaskSpec
 from swarmpy.pb.types_pb2 import TASK_STATE_PENDING
 
@@ -32,11 +33,14 @@ class NodeChooser:
         self._state = state
         self._cluster = cluster
         written = {key for spec in workloads.values() for key in written_keys(spec.task)}
-        self._data = {name: _data_of(spec.task, written) for name, spec in workloads.items()}
+        self._data = {name: _data_of(one.task, written, state) for name, one in workloads.items()}
         self._users: dict[str, list[str]] = {}
         for name, data in self._data.items():
             for key in data:
                 self._users.setdefault(key, []).append(name)
+        self._booked: dict[str, tuple[str, Task]] = {}
+        """Workload -> the node that was last chosen for it, and the task that counts there."""
+        self._obstacles: dict[str, str] = {}
 
     def candidates(self, name: str, node_ids: Collection[str]) -> set[str]:
         """Return those of the nodes that suit a workload and, if possible, the related ones."""
@@ -49,7 +53,35 @@ class NodeChooser:
         return found
 
     def choose(self, name: str, node_ids: Collection[str]) -> str:
-        """Return the node that the scheduler picks among these, or "" if none can run a task."""
+        """Return the node that the scheduler picks among these, or "" if none can run a task.
+
+        The task's reservations count on that node, until the next choice for the same workload.
+        """
+        if name in self._booked:
+            node_id, booked = self._booked.pop(name)
+            self._node_infos[node_id].remove(booked)
+        self._obstacles.pop(name, None)
+        if not node_ids:
+            return ""
+        task, context = self._first_task(name)
+        task.volume_constraints.append(f"node.id in ({', '.join(sorted(node_ids))})")
+        for action in list(place([task], self._node_infos, context)):
+            if isinstance(action, AssignTask):
+                self._booked[name] = action.node_id, task
+                return action.node_id
+        # The other nodes would be reported as failing the constraint that was added above.
+        candidates = {key: self._node_infos[key] for key in sorted(node_ids)}
+        for action in place([task], candidates, context):
+            if isinstance(action, SetPendingReason):
+                self._obstacles[name] = action.reason
+        return ""
+
+    def obstacle(self, name: str) -> str:
+        """Return why the last choice for a workload has found no node, or ""."""
+        return self._obstacles.get(name, "")
+
+    def _first_task(self, name: str) -> tuple[Task, SchedulingContext]:
+        """Return a pending task of a workload, and the context in which it would be scheduled."""
         stack, context = self._cluster.stack, self._cluster.context
         ids = {row.spec.name: row.id for row in context.stacks.services_of(stack.id)}
         rows = {
@@ -60,12 +92,8 @@ class NodeChooser:
         task = new_task(rows[name], slot=1)
         task.id, task.status.state = name, TASK_STATE_PENDING
         task.spec.placement.ClearField("affinity")  # the other services may not run yet
-        task.volume_constraints.append(f"node.id in ({', '.join(sorted(node_ids))})")
         task.preferred_node_ids.extend(self._current_nodes.get(name, ()))
-        placed = (
-            place([task], self._node_infos, replace(context, stacks=stacks)) if node_ids else ()
-        )
-        return "".join(one.node_id for one in placed if isinstance(one, AssignTask))
+        return task, replace(context, stacks=stacks)
 
     @cached_property
     def _node_infos(self) -> Mapping[str, NodeInfo]:
@@ -101,8 +129,14 @@ class NodeChooser:
         return list(dict.fromkeys((name, *group.users)))
 
 
-def _data_of(spec: TaskSpec, written: Collection[str]) -> set[str]:
-    """Return a task's volumes, and the written paths that contain its bind sources."""
-    paths = (PurePosixPath(mount.source) for mount in bind_mounts(spec))
+def _data_of(spec: TaskSpec, written: Collection[str], state: BindState) -> set[str]:
+    """Return a task's volumes, and the written paths that contain its bind sources.
+
+    A source that does not exist yet also counts the written paths inside it. An existing one may
+    be as wide as /, which would gather all services on one node.
+    """
+    paths = [PurePosixPath(mount.source) for mount in bind_mounts(spec)]
     containing = (str(parent) for path in paths for parent in (path, *path.parents))
-    return {*mounted_volumes(spec), *(path for path in containing if path in written)}
+    absent = [str(path) for path in paths if not state.holders(str(path))]
+    inside = (path for path in written if any(is_within(path, source) for source in absent))
+    return {*mounted_volumes(spec), *(path for path in containing if path in written), *inside}

@@ -18,16 +18,19 @@ from swarmpy.core.model.binds import (
     DIRECTORY_KEY,
     PROJECT_FILE_LABEL,
     bind_mounts,
+    is_below,
     stack_of,
     without_files,
 )
 from swarmpy.core.model.pod import all_containers
 from swarmpy.core.stack.forecast import ClusterSnapshot
+from swarmpy.core.storage.binds.absent import has_placeholder, use_placeholder, why_not_created
 from swarmpy.core.storage.binds.devices import locate_devices
 from swarmpy.core.storage.binds.directories import Directory, is_data, recorded
 from swarmpy.core.storage.binds.placement import NodeChooser
 from swarmpy.core.storage.binds.resolve import (
     OnNodes,
+    Placeholder,
     Travels,
     is_global,
     require_response,
@@ -93,10 +96,14 @@ def plan_binds(
                     _add_secret(plan, source)
                     if state.holders(source.stable_path):
                         plan.replaced.append(source)
+                case Placeholder():
+                    _add_placeholders(plan, source, state)
                 case OnNodes() as case:
                     on_nodes.append((source, case))
+    # The reasons depend on the sources of all mounts, which the locator changes.
+    reasons = {x.path: why_not_created(x, case.path, workloads, state) for x, case in on_nodes}
     plan.findings.extend(locate_devices(plan.spec, state, cluster.tasks))
-    locator = _Locator(plan, workloads, state, NodeChooser(workloads, state, cluster))
+    locator = _Locator(plan, workloads, state, NodeChooser(workloads, state, cluster), reasons)
     # Existing data restricts the nodes first, so that new directories are created beside it.
     unplaced: dict[str, list[str]] = {}
     for source, case in on_nodes:
@@ -106,7 +113,7 @@ def plan_binds(
         with _collecting(errors, source):
             if names := unplaced.get(source.path):
                 locator.create(source, case, names)
-            locator.reject_if_missing(source, case)
+            locator.reject_if_missing(source)
             locator.describe(source, case)
     _raise_all([*errors.values(), *_forbidden(plan.spec, state, errors)])
     plan.located.extend(source for source, _ in on_nodes)
@@ -188,6 +195,14 @@ def _add_secret(plan: BindPlan, source: Source) -> None:
         container.mounts.remove(mount)
 
 
+def _add_placeholders(plan: BindPlan, source: Source, state: BindState) -> None:
+    is_file = source.looks_like_file
+    is_new = not all(has_placeholder(use, state) for use in source.uses)
+    for use in source.uses:
+        risk = binds.SOURCE_ABSENT(source.name, effect=use_placeholder(use, is_file=is_file))
+        plan.findings.append(demoted(risk, unless=is_new))
+
+
 @dataclass(frozen=True, slots=True)
 class _Locator:
     """Sets the path and the nodes of each mount that stays a bind mount."""
@@ -196,6 +211,8 @@ class _Locator:
     workloads: Mapping[str, ServiceSpec]
     state: BindState
     chooser: NodeChooser
+    why_not_created: Mapping[str, str]
+    """By `Source.path`: why a workload whose nodes lack it gets no new one. Empty if it does."""
 
     def use_existing(self, source: Source, case: OnNodes) -> list[str]:
         """Restrict workloads to the nodes that have the source. Return those that found none."""
@@ -253,11 +270,14 @@ class _Locator:
 
     def create(self, source: Source, case: OnNodes, names: list[str]) -> None:
         """Plan the creation of a source for these workloads, if that is safe."""
+        if self.why_not_created[source.path]:
+            self._follow_parent(source, case, names)
+            return
         state = self.state
         eligible = {name: state.eligible(self.workloads[name]) for name in names}
         is_blocked = source.can_seed and not state.can_store_directories
         unable = set(state.nodes) if is_blocked else state.unable(case.path)
-        if case.why_not_created or any(one & unable for one in eligible.values()):
+        if any(one & unable for one in eligible.values()):
             return
         if not state.allows_host_paths and stack_of(case.path) != source.stack:
             return
@@ -279,6 +299,15 @@ class _Locator:
                 new = NewPath(path=path, content=_first_content(source))
                 self.plan.create.setdefault(node_id, {})[path] = new
             self._mount(source, name, path, () if is_global(self.workloads[name]) else node_ids)
+
+    def _follow_parent(self, source: Source, case: OnNodes, names: list[str]) -> None:
+        """Await a file or socket where the project's directory that contains it is mounted."""
+        if self.state.has_existed(case.path) or len(names) < len(source.workloads):
+            return
+        mounts = (one for spec in self.workloads.values() for one in bind_mounts(spec.task))
+        if any(is_below(source.stable_path, one.source) for one in mounts):
+            for name in names:
+                self._mount(source, name, source.stable_path, ())
 
     def _new_path(self, source: Source, case: OnNodes, usable: dict[str, set[str]]) -> str:
         """Return where to create a source. For a path in the project, also reduce `usable`."""
@@ -319,9 +348,9 @@ class _Locator:
                 use.mount.source = path
                 use.mount.node_ids[:] = sorted(node_ids) or sorted(use.mount.node_ids)
 
-    def reject_if_missing(self, source: Source, case: OnNodes) -> None:
+    def reject_if_missing(self, source: Source) -> None:
         """Raise InvalidInput if a deployed workload gets a new source that all its nodes lack."""
-        state = self.state
+        state, reason = self.state, self.why_not_created[source.path]
         for name, _, mount in source.uses:
             path, eligible = mount.source, state.eligible(self.workloads[name])
             is_new = name in state.deployed and all(
@@ -330,10 +359,10 @@ class _Locator:
             is_created = mount.create or any(path in paths for paths in self.plan.create.values())
             is_missing = eligible and eligible <= state.lacking(path) and not is_created
             has_tasks = concurrency(Service(spec=self.workloads[name])) != 0
-            if is_new and is_missing and has_tasks and case.why_not_created:
+            if is_new and is_missing and has_tasks and reason:
                 raise InvalidInput(
                     f"{path} is missing on {state.names(eligible)}, so {name} cannot start; "
-                    f"{case.why_not_created}",
+                    f"{reason}",
                     remedy="correct the path, or create it on a node; the stack has not changed",
                 )
 
@@ -365,6 +394,9 @@ class _Locator:
                 nodes=state.names(having),
                 services_text=stays,
             )
+            self.plan.findings.append(demoted(note, unless=is_new and len(state.nodes) > 1))
+        if omitting := nodes & state.omitting(path):
+            note = binds.MOUNT_OMITTED(path, nodes=state.names(omitting))
             self.plan.findings.append(demoted(note, unless=is_new))
         if created and not source.is_writable:
             self.plan.findings.append(binds.READ_ONLY_SOURCE_EMPTY(source.name))
@@ -381,7 +413,7 @@ class _Locator:
             risk = binds.OTHER_COPIES_UNUSED(path, nodes=state.names(unused))
             self.plan.findings.append(demoted(risk, unless=is_new))
         if not all(use.mount.create for use in source.uses):
-            self._warn_if_missing(source, case, allowed, having)
+            self._warn_if_missing(source, allowed, having)
         if having and is_data(source):
             self._record(source, path, nodes, having, is_created=bool(created))
 
@@ -418,7 +450,7 @@ class _Locator:
             directories.update(Directory(key, path, source.name) for key in having | kept)
 
     def _warn_if_missing(
-        self, source: Source, case: OnNodes, allowed: Mapping[str, set[str]], having: set[str]
+        self, source: Source, allowed: Mapping[str, set[str]], having: set[str]
     ) -> None:
         state, path = self.state, source.uses[0].mount.source
         nodes = set[str]().union(*allowed.values())
@@ -431,16 +463,21 @@ class _Locator:
                 )
         elif missing or not nodes:
             names = [name for name, ids in allowed.items() if ids & missing or not ids]
-            reason = case.why_not_created or (
-                "a directory is created only by its first deployment"
-                if state.has_existed(path)
-                else "no node can run the tasks now, so deploy again when one can"
-            )
+            reason = self._why_missing(source, names)
             self.plan.findings.append(
                 binds.BIND_SOURCE_MISSING(
                     *names, path=path, nodes=state.names(missing) or "all nodes", reason_text=reason
                 )
             )
+
+    def _why_missing(self, source: Source, names: Iterable[str]) -> str:
+        if reason := self.why_not_created[source.path]:
+            return reason
+        if self.state.has_existed(source.uses[0].mount.source):
+            return "a directory is created only by its first deployment"
+        obstacle = next(filter(None, map(self.chooser.obstacle, names)), "")
+        cause = f" ({obstacle})" if obstacle else ""
+        return f"no node can run the tasks now{cause}, so deploy again when one can"
 
 
 def _first_content(source: Source) -> FileTree:

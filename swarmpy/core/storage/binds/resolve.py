@@ -1,4 +1,4 @@
-"""Decides which case applies to a bind source: it travels, it is on a node, or it is new.
+"""Decides which case applies to a bind source: it travels, is on a node, or does not exist.
 
 The first rule that matches applies:
 
@@ -10,8 +10,7 @@ The first rule that matches applies:
    a file which other nodes need.
 5. A small project file or read-only directory travels. A small writable directory or `local`
    file seeds a new one in the stack's own directory. Other local data is refused.
-6. An empty or absent source is created, unless it has existed before. A read-only one must be in
-   the project, and replace no other files.
+6. An empty source is created, unless it has existed before. absent.py decides about an absent one.
 
 Under a Pod Security Standard, a path of the project is always in the stack's own directory.
 """
@@ -20,20 +19,20 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 from swarmpy.core.cluster.capabilities import STACK_DIRECTORIES
 from swarmpy.core.findings.catalogue import binds
 from swarmpy.core.model.binds import is_below
-from swarmpy.core.model.file_versions import secret_references
 from swarmpy.core.model.pod import mount_path
+from swarmpy.core.storage.binds.absent import needs_placeholder
 from swarmpy.core.storage.binds.directories import recorded
 from swarmpy.core.storage.binds.sources import Source
 from swarmpy.core.storage.binds.state import BindState
 from swarmpy.core.storage.binds.tree import is_directory
 from swarmpy.errors import InvalidInput, WrongState
 from swarmpy.pb.findings_pb2 import Finding
-from swarmpy.pb.specs_pb2 import DATA_POLICY_LOCAL, ServiceSpec, TaskSpec
+from swarmpy.pb.specs_pb2 import DATA_POLICY_LOCAL, ServiceSpec
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,22 +45,31 @@ class OnNodes:
     """It is a path on the nodes."""
 
     path: str
-    why_not_created: str = ""
-    """Why a workload whose nodes lack it does not get a new one. Empty if it does."""
     findings: Sequence[Finding] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class Placeholder:
+    """It does not exist, and the tasks start without it."""
 
 
 def resolve(
     source: Source, workloads: Mapping[str, ServiceSpec], state: BindState
-) -> Travels | OnNodes:
+) -> Travels | OnNodes | Placeholder:
     """Return the case that applies to a source.
 
     Raises:
         InvalidInput: it has local data that cannot travel, or it has travelled and is now absent.
         WrongState: a node that may have it does not respond, or a manager lacks a capability.
     """
-    path, users = source.path, [workloads[name] for name in source.workloads]
-    eligible = set[str]().union(*map(state.eligible, users))
+    case = _locate(source, [workloads[name] for name in source.workloads], state)
+    if isinstance(case, OnNodes) and needs_placeholder(source, case.path, workloads, state):
+        return Placeholder()
+    return case
+
+
+def _locate(source: Source, users: Sequence[ServiceSpec], state: BindState) -> Travels | OnNodes:
+    path, eligible = source.path, state.eligible_for(users)
     in_use = state.in_use.get(path, ())
     has_copy = source.can_travel and source.has_local_data
     is_input = has_copy and not source.is_writable
@@ -70,7 +78,7 @@ def resolve(
     # Pod security would refuse every later update of a service that mounts a node's checkout.
     is_forbidden = is_input and not state.allows_host_paths
     if in_use and not (is_forbidden or (is_replaceable and eligible <= state.lacking(path))):
-        return _on_nodes(source, path, state)
+        return OnNodes(path)
     # The stable path also exists if it only contains another source.
     known = (*state.in_use, *(one.path for one in recorded(state.nodes.values(), source.stack)))
     is_parent = source.has_local_data and any(is_below(one, source.stable_path) for one in known)
@@ -85,7 +93,7 @@ def resolve(
         return Travels()
     if holders := state.holders(path) & eligible:
         travels = _is_needed_elsewhere(source, users, holders, state)
-        return Travels() if travels else _on_nodes(source, path, state)
+        return Travels() if travels else OnNodes(path)
     if has_travelled and not source.is_local:
         raise InvalidInput(
             f"{source.name} travels with the stack, but this copy of the project does not have it",
@@ -127,7 +135,7 @@ def _earlier_data(
             risk = binds.EARLIER_DIRECTORY_UNUSED(
                 source.name, previous=stable, nodes=state.names(unused), path=source.path
             )
-            return _on_nodes(source, source.path, state, risk)
+            return OnNodes(source.path, [risk])
         return None
     elif not earlier and (left := _left_behind(source, eligible, state)):
         return left
@@ -135,7 +143,7 @@ def _earlier_data(
         earlier = [stable]
     if not earlier:
         return None
-    return _on_nodes(source, earlier[0], state)
+    return OnNodes(earlier[0])
 
 
 def _left_behind(source: Source, eligible: set[str], state: BindState) -> OnNodes | None:
@@ -152,7 +160,7 @@ def _left_behind(source: Source, eligible: set[str], state: BindState) -> OnNode
                         source.name, path=path, node=state.names([node_id])
                     )
                 )
-            return _on_nodes(source, path, state, *findings)
+            return OnNodes(path, findings)
     return None
 
 
@@ -177,11 +185,11 @@ def _without_holder(
     stable, is_confined = source.stable_path, not state.allows_host_paths
     is_unknown = not is_confined and eligible & state.unable(source.path)
     if is_unknown or (is_confined and not stable):
-        return _on_nodes(source, source.path, state)
+        return OnNodes(source.path)
     if source.can_travel:
         return Travels()
     if not (source.has_local_data or is_confined):
-        return _on_nodes(source, source.path, state)
+        return OnNodes(source.path)
     if source.has_local_data and (not source.can_seed or state.holders(stable)):
         require_response(source, eligible, state)
         raise _cannot_travel(source, state, is_parent=is_parent)
@@ -190,9 +198,7 @@ def _without_holder(
             f"{source.name} needs the capability {STACK_DIRECTORIES.name} on all managers",
             remedy="upgrade and start them (docs/operations/upgrades.md), or use a named volume",
         )
-    if source.can_seed:
-        return OnNodes(stable)
-    return replace(_on_nodes(source, source.path, state), path=stable)
+    return OnNodes(stable)
 
 
 def _cannot_travel(source: Source, state: BindState, *, is_parent: bool) -> InvalidInput:
@@ -208,33 +214,6 @@ def _cannot_travel(source: Source, state: BindState, *, is_parent: bool) -> Inva
         f"with the stack: it {problem}",
         remedy="; or ".join(remedies),
     )
-
-
-def _on_nodes(source: Source, path: str, state: BindState, *findings: Finding) -> OnNodes:
-    if state.has_existed(path) and not state.holders(path):
-        reason = "the stack has mounted it before, so no empty directory replaces it"
-    elif source.has_local_data:
-        is_seeded = source.can_seed and path == source.stable_path
-        reason = "" if is_seeded else "its local content cannot travel with the stack"
-    elif not source.is_writable and (not source.stable_path or _replaces_files(source, state)):
-        reason = "a read-only source is not created"
-    elif source.is_local:
-        reason = ""
-    elif source.looks_like_file:
-        reason = "it seems to be a file or a socket, so no directory is created"
-    else:
-        reason = "" if source.project.create else "only the short syntax creates a directory"
-    return OnNodes(path, reason, findings)
-
-
-def _replaces_files(source: Source, state: BindState) -> bool:
-    """Return whether a deployed workload has other files at its target, as after a typo."""
-    for name, _, mount in source.uses:
-        targets = {one.target for one in secret_references(state.deployed.get(name, TaskSpec()))}
-        others = (x for x in state.mounts_in_use(name) if x.source != source.stable_path)
-        if mount.target in targets | {one.target for one in others}:
-            return True
-    return False
 
 
 def is_global(workload: ServiceSpec) -> bool:

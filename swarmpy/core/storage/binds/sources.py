@@ -123,7 +123,12 @@ class Source:
     def looks_like_file(self) -> bool:
         """Whether an absent source is evidently not meant to be a directory."""
         paths = (self.path, *(use.mount.target for use in self.uses))
-        return bool(_SYSTEM_PATH.match(self.path)) or any(map(_FILE_NAME.search, paths))
+        return self.is_system_path or any(map(_FILE_NAME.search, paths))
+
+    @property
+    def is_system_path(self) -> bool:
+        """Whether the kernel or the operating system provides it."""
+        return bool(_SYSTEM_PATH.match(self.path))
 
     def is_same_in_other_checkout(self, workload: str, mount: Mount) -> bool:
         """Return whether a deployed mount may be this source, resolved in another directory."""

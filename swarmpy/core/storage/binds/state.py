@@ -6,12 +6,14 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
 
-from swarmpy.core.model.binds import bind_mounts
+from swarmpy.core.cluster.capabilities import OPTIONAL_TIMEZONE, has_capability
+from swarmpy.core.model.binds import TIMEZONE_PATH, bind_mounts
 from swarmpy.core.model.events import node_name
 from swarmpy.core.model.file_versions import secret_references
 from swarmpy.core.model.pod import all_containers
 from swarmpy.core.model.volumes import workloads_using
 from swarmpy.core.scheduler.constraint import matches
+from swarmpy.core.storage.anonymous import path_of
 from swarmpy.core.storage.binds.directories import Directory, recorded
 from swarmpy.core.storage.binds.sources import Source
 from swarmpy.pb.binds_pb2 import (
@@ -26,6 +28,11 @@ from swarmpy.pb.specs_pb2 import ContainerSpec, ServiceSpec, StackSpec, TaskSpec
 from swarmpy.pb.types_pb2 import Mount
 
 NAMES_MAX = 5
+
+
+def omits_mount(node: Node, path: str) -> bool:
+    """Return whether a node that lacks a source starts its tasks without that mount."""
+    return path == TIMEZONE_PATH and has_capability(node, OPTIONAL_TIMEZONE)
 
 
 @dataclass(frozen=True)
@@ -50,6 +57,8 @@ class BindState:
     """Those with the capability `DELIVERED_FILES`, if all managers have it."""
     file: StackSpec | None = None
     """The whole file, if only some of its services are deployed."""
+    anonymous_volumes: Sequence[Volume] = ()
+    """The rows of the anonymous volumes, which include those that an image declares."""
     _eligible: dict[tuple[str, ...], set[str]] = field(default_factory=dict, init=False)
 
     def eligible(self, workload: ServiceSpec) -> set[str]:
@@ -60,14 +69,24 @@ class BindState:
             self._eligible[constraints] = {node.id for node in nodes if matches(constraints, node)}
         return set(self._eligible[constraints])
 
+    def eligible_for(self, workloads: Iterable[ServiceSpec]) -> set[str]:
+        """Return the nodes that are eligible for any of the workloads."""
+        return set[str]().union(*map(self.eligible, workloads))
+
     def holders(self, path: str) -> set[str]:
-        return self._with(path, PATH_STATE_EMPTY, PATH_STATE_PRESENT)
+        """Return the nodes that have a path, or do not need it."""
+        return self._with(path, PATH_STATE_EMPTY, PATH_STATE_PRESENT) | self.omitting(path)
 
     def with_data(self, path: str) -> set[str]:
         return self._with(path, PATH_STATE_PRESENT)
 
     def lacking(self, path: str) -> set[str]:
-        return self._with(path, PATH_STATE_MISSING)
+        return self._with(path, PATH_STATE_MISSING) - self.omitting(path)
+
+    def omitting(self, path: str) -> set[str]:
+        """Return the nodes that do not have a path, and start tasks without its mount."""
+        missing = self._with(path, PATH_STATE_MISSING)
+        return {key for key in missing if omits_mount(self.nodes[key], path)}
 
     def unable(self, path: str) -> set[str]:
         """Return the nodes that cannot tell, or that were not asked."""
@@ -80,6 +99,10 @@ class BindState:
         """Return an empty spec for a new container."""
         deployed = all_containers(self.deployed.get(workload, TaskSpec()))
         return next((one for one in deployed if one.name == name), ContainerSpec())
+
+    def anonymous_targets(self, workload: str) -> set[str]:
+        rows = (row.anonymous for row in self.anonymous_volumes)
+        return {path_of(one.target) for one in rows if one.workload == workload}
 
     def restarts_anyway(self, workload: str, new: ContainerSpec) -> bool:
         """Compare only fields that are stored as written, so that True is certain."""

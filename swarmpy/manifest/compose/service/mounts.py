@@ -7,6 +7,7 @@ import re
 from collections.abc import Iterable, Iterator, Mapping
 from difflib import get_close_matches
 from itertools import islice
+from typing import NamedTuple
 
 from swarmpy.core.findings.catalogue.manifest import NO_EFFECT, POSSIBLE_TYPO
 from swarmpy.core.model.pod import all_containers, mount_path
@@ -62,6 +63,13 @@ IGNORED_BIND_KEYS = {"recursive": "submounts are always included"}
 TMPFS_HAS_NO_DATA = "cannot be set for a tmpfs, which keeps no data"
 
 
+class _Creation(NamedTuple):
+    """What a mount says about creating its source, as in `BindSource`."""
+
+    create: bool
+    create_if_new: bool
+
+
 def read_mounts(
     service: Reader, volumes: Mapping[str, str], context: Context
 ) -> tuple[list[Mount], dict[str, DataPolicy.ValueType]]:
@@ -69,14 +77,15 @@ def read_mounts(
 
     `volumes` maps the volume names of the file to their swarm-wide names.
     """
-    by_target: dict[str, tuple[Mount, Value, str]] = {}
+    by_target: dict[str, tuple[Mount, Value, str, _Creation]] = {}
     data: dict[str, DataPolicy.ValueType] = {}
     for path, item in service.items("volumes"):
         mount: Mount | None
         if isinstance(item, MappingNode):
-            mount, policy = _long(Reader(item, path, service.problems))
+            mount, policy, creation = _long(Reader(item, path, service.problems))
         else:
             mount, policy = _short(item, path, service), DATA_POLICY_UNSPECIFIED
+            creation = _Creation(create=True, create_if_new=False)
         if mount is None:
             continue
         target = mount_path(mount.target)
@@ -84,16 +93,15 @@ def read_mounts(
         is_respelled = target in by_target and by_target[target][0].target != mount.target
         if is_respelled or ".." in mount.target.split("/"):
             mount.target = target
-        by_target[target], data[target] = (mount, item, path), policy
-    for mount, item, path in by_target.values():
+        by_target[target], data[target] = (mount, item, path, creation), policy
+    for mount, item, path, creation in by_target.values():
         text = mount.source
         _resolve(mount, item.place, path, volumes, context)
         if mount.type == MOUNT_TYPE_BIND:
-            creates = mount.create or not isinstance(item, MappingNode)
-            context.binds.append(WrittenBind(mount.source, text, creates))
+            context.binds.append(WrittenBind(mount.source, text, *creation))
         else:
             mount.selinux = ""  # the engine labels volumes by itself
-    mounts = [mount for mount, _, _ in by_target.values()]
+    mounts = [mount for mount, *_ in by_target.values()]
     if service.boolean("use_api_socket") and API_SOCKET not in by_target:
         mounts.append(Mount(type=MOUNT_TYPE_BIND, source=API_SOCKET, target=API_SOCKET))
         what = f"mounts {API_SOCKET} but not your registry logins; pass those as a secret"
@@ -218,7 +226,7 @@ def _short(item: Value, path: str, service: Reader) -> Mount | None:
     )
 
 
-def _long(volume: Reader) -> tuple[Mount, DataPolicy.ValueType]:
+def _long(volume: Reader) -> tuple[Mount, DataPolicy.ValueType, _Creation]:
     mount = Mount(
         type=volume.choice("type", TYPES, MOUNT_TYPE_VOLUME, REFUSED_TYPES),
         source=volume.text("source"),
@@ -251,7 +259,8 @@ def _long(volume: Reader) -> tuple[Mount, DataPolicy.ValueType]:
         extension.done()
     volume.warn_ignored({"consistency": FOR_DESKTOP}, harmless=True)
     volume.done({"image": REFUSED_TYPES["image"]})
-    return mount, policy
+    has_default = bind is None or not bind.has("create_host_path")
+    return mount, policy, _Creation(create=mount.create, create_if_new=has_default)
 
 
 def _resolve(

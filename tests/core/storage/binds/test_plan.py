@@ -55,6 +55,7 @@ class World:
         self.paths = {name: Paths() for name in self.nodes}
         self.deployed, self.started, self.volumes = {}, set(), {}
         self.allows_host_paths, self.can_store_directories, self.tasks = True, True, []
+        self.anonymous_volumes = []
 
     def write(self, name, text="x", mode=0o644):
         path = self.project / name
@@ -84,6 +85,7 @@ class World:
             self.started,
             self.allows_host_paths,
             self.can_store_directories,
+            anonymous_volumes=self.anonymous_volumes,
         )
         cluster = ClusterSnapshot(nodes, self.tasks, EMPTY_CONTEXT, 0, self.volumes.get)
         plan = plan_binds(loaded.spec, loaded.bind_sources, state, cluster)
@@ -180,46 +182,6 @@ def test_a_path_that_all_nodes_have_restricts_nothing(world):
     assert (mounts(plan), notes(plan), warnings(plan)) == ({"web": [("/mnt/nas",)]}, [], [])
 
 
-@pytest.mark.parametrize(
-    ("mount", "reason"),
-    [
-        ("'/srv/data:/d:ro'", "read-only"),
-        ("{type: bind, source: /srv/data, target: /d}", "only the short syntax"),
-        ("'/run/app.sock:/s'", "a file or a socket"),
-        ("'./site:/etc/nginx/nginx.conf'", "a file or a socket"),
-        ("'./Caddyfile:/c'", "a file or a socket"),
-        ("'/dev/no-such-device:/d'", "a file or a socket"),
-    ],
-)
-def test_what_is_not_created_gets_a_warning(world, mount, reason):
-    plan = world.plan(service(mount))
-    [warning] = warnings(plan)
-    assert "is missing on n1, n2, n3, so shop_web cannot start there" in warning
-    assert reason in warning
-    assert not plan.create
-
-
-def test_a_missing_read_only_directory_is_created_unless_it_replaces_other_files(world):
-    world.write("conf/file")
-    world.deploy(service("'./conf:/c:ro'"))
-    with pytest.raises(InvalidInput, match="data is missing on"):
-        world.plan(service("'./data:/c:ro'"))
-    first = world.deploy(service("'./data:/d:ro'"))
-    assert list(created(first)) == [STABLE]
-    assert "ReadOnlySourceEmpty" in {one.code for one in first.findings}
-    assert world.plan(service("'./data:/d:ro'")).spec == first.spec
-    world.write("data/file")
-    assert len(world.plan(service("'./data:/d:ro'")).spec.secrets) == 1
-
-
-def test_a_deployed_service_does_not_get_a_source_that_all_nodes_lack(world):
-    world.deploy(service(""))
-    with pytest.raises(InvalidInput, match="/srv/typo is missing on n1, n2, n3, so shop_web"):
-        world.plan(service("'/srv/typo:/d:ro'"))
-    del world.paths["n3"]  # it does not respond
-    assert "is missing on n1, n2" in warnings(world.plan(service("'/srv/typo:/d:ro'")))[0]
-
-
 @pytest.mark.parametrize("name", ["conf.d", ".db", "example.com", "v1.2"])
 def test_a_dot_in_its_name_does_not_make_it_a_file(world, name):
     assert list(created(world.plan(service(f"'/srv/{name}:/d'")))) == [f"/srv/{name}"]
@@ -283,6 +245,26 @@ def test_the_scheduler_chooses_the_node(world):
     unplaced = world.plan(service("'./data:/d'", big % 99))
     assert not unplaced.create
     assert "no node can run the tasks now" in warnings(unplaced)[0]
+    assert "99.0 cpus" in warnings(unplaced)[0]
+
+
+@pytest.mark.parametrize("has_project", [False, True])
+def test_a_reservation_counts_once_for_all_directories_of_its_service(world, has_project):
+    world.nodes = {"n1": node("n1", cpus=2)}
+    if has_project:
+        world.host_project("n1")
+    reserved = ", deploy: {resources: {reservations: {cpus: '1'}}}"
+    four = "'./{0}1:/1', './{0}2:/2', './{0}3:/3', './{0}4:/4'"
+    plan = world.plan(*(service(four.format(name), reserved, name) for name in "abc"))
+    assert sorted(path[-2] for path in created(plan)) == [*"aaaabbbb"]
+    unplaced = [one for one in plan.findings if one.code == "BindSourceMissing"]
+    assert [(*one.objects, "1.0 cpus" in one.message) for one in unplaced] == [("shop_c", True)] * 4
+
+
+def test_on_a_single_node_a_location_is_a_verbose_note(world):
+    assert [one.verbose for one in world.plan(service("'./data:/d'")).findings] == [False]
+    world.nodes = {"n1": world.nodes["n1"]}
+    assert [one.verbose for one in world.plan(service("'./data:/d'")).findings] == [True]
 
 
 def test_nothing_is_created_while_a_node_that_may_have_the_data_is_silent(world):
