@@ -87,7 +87,10 @@ def _service(service: Service, migrations: list[str]) -> dict:
     is_server = service.role == "server"
     mounts = [_mount(mount) for mount in service.mounts]
     if service.flaw == "missing-bind":
-        mounts.append("./confg.yml:/etc/app.yml:ro")
+        required = {"read_only": True, "bind": {"create_host_path": False}}
+        mounts.append(
+            {"type": "bind", "source": "./confg.yml", "target": "/etc/app.yml", **required}
+        )
     if service.flaw == "dependency":
         mounts.append(f"{READY_PATH}:/ready:ro")
     awaited = {name: {"condition": "service_completed_successfully"} for name in migrations}

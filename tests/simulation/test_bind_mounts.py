@@ -6,6 +6,7 @@ import grpc
 import pytest
 
 from swarmpy.core.cluster.capabilities import RELEASE_0_3
+from swarmpy.core.findings.finding import is_risk
 from swarmpy.core.model.task import is_running
 from swarmpy.kubernetes.decode.load import load_objects
 from swarmpy.manifest.load import load_stack
@@ -236,5 +237,40 @@ def test_a_node_that_does_not_check_for_links_gets_no_task_under_baseline(simula
         await shop.deploy(SHOP.replace("replicas: 2", "mode: global"))
         assert sorted(shop.db_nodes()) == ["m1", "w2"]  # w3 has a taint
         assert any("upgrade w1" in task.pending_reason for task in shop.tasks("shop_db"))
+
+    simulate(scenario)
+
+
+def test_an_absent_file_is_mounted_once_it_exists_and_a_rollback_goes_back(simulate, tmp_path):
+    text = "services:\n  db: {image: app, volumes: ['./site.pem:/site.pem:ro']}\n"
+
+    def files(shop):
+        [task] = filter(is_running, shop.tasks("shop_db"))
+        return [one.target for one in task.spec.containers[0].secrets]
+
+    async def scenario(shop):
+        response, _ = await shop.deploy(text, reads_findings=True)
+        assert [one.code for one in response.findings if is_risk(one)] == ["SourceAbsent"]
+        assert (files(shop), shop.created()) == ([], {})
+        spec = load_stack([tmp_path / "compose.yaml"], name="shop", environment={}).spec
+        assert (await shop.send(spec=spec))[1] == []  # a client that describes no sources
+        (tmp_path / "site.pem").write_text("certificate")
+        await shop.deploy(text)
+        assert files(shop) == ["/site.pem"]
+        await shop.send(spec=StackSpec(name="shop"), revision=1)
+        assert (files(shop), shop.created()) == ([], {})
+
+    simulate(scenario)
+
+
+def test_a_service_starts_and_is_updated_on_nodes_without_a_time_zone_file(simulate):
+    text = "services:\n  db: {image: 'app:%d', volumes: ['/etc/timezone:/etc/timezone']}\n"
+
+    async def scenario(shop):
+        for version in (1, 2):
+            await shop.deploy(text % version)
+            running = filter(is_running, shop.tasks("shop_db"))
+            assert [one.spec.containers[0].image for one in running] == [f"app:{version}"]
+        assert shop.created() == {}
 
     simulate(scenario)

@@ -372,6 +372,25 @@ def test_a_directory_that_was_created_empty_is_data(simulate, tmp_path, placehol
 
 
 @pytest.mark.parametrize(
+    ("text", "step"),
+    [("edit", "shop_web -- tee /c/site < ./conf/site"), ("\0", f"copy it to {CONF} on the node")],
+)
+def test_an_edit_of_a_file_that_a_task_has_written_names_a_step_that_works(simulate, text, step):
+    async def scenario(shop):
+        await deploy(shop)
+        files(shop)["site"] = b"generated"
+        shop.configure(text)
+        response, _ = await shop.deploy(WEB, reads_findings=True)
+        [remedy] = (one.remedy for one in response.findings if is_risk(one))
+        assert step in remedy
+        assert "project instead" not in remedy
+        files(shop)["site"] = text.encode()
+        assert (await deploy(shop))[1] == {}
+
+    simulate(scenario)
+
+
+@pytest.mark.parametrize(
     ("mode", "remedy"), [("rw", "reattach"), ("ro", "reattach"), ("rw", "constrain")]
 )
 def test_data_that_is_copied_after_a_drain_keeps_its_backups(simulate, mode, remedy):

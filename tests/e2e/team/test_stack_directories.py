@@ -74,6 +74,37 @@ def test_an_ordinary_file_deploys_and_is_seeded_once(alice):
     assert shell(alice, "cat /config/app.ini") == "a=1\nb=2\n"
 
 
+def test_the_printed_steps_deliver_an_edit_of_a_generated_file(alice):
+    project, mounts = alice.home / "project", "'./generated:/etc/app'"
+    deploy(alice, web=mounts)
+    shell(alice, "echo a=default >/etc/app/app.ini; chown 1234 /etc/app/app.ini")
+    (project / "generated").mkdir()
+    (project / "generated/app.ini").write_text("a=mine\n")
+    [steps] = re.findall(r"run in the project: (.*?); to keep", deploy(alice, web=mounts))
+    environment = alice.environment | {"PATH": f"{Path(SWARMPY).parent}:{os.environ['PATH']}"}
+    subprocess.run(["sh", "-ec", steps], cwd=project, env=environment, check=True, timeout=120)
+    assert shell(alice, "cat /etc/app/app.ini; stat -c %u /etc/app/app.ini") == "a=mine\n1234\n"
+    assert (project / "app.ini.old").read_text() == "a=default\n"
+    assert "not delivered" not in deploy(alice, web=mounts)
+
+
+def test_absent_sources_are_empty_until_they_are_added(alice):
+    mounts = (
+        "'./site.pem:/site.pem', './extra:/extra:ro', './inner.conf:/own/inner.conf:ro', "
+        "{type: bind, source: ./own, target: /own}"
+    )
+    assert "no source exists for" in deploy(alice, web=mounts)
+    script = "ls -A /site.pem/ /extra/ /own/ | xargs; touch /extra/x /own/x 2>&1; ls /own"
+    empty, refused, written = shell(alice, f"{script}; true").splitlines()
+    assert (empty, written) == ("/extra/: /own/: /site.pem/:", "x")
+    assert "Read-only file system" in refused
+    assert not any((OWN / name).exists() for name in ("site.pem", "extra", "inner.conf"))
+    for name in ("site.pem", "inner.conf"):
+        (alice.home / "project" / name).write_text(f"{name}\n")
+    deploy(alice, web=mounts)
+    assert shell(alice, "cat /site.pem /own/inner.conf") == "site.pem\ninner.conf\n"
+
+
 def test_the_remedies_of_one_error_work(alice):
     (alice.home / "project/big").mkdir()
     (alice.home / "project/big/file").write_bytes(bytes(17 << 20))

@@ -11,11 +11,13 @@ from types import SimpleNamespace
 import pytest
 from docker import APIClient
 
-from swarmpy.errors import ImageMissing
+from swarmpy.errors import ImageMissing, TaskRefused
 from swarmpy.interfaces import Dependencies
 from swarmpy.pb.objects_pb2 import Secret, Task
 from swarmpy.pb.specs_pb2 import ContainerSpec, SecretSpec, TaskSpec
-from swarmpy.pb.types_pb2 import PULL_POLICY_NEVER, FileReference, Mount
+from swarmpy.pb.types_pb2 import MOUNT_TYPE_BIND, PULL_POLICY_NEVER, FileReference, Mount
+from swarmpy.runtime.docker import containers
+from swarmpy.runtime.docker.config import TASK_LABEL
 from swarmpy.runtime.docker.images.records import PullRecord, PullRecords
 from swarmpy.runtime.docker.log_limits import limited, needs_engine_defaults
 from swarmpy.runtime.docker.storage import data_roots, is_only_pulled
@@ -193,6 +195,22 @@ async def test_a_warning_of_the_engine_is_reported(docker_runtime, node_id):
     task.spec.containers[0].host.no_oom_kill = True  # without a memory limit, or with cgroup v2
     await runtime.prepare(task, NOTHING)
     assert any("oom" in text.lower() for text in (await runtime.inspect(task.id)).warnings)
+
+
+@pytest.mark.engine
+async def test_only_an_absent_time_zone_file_is_omitted(
+    docker_runtime, node_id, engine, monkeypatch
+):
+    monkeypatch.setattr(containers, "TIMEZONE_PATH", "/etc/absent-timezone")
+    runtime, good, bad = docker_runtime(node_id), make_task(node_id, 1), make_task(node_id, 2)
+    for task, other in ((good, "/etc/passwd"), (bad, "/etc/absent-other")):
+        for path in ("/etc/absent-timezone", other):
+            task.spec.containers[0].mounts.add(type=MOUNT_TYPE_BIND, source=path, target=path)
+    await runtime.prepare(good, NOTHING)
+    [created] = engine.containers(all=True, filters={"label": f"{TASK_LABEL}={good.id}"})
+    assert [one["Source"] for one in created["Mounts"]] == ["/etc/passwd"]
+    with pytest.raises(TaskRefused, match="/etc/absent-other does not exist"):
+        await runtime.prepare(bad, NOTHING)
 
 
 @pytest.mark.engine
