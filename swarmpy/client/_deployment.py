@@ -10,6 +10,7 @@ from fnmatch import fnmatchcase
 
 from swarmpy.client._checkout import Checkout
 from swarmpy.client.connection import Connection
+from swarmpy.core.cluster.capabilities import NETWORK_GATEWAYS
 from swarmpy.core.findings.catalogue import origin
 from swarmpy.core.findings.finding import identities, is_risk
 from swarmpy.core.findings.policy import (
@@ -24,6 +25,7 @@ from swarmpy.errors import InUse, InvalidInput, TimedOut, WrongState
 from swarmpy.pb.control_pb2 import (
     DeployStackRequest,
     DeployStackResponse,
+    GetCapabilitiesRequest,
 )
 from swarmpy.pb.findings_pb2 import Finding
 from swarmpy.rpc.call_warnings import reported_to, warn
@@ -99,6 +101,7 @@ class Deployment:
 
         Raises StateConflict if `fail_on` refuses a finding, and the errors of the deployment.
         """
+        await self._adapt_to_leader()
         request = self.request
         is_final = request.dry_run and not before_build
         with nullcontext() if is_final else reported_to(lambda _repeated: None):
@@ -123,6 +126,23 @@ class Deployment:
         self.check(found)
         return planned
 
+    async def _adapt_to_leader(self) -> None:
+        """Withdraw the file's proposed gateways if the leader is too old to settle them."""
+        spec = self.request.spec
+        if not any(network.gateway for network in spec.networks):
+            return
+        leader = await self._connection.read(lambda c: c.GetCapabilities, GetCapabilitiesRequest())
+        if NETWORK_GATEWAYS.name in leader.capabilities:
+            return
+        from swarmpy.core.allocator import gateways  # noqa: PLC0415  seldom used
+
+        # To that leader, new and existing networks are alike: all have the default gateway.
+        reason = "another gateway needs a newer version of SwarmPy on the leader"
+        state = gateways.GatewayState(find=lambda _name: None, obstacle=lambda _network: reason)
+        settled, findings = gateways.settle_gateways(spec, state)
+        self.report(findings)
+        spec.CopyFrom(settled)
+
     def _can_stop(self, finding: Finding) -> bool:
         if needs_confirmation(finding) or at_least([finding], self._limit):
             return True
@@ -145,6 +165,7 @@ class Deployment:
         return planned
 
     async def commit(self, migration_timeout_s: float) -> DeployStackResponse:
+        await self._adapt_to_leader()
         response = await self._send(self.request, migration_timeout_s)
         self._stack_fail_on = ()  # a later finding cannot undo the commit
         self._pass_on(response.findings)

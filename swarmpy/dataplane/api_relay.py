@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import Final
 
-from swarmpy.core.network.overlay import gateway_of
+from swarmpy.core.network.overlay import default_gateway
 from swarmpy.rpc.address import split_address
 
 CONNECT_TIMEOUT_S: Final = 2.0
@@ -47,7 +47,7 @@ class TcpApiRelay:
             try:
                 listener.setsockopt(socket.IPPROTO_IP, IP_FREEBIND, 1)
                 listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-                listener.bind((gateway_of(subnet), port))
+                listener.bind((default_gateway(subnet), port))
             except OSError:
                 listener.close()
                 raise

@@ -13,7 +13,7 @@ from typing import Final, Generic, TypeVar
 
 from swarmpy.core.dns.zone import Zone
 from swarmpy.core.network.endpoints import member_of
-from swarmpy.core.network.overlay import gateway_of
+from swarmpy.core.network.overlay import default_gateway
 from swarmpy.core.network.routing import RoutingTable
 from swarmpy.core.routes.table import IngressTable
 from swarmpy.ingress.table_diff import diff_tables
@@ -227,7 +227,7 @@ class ApiRelayClient:
             if isinstance(result, str):
                 raise OSError(result)
             self._port = result
-            self._on_listen(gateway_of(subnet), self._port)
+            self._on_listen(default_gateway(subnet), self._port)
         return self._port
 
     def close(self) -> None:

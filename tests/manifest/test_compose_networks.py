@@ -71,14 +71,53 @@ def test_the_default_network_may_be_external(tmp_path: Path, default: str) -> No
     assert not stack.networks
 
 
-def test_the_gateway_address_is_not_given_to_a_service(tmp_path: Path) -> None:
-    path = tmp_path / "stack.yaml"
-    path.write_text("""
+def load_with_resolver(directory: Path, pool: str = "", resolver: str = "", other: str = ""):
+    path = directory / "stack.yaml"
+    path.write_text(f"""
 services:
-  dns: {image: 'hello:1', networks: {back: {ipv4_address: 10.20.0.254}}}
+  dns: {{image: a, networks: {{back: {{ipv4_address: 10.20.0.254}}}}, {resolver}}}
+  app: {{image: a, dns: 10.20.0.254, {other}}}
 networks:
-  back: {ipam: {config: [{subnet: 10.20.0.0/24}]}}
+  back: {{ipam: {{config: [{{subnet: 10.20.0.0/24, {pool}}}]}}}}
 """)
-    loaded = load_stack([path], name="shop", environment={})
+    return load_stack([path], name="shop", environment={})
+
+
+@pytest.mark.parametrize(
+    ("settings", "gateway", "codes"),
+    [
+        ({}, "10.20.0.1", []),
+        ({"pool": "gateway: 10.20.0.100"}, "10.20.0.100", []),
+        ({"pool": "gateway: 10.20.0.254"}, "10.20.0.1", ["NoEffect"]),
+        ({"pool": "gateway: 10.21.0.1"}, "10.20.0.1", ["NoEffect"]),
+        ({"pool": "gateway: x"}, "10.20.0.1", ["NoEffect"]),
+        ({"other": "networks: {back: {ipv4_address: 10.20.0.1}}"}, "10.20.0.2", []),
+        ({"other": "extra_hosts: ['node:10.20.0.1']"}, "10.20.0.1", []),
+    ],
+)
+def test_a_service_at_the_default_gateway_makes_the_file_propose_another(
+    tmp_path: Path, settings: dict[str, str], gateway: str, codes: list[str]
+) -> None:
+    loaded = load_with_resolver(tmp_path, **settings)
+    assert loaded.spec.networks[0].gateway == gateway
+    assert loaded.spec.services[0].task.networks[0].address == "10.20.0.254"
+    assert [one.code for one in loaded.findings if not one.verbose] == codes
+
+
+def test_an_inactive_service_counts_because_the_gateway_cannot_move_later(tmp_path: Path) -> None:
+    loaded = load_with_resolver(tmp_path, resolver="profiles: [dns]")
+    assert loaded.spec.networks[0].gateway == "10.20.0.1"
+
+
+@pytest.mark.parametrize(
+    "resolver",
+    ["scale: 2", "deploy: {mode: global}", "deploy: {update_config: {order: start-first}}"],
+)
+def test_a_service_with_several_tasks_is_still_deployed_without_the_address(
+    tmp_path: Path, resolver: str
+) -> None:
+    loaded = load_with_resolver(tmp_path, resolver=resolver)
+    assert not loaded.spec.networks[0].gateway
     assert not loaded.spec.services[0].task.networks[0].address
-    assert "ipv4_address 10.20.0.254 has no effect" in loaded.warnings[0]
+    [finding] = [one for one in loaded.findings if one.code == "StaticAddressDropped"]
+    assert "shop_app (dns)" in finding.message

@@ -131,10 +131,14 @@ class DnsSync:
             for item in task.addresses
             if "/" in item.address
         }
-        return {
-            network_id: gateway_of(str(ipaddress.ip_interface(address).network))
-            for network_id, address in addresses.items()
-        }
+        gateways = {}
+        for network_id, address in addresses.items():
+            # After a restart, the tasks are known before their networks. If the default gateway is
+            # the wrong guess, the host lacks that address, and an open listener stays.
+            spec = self._networks.get(network_id, Network()).spec
+            subnet = str(ipaddress.ip_interface(address).network)
+            gateways[network_id] = gateway_of(Network(spec=spec, subnet=subnet))
+        return gateways
 
     def _set_errors(self, errors: Mapping[str, str]) -> None:
         if errors == self.errors:

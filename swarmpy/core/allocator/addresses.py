@@ -10,8 +10,8 @@ from swarmpy.core.model.task import is_live
 from swarmpy.pb.objects_pb2 import NetworkAddress, Task
 
 RESERVED = 2
-"""Addresses at the end of every subnet that tasks never get: the gateway, which is the same on
-every node, and the broadcast address.
+"""Addresses at the end of every subnet that are not handed out: the default gateway, and the
+broadcast address. If a network has another gateway, a task can request the first of them.
 """
 
 PREFIX_MAX = 29
@@ -31,25 +31,28 @@ class AddressPool:
         taken: Iterable[str],
         reserved: Iterable[str] = (),
         held: Iterable[int] = (),
+        *,
+        gateway: str,
     ) -> None:
         """`reserved` addresses are only allocated on request. `held` ones are taken, as
         integers.
         """
         self._subnet = ipaddress.IPv4Network(subnet)
         self._first = int(self._subnet.network_address) + 1
-        self._last = int(self._subnet.broadcast_address) - RESERVED
+        self._last = int(self._subnet.broadcast_address) - 1
+        self._gateway = to_int(gateway)
         self._taken = {*held, *map(to_int, taken)}
-        self._reserved = {to_int(address) for address in reserved}
+        # The last address is the gateway, or the gateway was moved for a task that requests it.
+        self._reserved = {*map(to_int, reserved), self._gateway, self._last}
         unavailable = sorted(self._taken | self._reserved)
-        self._free_count = self.size - (
-            bisect_right(unavailable, self._last) - bisect_left(unavailable, self._first)
-        )
-        self._next = max(self._taken, default=self._first - 1) + 1
+        within = bisect_right(unavailable, self._last) - bisect_left(unavailable, self._first)
+        self._free_count = self._last - self._first + 1 - within
+        self._next = max(self._taken - {self._last}, default=self._first - 1) + 1
 
     @property
     def size(self) -> int:
-        """The total number of addresses that tasks can use."""
-        return self._last - self._first + 1
+        """The total number of addresses that tasks can use: all hosts except the gateway."""
+        return self._last - self._first
 
     def allocate(self) -> str | None:
         """Allocate a free address and return it in CIDR form, or None if there is none."""
@@ -65,7 +68,7 @@ class AddressPool:
 
     def unavailable_reason(self, address: str) -> str:
         """Return why a requested address cannot be allocated, or "" if it can."""
-        if not self._first <= to_int(address) <= self._last:
+        if to_int(address) == self._gateway or not self._first <= to_int(address) <= self._last:
             return f"is not an assignable address in {self._subnet}"
         return "is already in use" if to_int(address) in self._taken else ""
 

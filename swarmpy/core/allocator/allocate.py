@@ -88,7 +88,7 @@ def allocate(state: AllocatorInput) -> Iterator[Action]:
             with_vxlan_id.add(action.network_id)
     networks = NetworkIndex(state.networks, subnet_of, with_vxlan_id, state.pools, state.vxlan_ids)
     pods = pod_network(state.networks.values())
-    addresses = AddressPools(subnet_of, state.held, holdings, "" if pods is None else pods.id)
+    addresses = AddressPools(networks, state.held, holdings, "" if pods is None else pods.id)
     yield from allocate_virtual_addresses(state.services.values(), networks, addresses)
     yield from allocate_balancers(
         state.balancers, holders, networks, addresses, state.reserved_ports

@@ -18,7 +18,7 @@ from swarmpy.core.model.events import RecordEvent
 from swarmpy.core.model.task import occupies_slot
 from swarmpy.core.model.volumes import VolumeAffinity
 from swarmpy.core.network.kubernetes_service import service_address
-from swarmpy.core.network.overlay import needs_subnet
+from swarmpy.core.network.overlay import gateway_of, needs_subnet
 from swarmpy.core.storage.affinity import VolumeAffinityResolver
 from swarmpy.pb.objects_pb2 import (
     EVENT_LEVEL_WARNING,
@@ -52,6 +52,11 @@ class NetworkIndex:
     def find(self, reference: str) -> Network | None:
         return self._by_name.get(reference) or self._by_id.get(reference)
 
+    def allocated(self, network_id: str) -> Network:
+        """Return a network with its subnet, which may not be stored yet."""
+        spec = self._by_id[network_id].spec
+        return Network(id=network_id, spec=spec, subnet=self.subnets[network_id])
+
     def unavailable_reason(self, task: Task) -> str:
         """Return why one of the task's networks is not usable yet, or "" if all are."""
         for attachment in task.spec.networks:
@@ -70,25 +75,28 @@ class AddressPools:
 
     def __init__(
         self,
-        subnets: Mapping[str, str],
+        networks: NetworkIndex,
         held: HeldAddresses,
         holdings: Holdings,
         pod_network_id: str = "",
     ) -> None:
         self._pod_network_id = pod_network_id
-        self._subnets = subnets
+        self._networks = networks
         self._free: dict[str, AddressPool] = {}
         self._held = held
         self._holdings = holdings
 
     def of(self, network_id: str) -> AddressPool:
         if network_id not in self._free:
+            network = self._networks.allocated(network_id)
             # A static address of another network is outside this subnet.
             reserved = self._holdings.static_addresses()
             if network_id == self._pod_network_id:
-                reserved.append(service_address(self._subnets[network_id]))
+                reserved.append(service_address(network.subnet))
             held = (*self._held.of(network_id), *self._holdings.vips(network_id))
-            self._free[network_id] = AddressPool(self._subnets[network_id], (), reserved, held)
+            self._free[network_id] = AddressPool(
+                network.subnet, (), reserved, held, gateway=gateway_of(network)
+            )
         return self._free[network_id]
 
     def conflict(self, task: Task, networks: NetworkIndex) -> str:

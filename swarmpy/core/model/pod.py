@@ -71,6 +71,24 @@ def all_containers(spec: TaskSpec) -> Iterator[ContainerSpec]:
     return iter(spec.init_containers[:] + spec.containers[:])  # faster than the fields' iterators
 
 
+def words_of(container: ContainerSpec) -> dict[str, str]:
+    """Return each word of the settings that can hold a host name or address -> its Compose key."""
+    texts = {
+        "entrypoint": container.command,
+        "command": container.args,
+        "healthcheck": container.health_check.test,
+        "extra_hosts": container.extra_hosts,
+        "dns": container.dns.servers,
+        "environment": sorted(container.environment.values()),
+    }
+    return {
+        word: key
+        for key, items in texts.items()
+        for text in items
+        for word in re.findall(r"[\w.-]+", text)
+    }
+
+
 def mount_path(target: str) -> str:
     """Return the normalized form of a mount's target, which is its key in `ContainerSpec.data`."""
     return posixpath.normpath(re.sub("^/+", "/", target))

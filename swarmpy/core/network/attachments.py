@@ -12,6 +12,7 @@ from ipaddress import IPv4Address, IPv4Network
 
 from swarmpy.core.allocator.addresses import RESERVED
 from swarmpy.core.model.pod import PAUSE_IMAGE
+from swarmpy.core.network.overlay import gateway_of
 from swarmpy.errors import InUse, InvalidInput
 from swarmpy.pb.dispatcher_pb2 import AttachNetworkRequest
 from swarmpy.pb.objects_pb2 import Network
@@ -74,9 +75,10 @@ def choose_address(network: Network, taken: Iterable[str], wanted: str = "") -> 
     subnet, name = IPv4Network(network.subnet), network.spec.name
     numbers = range(int(subnet.broadcast_address) - RESERVED, int(subnet.network_address), -1)
     used = {address.partition("/")[0] for address in taken}
+    gateway = gateway_of(network)
     if wanted:
         try:
-            is_assignable = int(IPv4Address(wanted)) in numbers
+            is_assignable = int(IPv4Address(wanted)) in numbers and wanted != gateway
         except ValueError:
             is_assignable = False
         if not is_assignable:
@@ -88,6 +90,6 @@ def choose_address(network: Network, taken: Iterable[str], wanted: str = "") -> 
             raise InUse(f"address {wanted} of network {name} is already in use")
         return wanted
     for number in numbers:
-        if (address := str(IPv4Address(number))) not in used:
+        if (address := str(IPv4Address(number))) not in used and address != gateway:
             return address
     raise InUse(f"network {name} has no free address", remedy="give it a larger subnet")

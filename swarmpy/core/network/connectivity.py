@@ -190,7 +190,7 @@ def _dns_checks(
         network = state.networks[network_id]
         if network.subnet and network_id not in state.without_dns:
             name, expected = _known_name(state.zone, network_id, source.address)
-            gateway = gateway_of(network.subnet)
+            gateway = gateway_of(network)
             yield ConnectivityCheck(
                 NAMES, gateway, DNS_PORT, source, network.spec.name, name, expected
             )

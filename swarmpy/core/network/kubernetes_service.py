@@ -18,7 +18,10 @@ from swarmpy.pb.specs_pb2 import NetworkSpec
 from swarmpy.pb.types_pb2 import PROTOCOL_TCP
 
 POD_NETWORK: Final = "pods"
-"""The network of all pods in all namespaces, as Kubernetes has a single pod network."""
+"""The network of all pods in all namespaces, as Kubernetes has a single pod network.
+
+It always has the default gateway, because the relay is told only its subnet.
+"""
 HOST_NETWORK: Final = "host"
 SHARED_NETWORKS: Final = {
     POD_NETWORK: NetworkSpec(name=POD_NETWORK, subnet="10.244.0.0/16"),
@@ -64,7 +67,7 @@ def relay_endpoints(network: Network, node_id: str, relay_port: int) -> ServiceE
     service = ServiceEndpoints(id=NAME, name=NAME)
     service.networks.add(network_id=network.id, virtual_address=service_address(network.subnet))
     relay = service.members.add(task_id=NAME, node_id=node_id)
-    relay.addresses.add(network_id=network.id, address=gateway_of(network.subnet))
+    relay.addresses.add(network_id=network.id, address=gateway_of(network))
     service.balancer.ports.add(
         name=PORT_NAME, protocol=PROTOCOL_TCP, port=PORT, targets={NAME: relay_port}
     )

@@ -9,8 +9,10 @@ they share. They get its address, DNS names and network policies, and no node ha
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
+from hashlib import sha256
 from ipaddress import IPv4Address, IPv4Network
 
 from swarmpy.core.model.pod import PAUSE_IMAGE
@@ -50,6 +52,8 @@ MTU_OPTION = "com.docker.network.driver.mtu"
 """Docker's driver option for a network's MTU."""
 DRIVERS = ("", OVERLAY, "bridge", "host")
 """Empty means an overlay on nodes that support one, and a local bridge on the others."""
+ENGINE_BRIDGE = re.compile(r"br-[0-9a-f]{12}")
+"""The name of a bridge that the engine has created."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,9 +94,31 @@ def is_encrypted(spec: NetworkSpec) -> bool:
     return is_overlay(spec) and (spec.encrypted or not spec.HasField("encrypted"))
 
 
-def gateway_of(subnet: str) -> str:
-    """Return a network's gateway address, which is the same on every node."""
+def gateway_of(network: Network) -> str:
+    """Return a network's gateway address, which is the same on every node and never changes.
+
+    The network must have a subnet, either allocated or in its spec.
+    """
+    return network.spec.gateway or default_gateway(network.subnet or network.spec.subnet)
+
+
+def gateway_cidr_of(network: Network) -> str:
+    """Return the address of an allocated network's bridge, such as 10.48.0.254/24."""
+    return f"{gateway_of(network)}/{IPv4Network(network.subnet).prefixlen}"
+
+
+def default_gateway(subnet: str) -> str:
+    """Return a subnet's second-to-last address. For the gateway of a network, use `gateway_of`."""
     return str(IPv4Network(subnet).broadcast_address - 1)
+
+
+def engine_bridge_name(gateway_cidr: str) -> str:
+    """Return the name for the engine's bridge of a network that has no default gateway.
+
+    It has the form of the engine's own names. Because it is derived from the bridge's address, a
+    node can tell this bridge from those of other Docker networks without any stored state.
+    """
+    return f"br-{sha256(gateway_cidr.encode()).hexdigest()[:12]}"
 
 
 def mac_of(address: str) -> str:
@@ -115,7 +141,7 @@ def overlay_of(
     return OverlayNetwork(
         network_id=network.id,
         vxlan_id=network.vxlan_id,
-        gateway=f"{gateway_of(network.subnet)}/{IPv4Network(network.subnet).prefixlen}",
+        gateway=gateway_cidr_of(network),
         mtu_bytes=network.spec.mtu_bytes,
         ipv6_subnet=network.ipv6_subnet,
         is_internal=network.spec.internal,

@@ -6,14 +6,17 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 
 from swarmpy.core.allocator.subnets import clashing_network, overlap_of
+from swarmpy.core.cluster.capabilities import NETWORK_GATEWAYS, has_capability
+from swarmpy.core.model.events import node_display_name
 from swarmpy.core.model.references import task_spec
 from swarmpy.core.network.host_subnets import describe_overlaps
+from swarmpy.core.network.kubernetes_service import POD_NETWORK
 from swarmpy.core.network.overlay import is_encrypted, is_overlay
-from swarmpy.errors import AlreadyExists, InUse, StateConflict
+from swarmpy.errors import AlreadyExists, InUse, StateConflict, WrongState
 from swarmpy.pb.objects_pb2 import CronJob, Network, Node, Service
 from swarmpy.pb.specs_pb2 import NetworkSpec
 
-IMMUTABLE_FIELDS = ("driver", "internal", "subnet", "mtu_bytes", "ipv6", "ipv6_subnet")
+IMMUTABLE_FIELDS = ("driver", "internal", "subnet", "gateway", "mtu_bytes", "ipv6", "ipv6_subnet")
 """Fields that containers depend on, and that cannot change while the network exists."""
 SUBNET_REMEDY = "choose another subnet, or omit it to have one allocated"
 
@@ -42,6 +45,7 @@ def plan_networks(
     Raises:
         AlreadyExists: a network outside the stack has one of the names.
         StateConflict: an immutable field would change, or subnets overlap.
+        WrongState: a new network cannot have its gateway.
     """
     by_name = {network.spec.name: network for network in existing}
     create: list[Network] = []
@@ -51,6 +55,7 @@ def plan_networks(
         network = by_name.get(spec.name)
         if network is None:
             reject_subnet_overlap(spec, (*existing, *create), nodes)
+            reject_unusable_gateway(spec, nodes)
             create.append(Network(id=new_id(), stack_id=stack_id, spec=spec))
             actions[spec.name] = "created"
         elif network.stack_id != stack_id:
@@ -89,6 +94,25 @@ def reject_subnet_overlap(
             raise StateConflict(
                 f"network {spec.name!r} requests {subnet}, but {hidden}", remedy=SUBNET_REMEDY
             )
+
+
+def gateway_obstacle(spec: NetworkSpec, nodes: Iterable[Node]) -> str:
+    """Return why a new network must have the default gateway, or "" if it may have another."""
+    if spec.name == POD_NETWORK:
+        return "the network of Kubernetes pods cannot have another gateway"
+    older = (node for node in nodes if not has_capability(node, NETWORK_GATEWAYS))
+    if names := ", ".join(sorted(map(node_display_name, older))):
+        return f"another gateway needs a newer version of SwarmPy on {names}"
+    return ""
+
+
+def reject_unusable_gateway(spec: NetworkSpec, nodes: Iterable[Node]) -> None:
+    """Raise WrongState if a new network cannot have the gateway in its spec."""
+    if spec.gateway and (obstacle := gateway_obstacle(spec, nodes)):
+        raise WrongState(
+            f"network {spec.name!r} cannot have the gateway {spec.gateway}: {obstacle}",
+            remedy="omit the gateway",
+        )
 
 
 def reject_removal_if_used(

@@ -85,6 +85,22 @@ def check_network(spec: NetworkSpec, errors: ErrorList) -> None:
     size = _check_subnet(spec, errors) if spec.subnet else SUBNET_PREFIX_LENGTH
     if spec.ipv6_subnet and size:
         _check_ipv6_subnet(spec, size, errors)
+    _check_gateway(spec, errors)
+
+
+def _check_gateway(spec: NetworkSpec, errors: ErrorList) -> None:
+    if spec.gateway and not is_host_address(spec.gateway, spec.subnet):
+        expected = f"a host address in {spec.subnet or 'an explicit subnet'}"
+        errors.add("gateway", f"is {spec.gateway!r}", expected, "correct or omit it")
+
+
+def is_host_address(address: str, subnet: str) -> bool:
+    """Return whether both are valid, and a host in the IPv4 subnet can have the address."""
+    try:
+        host, network = ipaddress.IPv4Address(address), ipaddress.IPv4Network(subnet)
+    except ValueError:
+        return False
+    return network.network_address < host < network.broadcast_address
 
 
 def _check_subnet(spec: NetworkSpec, errors: ErrorList) -> int:

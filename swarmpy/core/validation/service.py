@@ -149,6 +149,13 @@ def check_service(spec: ServiceSpec, errors: ErrorList) -> None:
         )
 
 
+def allows_static_address(spec: ServiceSpec) -> bool:
+    """Return whether a service never runs two tasks at once."""
+    errors = ErrorList()
+    _check_address(spec, errors)
+    return not errors.lines and not spec.update.HasField("canary")
+
+
 def _check_address(spec: ServiceSpec, errors: ErrorList) -> None:
     """A static address can belong to only one task at a time."""
     mode = spec.WhichOneof("mode")

@@ -18,7 +18,7 @@ from typing import Any, Final
 from swarmpy import linux
 from swarmpy.core.model.binds import PROJECTS_DIRECTORY
 from swarmpy.core.model.pod import PAUSE_IMAGE
-from swarmpy.core.network.overlay import gateway_of
+from swarmpy.core.network.overlay import default_gateway
 from swarmpy.dataplane.dns.round_trip import round_trip_error
 from swarmpy.dataplane.nftables import policies
 from swarmpy.dataplane.nftables.libnftables import Libnftables
@@ -39,7 +39,7 @@ from swarmpy.runtime.task_files import SHARED_MEMORY
 NAME, PEER = "swarmpy_probe", "swarmpy_probe_peer"
 SUBNET: Final = "192.0.2.248/29"
 """Reserved for documentation (RFC 5737), so it hides no real host."""
-GATEWAY: Final = gateway_of(SUBNET)
+GATEWAY: Final = default_gateway(SUBNET)
 SHELL_DIRECTORIES: Final = ("/bin", "/lib", "/lib64", "/usr", "/nix")
 TIMEOUT_S, DENIED_S = 5.0, 0.5
 SECRET, PROJECT = "read a secret", "write a project directory"

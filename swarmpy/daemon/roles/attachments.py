@@ -10,7 +10,6 @@ import asyncio
 import contextlib
 from collections.abc import Callable, Sequence
 from functools import partial
-from ipaddress import IPv4Interface
 from typing import TYPE_CHECKING, Any
 
 import structlog
@@ -25,7 +24,7 @@ from swarmpy.pb.dispatcher_pb2 import (
     DetachNetworkRequest,
 )
 from swarmpy.pb.dispatcher_pb2_grpc import DispatcherStub
-from swarmpy.pb.objects_pb2 import Task
+from swarmpy.pb.objects_pb2 import Network, Task
 from swarmpy.pb.specs_pb2 import TaskSpec
 from swarmpy.pb.types_pb2 import TASK_STATE_REMOVE, TASK_STATE_RUNNING
 from swarmpy.rpc.grpc_errors import convert_grpc_errors
@@ -53,13 +52,15 @@ class NodeAttachments:
         self,
         engine: Engine,
         tasks: Callable[[Callable[[TaskSpec], bool]], list[Task]],
+        networks: Callable[[], Sequence[Network]],
         managers: Callable[[], Sequence[str]],
         transport: Transport,
         clock: Clock,
     ) -> None:
-        """`tasks` returns the local tasks whose spec matches."""
+        """`tasks` returns the local tasks whose spec matches, and `networks` their networks."""
         self._engine = engine
         self._tasks = tasks
+        self._networks = networks
         self._managers = managers
         self._transport = transport
         self._clock = clock
@@ -118,8 +119,11 @@ class NodeAttachments:
     async def _reconcile(self, task: Task, used: dict[str, set[str]]) -> None:
         """`used` caches the addresses of the containers on each network."""
         network_id, interface = task.addresses[0].network_id, task.addresses[0].address
-        address, subnet = interface.partition("/")[0], IPv4Interface(interface).network
-        container_id, gateway = connected_container(task.spec), gateway_of(str(subnet))
+        network = next((one for one in self._networks() if one.id == network_id), None)
+        if network is None:
+            return  # its assignment has not arrived yet
+        address = interface.partition("/")[0]
+        container_id, gateway = connected_container(task.spec), gateway_of(network)
         call = self._engine.call
         if network_id not in used:
             listing = partial(static_addresses, network_id=network_id)

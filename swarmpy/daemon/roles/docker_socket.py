@@ -45,7 +45,12 @@ class DockerApi:
         self._is_manager = is_manager
         self._engine = Engine(settings.engine_host)
         self._attachments = NodeAttachments(
-            self._engine, agent.tasks_matching, agent.managers, agent.transport, agent.clock
+            self._engine,
+            agent.tasks_matching,
+            agent.networks,
+            agent.managers,
+            agent.transport,
+            agent.clock,
         )
         self._url = self._engine.url if isinstance(agent.runtime, DockerRuntime) else ""
         self._path = settings.docker_socket_path

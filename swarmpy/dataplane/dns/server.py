@@ -100,8 +100,8 @@ class DnsServer:
         Return "" if this server or another node of the same swarm listens there, and an error
         message otherwise.
         """
-        if self.serves(network_id, address):
-            return ""
+        if network_id in self._handlers:
+            return ""  # a gateway never changes, but an agent that has just started may not know it
         if self._group is None:
             return STOPPED_ERROR
         is_inherited = any(
@@ -110,7 +110,6 @@ class DnsServer:
         )
         if is_inherited and self._responder.zone is None:
             return ""  # the previous process answers until this one knows the names
-        self._close_network(network_id)
         handler = _NetworkHandler(
             network_id, address, self._responder, self._forwarder, self._group
         )

@@ -82,7 +82,7 @@ def bridged_namespaces(bridge: int = 0) -> dict[int, Path]:
     return found
 
 
-def addresses_in(namespace: Path | None) -> dict[str, int]:
+def addresses_in(namespace: Path) -> dict[str, int]:
     """Return IPv4 address -> interface index. Raises OSError."""
     request = Message(RTM_GETADDR, 0, _ADDRESS.pack(socket.AF_INET, 0))
     found: dict[str, int] = {}

@@ -13,15 +13,16 @@ import socket
 from collections.abc import Collection
 from contextlib import AbstractContextManager, suppress
 from hashlib import sha256
+from ipaddress import IPv4Interface
 from typing import Self
 
 import structlog
 
-from swarmpy.core.network.overlay import gateway_of
 from swarmpy.core.network.routing import Listener
-from swarmpy.dataplane.mesh.client_namespaces import ClientNamespaces, addresses_in
+from swarmpy.dataplane.mesh.client_namespaces import ClientNamespaces
 from swarmpy.dataplane.mesh.socket_factory import EVERY_PORT, SocketFactory
 from swarmpy.dataplane.mesh.steering import Steering
+from swarmpy.dataplane.overlay.lan import is_swarm_bridge
 from swarmpy.dataplane.overlay.namespace import create_anonymous, inside
 from swarmpy.dataplane.rtnetlink import Rtnetlink, link_settings, veth_options
 from swarmpy.linux import claim
@@ -78,7 +79,7 @@ class VipNamespace(SocketFactory):
 
     def set_addresses(self, addresses: Collection[str]) -> None:
         """Assign exactly these VIPs, once the bridge exists. Raises OSError."""
-        bridge = addresses_in(None).get(gateway_of(self._subnet))
+        bridge = self._find_bridge()
         if bridge is None:
             return
         if self._clients is None or (self._outer_index(), bridge) != self._attached:
@@ -109,6 +110,17 @@ class VipNamespace(SocketFactory):
 
     def _inside(self) -> AbstractContextManager[None]:
         return inside(f"/proc/self/fd/{self._namespace}")
+
+    def _find_bridge(self) -> int | None:
+        """Return the interface index of the network's bridge, if it exists."""
+        with Rtnetlink() as route:
+            for own in route.addresses(socket.AF_INET):
+                if str(IPv4Interface(own.cidr).network) != self._subnet:
+                    continue
+                link = route.link(own.interface)
+                if link is not None and is_swarm_bridge(link.name, own.cidr):
+                    return own.interface
+        return None
 
     def _outer_index(self) -> int | None:
         with suppress(OSError):

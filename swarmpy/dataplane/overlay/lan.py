@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 import socket
 import sys
 from collections.abc import Collection
@@ -20,7 +19,7 @@ import structlog
 
 from swarmpy.core.allocator.subnets import overlap
 from swarmpy.core.network.manual_endpoints import CONTAINER_BRIDGE
-from swarmpy.core.network.overlay import gateway_of
+from swarmpy.core.network.overlay import ENGINE_BRIDGE, default_gateway, engine_bridge_name
 from swarmpy.dataplane.overlay.namespace import inside
 from swarmpy.dataplane.rtnetlink import Rtnetlink
 from swarmpy.pb.objects_pb2 import NodeSubnet
@@ -35,7 +34,6 @@ routes 10.0.0.0/8.
 """
 SUBNETS_MAX: Final = 256
 """Only the widest subnets are reported. A host that runs BGP may have a million routes."""
-ENGINE_BRIDGE: Final = re.compile(r"br-[0-9a-f]{12}")
 
 
 def read_subnets(netns: str | None = None) -> list[NodeSubnet]:
@@ -104,15 +102,16 @@ def subnets_of(
 def is_swarm_bridge(interface: str, address: str) -> bool:
     """Return whether a bridge belongs to a swarm network.
 
-    An engine bridge is recognized by SwarmPy's gateway address, which differs from the engine's
-    default.
+    An engine bridge is recognized by SwarmPy's default gateway, which differs from the engine's.
+    If its network has another gateway, it is recognized by its name.
     """
     if interface.startswith("swb"):
         return True
     if not ENGINE_BRIDGE.fullmatch(interface) or ":" in address:
         return False
     parsed = IPv4Interface(address)
-    return str(parsed.ip) == gateway_of(str(parsed.network))
+    has_default_gateway = str(parsed.ip) == default_gateway(str(parsed.network))
+    return has_default_gateway or interface == engine_bridge_name(address)
 
 
 def _is_relevant(subnet: IPv4Network | IPv6Network) -> bool:

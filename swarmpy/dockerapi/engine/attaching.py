@@ -114,7 +114,7 @@ async def create(request: Request) -> Response:
             if (network := await attacher.attach(name, endpoints[name])) is not None:
                 endpoints[network_name(network.id)] = endpoints.pop(name)
                 mode = network_name(network.id) if name == mode else mode
-                gateways.append(gateway_of(network.subnet))
+                gateways.append(gateway_of(network))
         if gateways:
             host |= {"NetworkMode": mode, "Dns": [*gateways, *strings(host, "Dns")]}
             body["Labels"] = {**value_of(body, "Labels", dict), OWNER_LABEL: attacher.owner}

@@ -80,7 +80,7 @@ def _pools(network: Network, written: Json) -> list[Json]:
     given = {pool.get("Subnet"): pool for pool in written.get("IPAM", {}).get("Config", ())}
     pools = []
     if subnet := network.subnet:
-        pools.append({"Subnet": subnet, "Gateway": gateway_of(subnet), **given.get(subnet, {})})
+        pools.append({"Subnet": subnet, "Gateway": gateway_of(network), **given.get(subnet, {})})
     if subnet := network.ipv6_subnet:
         pools.append({"Subnet": subnet, **given.get(subnet, {})})
     return pools

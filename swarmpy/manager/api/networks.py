@@ -12,7 +12,7 @@ from swarmpy.core.findings.finding import sentence
 from swarmpy.core.routes.reports.explain import explain_url
 from swarmpy.core.routes.reports.stats import merge_reports
 from swarmpy.core.routes.table import IngressTable, ingress_table
-from swarmpy.core.stack.networks import reject_subnet_overlap
+from swarmpy.core.stack.networks import reject_subnet_overlap, reject_unusable_gateway
 from swarmpy.core.validation.stack import validate_network
 from swarmpy.errors import AlreadyExists
 from swarmpy.manager.api.lookup import assign_namespace, prune_stack, reject_if_network_used
@@ -132,6 +132,7 @@ class Networks:
             if tx.view.networks.by("name", request.spec.name):
                 raise AlreadyExists.named("network", request.spec.name)
             reject_subnet_overlap(request.spec, tx.view.networks, tx.view.nodes)
+            reject_unusable_gateway(request.spec, tx.view.nodes)
             assign_namespace(tx.view, [network])
             tx.networks.create(network)
 

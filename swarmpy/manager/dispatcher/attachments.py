@@ -2,9 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-
-from swarmpy.core.allocator.addresses import held_addresses
 from swarmpy.core.model.events import node_display_name
 from swarmpy.core.network.attachments import (
     ATTACHMENT_LABEL,
@@ -19,17 +16,17 @@ from swarmpy.errors import AlreadyExists, InvalidInput, PermissionDenied, Unavai
 from swarmpy.manager.api.workloads.service_changes import init_service
 from swarmpy.manager.auth.permission import require_node
 from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.queries.networks import taken_addresses
 from swarmpy.pb.dispatcher_pb2 import (
     AttachNetworkRequest,
     AttachNetworkResponse,
     DetachNetworkRequest,
     DetachNetworkResponse,
 )
-from swarmpy.pb.objects_pb2 import Network, NetworkAddress, Node, Service, VirtualAddress
+from swarmpy.pb.objects_pb2 import Network, Node, Service
 from swarmpy.pb.types_pb2 import AVAILABILITY_ACTIVE
 from swarmpy.rpc.peer import Peer
 from swarmpy.store.transaction import Transaction
-from swarmpy.store.view import View
 
 
 class Attachments:
@@ -54,7 +51,7 @@ class Attachments:
                     raise AlreadyExists.named("service", request.name)
                 address = service.spec.task.networks[0].address
                 return AttachNetworkResponse(network=network, address=address)
-            address = choose_address(network, _taken(tx.view, network), request.address)
+            address = choose_address(network, taken_addresses(tx.view, network), request.address)
             spec = attachment_spec(request, network, address, node.id)
             validate_service(spec)
             tx.services.create(init_service(Service(id=service_id, spec=spec)))
@@ -108,17 +105,3 @@ def _check_attachable(network: Network, node: Node) -> None:
         )
     if not network.subnet:
         raise Unavailable(f"network {name} has no subnet yet")
-
-
-def _taken(view: View, network: Network) -> Iterator[str]:
-    """Yield the addresses of the network's tasks, its VIPs, and its static addresses."""
-    held: list[NetworkAddress | VirtualAddress] = []
-    held += held_addresses(view.tasks.by("network_id", network.id))
-    for balancer in view.load_balancers:
-        held += balancer.virtual_addresses
-    for service in view.services:
-        held += service.virtual_addresses
-        for item in service.spec.task.networks:
-            if item.network in {network.id, network.spec.name}:
-                yield item.address
-    yield from (item.address for item in held if item.network_id == network.id)

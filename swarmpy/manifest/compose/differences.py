@@ -18,6 +18,7 @@ from pathlib import PurePosixPath
 from swarmpy.core.container.docker_socket import is_engine_socket
 from swarmpy.core.findings.catalogue import compose as codes
 from swarmpy.core.findings.finding import Kind
+from swarmpy.core.model.pod import words_of
 from swarmpy.core.model.requests import has_gpus
 from swarmpy.core.network.overlay import gateway_of
 from swarmpy.core.routes.other_proxies.own_proxy import watches
@@ -48,7 +49,6 @@ from swarmpy.pb.types_pb2 import (
 
 SWARM_KEYS = ("mode", "placement", "labels", "update_config", "rollback_config", "endpoint_mode")
 """The keys of `deploy` that only a swarm acts on."""
-_WORD = re.compile(r"[\w.-]+")
 _ONE_NODE = re.compile(r"node\.(hostname|id)==[^|]+")
 _ONE_SHOT_NAME = re.compile(
     r"(?i)(?<![a-z])(?:(?:db)?migrat(?:e|or|ions?)|seed(?:er)?|init(?:db|ializer?)?|setup|bootstrap"
@@ -100,21 +100,7 @@ class Service:
     @cached_property
     def words(self) -> dict[str, str]:
         """Each word of the settings that can hold a host's name or address -> its key."""
-        container = self.container
-        texts = {
-            "entrypoint": container.command,
-            "command": container.args,
-            "healthcheck": container.health_check.test,
-            "extra_hosts": container.extra_hosts,
-            "dns": container.dns.servers,
-            "environment": sorted(container.environment.values()),
-        }
-        return {
-            word: key
-            for key, items in texts.items()
-            for text in items
-            for word in _WORD.findall(text)
-        }
+        return words_of(self.container)
 
 
 @dataclass(frozen=True)
@@ -168,11 +154,14 @@ class Project:
             for service in self.services.values()
             for attachment in service.spec.task.networks
         }
-        firsts = {}
+        moved = {}
         for network in self.networks:
             with suppress(ValueError, IndexError):  # stack validation reports an invalid subnet
-                firsts[str(IPv4Network(network.subnet)[1])] = gateway_of(network.subnet)
-        return {first: gateway for first, gateway in firsts.items() if first not in assigned}
+                first = str(IPv4Network(network.subnet)[1])
+                gateway = gateway_of(objects_pb2.Network(spec=network))
+                if first != gateway and first not in assigned:
+                    moved[first] = gateway
+        return moved
 
     @cached_property
     def node_local_servers(self) -> list[Service]:

@@ -16,7 +16,14 @@ from swarmpy.core.validation.update import check_canaries_in_file
 from swarmpy.manifest.compose.context import Context
 from swarmpy.manifest.compose.differences import Project, Service, warn_of_differences
 from swarmpy.manifest.compose.files import DeclaredFile, mentioned_names, read_declared
-from swarmpy.manifest.compose.networks import DEFAULT, HOST, check_addresses, read_networks
+from swarmpy.manifest.compose.networks import (
+    DEFAULT,
+    HOST,
+    check_addresses,
+    drop_default_gateways,
+    propose_gateways,
+    read_networks,
+)
 from swarmpy.manifest.compose.routes import read_routes
 from swarmpy.manifest.compose.service.container import Declarations
 from swarmpy.manifest.compose.service.container_names import (
@@ -132,19 +139,11 @@ REFUSED = {"models": "run the models as services"}
 
 def read_stack(file: Reader, context: Context) -> StackSpec:
     """Return the stack. Errors are recorded in `context.problems`."""
-    if file.has("apiVersion"):
-        file.error("apiVersion", "this is a Kubernetes manifest", remedy="swarmpy apply -f FILE")
-        return StackSpec()
-    if _is_version_1(file):
-        file.error(
-            "services",
-            "is missing: the file uses Compose format 1, with services at the top level",
-            remedy="indent them under 'services:'",
-        )
+    if _refuse_other_format(file):
         return StackSpec()
     file.text("name")
     file.warn_ignored({"version": "the Compose format is no longer versioned"}, harmless=True)
-    network_names, networks = read_networks(file, context)
+    networks = read_networks(file, context)
     volume_names, volumes = read_volumes(file, context)
     sections = dict(file.sections("services"))
     inactive = {
@@ -158,7 +157,7 @@ def read_stack(file: Reader, context: Context) -> StackSpec:
     declarations = Declarations(
         services={name: context.stored_name(name) for name in sections},
         active_services=sections.keys() - inactive.keys(),
-        networks=network_names,
+        networks=networks.names,
         volumes=volume_names,
         configs=read_declared(file, "configs", mentioned, context),
         secrets=read_declared(file, "secrets", mentioned, context),
@@ -175,13 +174,14 @@ def read_stack(file: Reader, context: Context) -> StackSpec:
         for name, (spec, job) in loaded.items()
     }
     added_volumes = share_mounts(workloads, (workload for _, workload in jobs), context)
+    propose_gateways(networks, specs.values())
     for name, profiles in inactive.items():
         _warn_inactive(sections[name], profiles, context)
         del specs[name], sections[name]
     default_awaited_restart_policy(specs, sections)
-    check_addresses(specs, networks, sections)
+    check_addresses(specs, networks.specs, sections)
     services = {name: Service(name, spec, sections[name]) for name, spec in specs.items()}
-    warn_of_differences(Project(context.stack, services, networks, declarations))
+    warn_of_differences(Project(context.stack, services, networks.specs, declarations))
     set_engine_names(file, specs, sections)
     joined = merge_into_pods(specs, sections, context)
     cron_jobs = [job for name, (_, job) in loaded.items() if job is not None and name in specs]
@@ -196,13 +196,14 @@ def read_stack(file: Reader, context: Context) -> StackSpec:
         name=context.stack,
         services=[spec for spec in specs.values() if spec.name not in cron_names],
         cron_jobs=cron_jobs,
-        networks=_used_networks(networks, context, deployed),
+        networks=_used_networks(networks.specs, context, deployed),
         volumes=volumes + _used_volumes(added_volumes, deployed),
         configs=_file_specs(ConfigSpec, declarations.configs),
         secrets=_file_specs(SecretSpec, declarations.secrets),
         routes=routes,
         pausing=sorted(context.pausing),
     )
+    context.problems.findings.extend(drop_default_gateways(stack))
     return _with_settings(stack, file, volume_names, context)
 
 
@@ -287,6 +288,21 @@ def _active_jobs(jobs: list[tuple[CronJobSpec, Workload]], context: Context) -> 
 def _used_volumes(names: set[str], services: list[ServiceSpec]) -> list[VolumeSpec]:
     mounted = {name for spec in services for name in mounted_volumes(spec.task)}
     return [VolumeSpec(name=name) for name in sorted(names & mounted)]
+
+
+def _refuse_other_format(file: Reader) -> bool:
+    """Record an error and return True if the file does not have today's Compose format."""
+    if file.has("apiVersion"):
+        file.error("apiVersion", "this is a Kubernetes manifest", remedy="swarmpy apply -f FILE")
+        return True
+    if _is_version_1(file):
+        file.error(
+            "services",
+            "is missing: the file uses Compose format 1, with services at the top level",
+            remedy="indent them under 'services:'",
+        )
+        return True
+    return False
 
 
 def _is_version_1(file: Reader) -> bool:

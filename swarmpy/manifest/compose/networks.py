@@ -2,18 +2,22 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from ipaddress import IPv4Address, IPv4Network
+from typing import NamedTuple
 
-from swarmpy.core.findings.catalogue.manifest import NO_EFFECT
-from swarmpy.core.network.overlay import MTU_OPTION, gateway_of
+from swarmpy.core.allocator.gateways import drop_address, propose_gateway, static_addresses
+from swarmpy.core.network.overlay import MTU_OPTION, default_gateway
 from swarmpy.core.validation.errors import NAME
+from swarmpy.core.validation.network import is_host_address
+from swarmpy.core.validation.service import allows_static_address
 from swarmpy.manifest.compose.context import Context, read_external
 from swarmpy.manifest.compose.service.container_names import ONE_STACK, unknown_container
 from swarmpy.manifest.problems import suggest_name
 from swarmpy.manifest.reader import EXTENSION, Reader
 from swarmpy.manifest.tree import Scalar, SequenceNode
-from swarmpy.pb.specs_pb2 import NetworkAttachment, NetworkSpec, ServiceSpec
+from swarmpy.pb.findings_pb2 import Finding
+from swarmpy.pb.specs_pb2 import NetworkAttachment, NetworkSpec, ServiceSpec, StackSpec
 
 DEFAULT = "default"
 HOST = "host"
@@ -21,7 +25,10 @@ BRIDGE = "bridge"
 MODES = (HOST, "none", BRIDGE)
 DRIVERS = {BRIDGE: BRIDGE, "overlay": "overlay", "host": HOST}
 OWN_IPAM = "the swarm allocates network addresses"
-OWN_GATEWAY = "the gateway is the subnet's second-to-last address; use that one to reach the node"
+OWN_GATEWAY = (
+    "a new network's gateway is the subnet's second-to-last address, unless a service requests "
+    "that; use it to reach the node"
+)
 REFUSED_DRIVERS = {
     **dict.fromkeys(
         ("macvlan", "ipvlan"), "use network_mode: host or published ports to be on the node's LAN"
@@ -40,10 +47,19 @@ IGNORED_ATTACHMENT_KEYS = {
 }
 
 
-def read_networks(file: Reader, context: Context) -> tuple[dict[str, str], list[NetworkSpec]]:
-    """Return each network's swarm-wide name by its name in the file, and the stack's own specs."""
+class DeclaredNetworks(NamedTuple):
+    names: dict[str, str]
+    """Each network's swarm-wide name by its name in the file."""
+    specs: list[NetworkSpec]
+    """The stack's own networks."""
+    pools: dict[str, Reader]
+    """The entry of `ipam.config` that has a network's IPv4 subnet, by swarm-wide name."""
+
+
+def read_networks(file: Reader, context: Context) -> DeclaredNetworks:
     names: dict[str, str] = {}
     specs: list[NetworkSpec] = []
+    pools: dict[str, Reader] = {}
     for name, network in file.sections("networks"):
         external, explicit_name = read_external(network)
         if external and (explicit_name or name) == HOST:
@@ -59,7 +75,8 @@ def read_networks(file: Reader, context: Context) -> tuple[dict[str, str], list[
             attachable=network.boolean("attachable"),
             ipv6=network.boolean("enable_ipv6"),
         )
-        _read_subnets(network, spec)
+        if (pool := _read_subnets(network, spec)) is not None:
+            pools[spec.name] = pool
         _read_options(network, spec)
         if not network.boolean("enable_ipv4", default=True):
             network.warn_ignored({"enable_ipv4": "IPv4 is always enabled"})
@@ -72,7 +89,7 @@ def read_networks(file: Reader, context: Context) -> tuple[dict[str, str], list[
             specs.append(NetworkSpec(name=names[DEFAULT]))
     if all(spec.name != context.stored_name(HOST) for spec in specs):
         specs.append(NetworkSpec(name=context.stored_name(HOST), driver=HOST))
-    return names, specs
+    return DeclaredNetworks(names, specs, pools)
 
 
 def _read_driver(network: Reader) -> str:
@@ -106,10 +123,12 @@ def _read_options(network: Reader, spec: NetworkSpec) -> None:
     options.done()
 
 
-def _read_subnets(network: Reader, spec: NetworkSpec) -> None:
+def _read_subnets(network: Reader, spec: NetworkSpec) -> Reader | None:
+    """Return the entry with the IPv4 subnet. Its `gateway` is left to `propose_gateways`."""
     ipam = network.section("ipam")
     if ipam is None:
-        return
+        return None
+    ipv4_pool = None
     for pool in ipam.readers("config"):
         subnet = pool.text("subnet")
         field = "ipv6_subnet" if ":" in subnet else "subnet"
@@ -117,11 +136,16 @@ def _read_subnets(network: Reader, spec: NetworkSpec) -> None:
             pool.warn_ignored({"subnet": "a network uses only its first subnet of each IP version"})
         elif subnet:
             setattr(spec, field, subnet)
-        pool.warn_ignored({"gateway": OWN_GATEWAY})
+        if ipv4_pool is None and spec.subnet:
+            ipv4_pool = pool
+            pool.value("gateway")
+        else:
+            pool.warn_ignored({"gateway": OWN_GATEWAY})
         pool.warn_ignored(dict.fromkeys(("ip_range", "aux_addresses"), OWN_IPAM), harmless=True)
     is_default = ipam.text("driver", "default") == "default"
     ipam.warn_ignored(dict.fromkeys(("driver", "options"), OWN_IPAM), harmless=is_default)
     ipam.done()
+    return ipv4_pool
 
 
 def read_attachments(
@@ -164,12 +188,54 @@ def _lists_networks(service: Reader) -> bool:
     return isinstance(value, Scalar) or (value is not None and any(True for _ in value))
 
 
+def propose_gateways(networks: DeclaredNetworks, services: Collection[ServiceSpec]) -> None:
+    """Set another gateway in each network whose default one is the static address of a service.
+
+    `services` includes those of inactive profiles, because a network's gateway cannot change later.
+    """
+    for spec in networks.specs:
+        if (pool := networks.pools.get(spec.name)) is None:
+            continue
+        requests = static_addresses(services, spec.name)
+        requested = {
+            attachment.address
+            for service, attachment in requests
+            if allows_static_address(service) and is_host_address(attachment.address, spec.subnet)
+        }
+        declared = pool.text("gateway")
+        if requested and default_gateway(spec.subnet) in requested:
+            spec.gateway = propose_gateway(spec.subnet, declared, requested)
+        if declared != spec.gateway:
+            pool.warn_ignored({"gateway": OWN_GATEWAY})
+
+
+def drop_default_gateways(stack: StackSpec) -> Iterator[Finding]:
+    """Clear the requests for a default gateway by services that can have no static address.
+
+    Validation would refuse them, but such files have always been deployed without the address.
+    """
+    for network in stack.networks:
+        for service, attachment in static_addresses(stack.services, network.name):
+            if not is_host_address(attachment.address, network.subnet):
+                continue
+            is_default_gateway = attachment.address == default_gateway(network.subnet)
+            if is_default_gateway and not allows_static_address(service):
+                yield drop_address(
+                    stack,
+                    service.name,
+                    attachment,
+                    reason="the service can run several tasks at once",
+                    remedy="connect to it by name, or give it another address, one replica and "
+                    "the update order stop-first",
+                )
+
+
 def check_addresses(
     specs: Mapping[str, ServiceSpec],
     networks: Iterable[NetworkSpec],
     sections: Mapping[str, Reader],
 ) -> None:
-    """Report static addresses outside their subnet, and drop those of the gateway."""
+    """Report static addresses outside their subnet."""
     subnets = {network.name: network.subnet for network in networks if network.subnet}
     for name, spec in specs.items():
         for attachment in spec.task.networks:
@@ -181,11 +247,6 @@ def check_addresses(
                 section.error(
                     "networks", f"{subject} is outside the subnet", f"an address in {subnet}"
                 )
-            elif attachment.address == gateway_of(subnet):
-                reason = "has no effect: it is the network's gateway; use the service's DNS name"
-                place, path = section.position_of("networks"), section.path_of("networks")
-                section.problems.warn(place, path, f"{subject} {reason}", NO_EFFECT)
-                attachment.ClearField("address")
 
 
 def _is_in_subnet(address: str, subnet: str) -> bool:

@@ -166,6 +166,8 @@ def _network(network: NetworkSpec) -> dict[str, Any]:
     if network.HasField("encrypted"):
         options["encrypted"] = str(network.encrypted).lower()
     subnets = [{"subnet": item} for item in (network.subnet, network.ipv6_subnet) if item]
+    if network.gateway:
+        subnets[0]["gateway"] = network.gateway
     is_node_scoped = network.driver == BRIDGE
     return non_empty(
         {

@@ -6,7 +6,13 @@ from collections.abc import Sequence
 from typing import Any
 
 from swarmpy.core.network.dual_stack import ipv6_counterpart
-from swarmpy.core.network.overlay import MTU_OPTION, gateway_of, mac_of
+from swarmpy.core.network.overlay import (
+    MTU_OPTION,
+    engine_bridge_name,
+    gateway_cidr_of,
+    gateway_of,
+    mac_of,
+)
 from swarmpy.interfaces import Bridge
 from swarmpy.pb.objects_pb2 import Network, NetworkAddress
 
@@ -35,7 +41,7 @@ def network_body(network: Network, bridge: Bridge | None = None) -> dict[str, An
         "Labels": {**network.spec.labels, NETWORK_LABEL: network.id},
     }
     if network.subnet:
-        gateway = gateway_of(network.subnet)
+        gateway = gateway_of(network)
         subnets = [{"Subnet": network.subnet, "Gateway": gateway}]
         if network.ipv6_subnet:
             ipv6 = ipv6_counterpart(gateway, network.subnet, network.ipv6_subnet)
@@ -44,6 +50,8 @@ def network_body(network: Network, bridge: Bridge | None = None) -> dict[str, An
         body["IPAM"] = {"Config": subnets}
     if bridge is not None:
         body["Options"] = {BRIDGE_OPTION: bridge.name, MTU_OPTION: str(bridge.mtu_bytes)}
+    elif network.spec.gateway:
+        body["Options"] = {BRIDGE_OPTION: engine_bridge_name(gateway_cidr_of(network))}
     return body
 
 

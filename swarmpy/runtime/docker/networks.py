@@ -30,7 +30,7 @@ from swarmpy.core.allocator.subnets import overlap
 from swarmpy.core.dns.zone import SEARCH_DOMAIN
 from swarmpy.core.model.kubernetes.pod_identity import DNS_LABEL
 from swarmpy.core.model.pod import follows_kubernetes_rules
-from swarmpy.core.network.overlay import gateway_of
+from swarmpy.core.network.overlay import ENGINE_BRIDGE, gateway_of
 from swarmpy.errors import TaskRefused
 from swarmpy.interfaces import Bridge, Clock, Dependencies, NameServer
 from swarmpy.pb.objects_pb2 import Network, Task
@@ -58,7 +58,7 @@ async def dns_gateways(
     served = {}
     for network in networks.values():
         if server is not None and network.subnet:
-            gateway = gateway_of(network.subnet)
+            gateway = gateway_of(network)
             if not await server.serve(network.id, gateway):
                 served[network_name(network.id)] = gateway
     return served
@@ -376,7 +376,8 @@ def _exists(client: APIClient, network: Network) -> bool:
 
 def _bridge_of(inspected: Json) -> str:
     """Return the name of a network's external bridge, or "" if the engine created the bridge."""
-    return str((inspected.get("Options") or {}).get(BRIDGE_OPTION, ""))
+    name = str((inspected.get("Options") or {}).get(BRIDGE_OPTION, ""))
+    return "" if ENGINE_BRIDGE.fullmatch(name) else name
 
 
 def _release(client: APIClient, name: str) -> None:

@@ -84,6 +84,13 @@ async def test_it_listens_only_on_networks_with_tasks(env: DnsFixture) -> None:
     await env.until(lambda: env.server.served == {"net": "10.1.0.254"})
 
 
+async def test_it_listens_on_the_gateway_in_the_networks_spec(env: DnsFixture) -> None:
+    env.networks["net"].spec.gateway = "10.1.0.1"
+    env.dns.set_tasks([task(254)])
+    await env.until(lambda: env.server.served)
+    assert env.server.served == {"net": "10.1.0.1"}
+
+
 async def test_a_listen_error_is_reported_and_retried(env: DnsFixture) -> None:
     reported: list[dict[str, str]] = []
     env.dns.on_errors_changed = lambda: reported.append(dict(env.dns.errors))

@@ -102,21 +102,23 @@ def test_a_subnet_overlap_is_detected_before_the_network_is_created() -> None:
 
 
 def test_gateways_and_the_ends_of_a_subnet_are_never_given() -> None:
-    free = AddressPool("10.0.0.0/26", [])
+    free = AddressPool("10.0.0.0/26", [], gateway="10.0.0.62")
     given_out = [address for _ in range(64) if (address := free.allocate())]
     assert given_out == [f"10.0.0.{i}/26" for i in range(1, 64 - RESERVED)]
     assert free.size == len(given_out) == 61
 
 
 def test_a_freed_address_is_given_again_last() -> None:
-    free = AddressPool("10.0.0.0/26", ["10.0.0.1/26", "10.0.0.60/26"])
+    free = AddressPool("10.0.0.0/26", ["10.0.0.1/26", "10.0.0.60/26"], gateway="10.0.0.62")
     assert [free.allocate(), free.allocate()] == ["10.0.0.61/26", "10.0.0.2/26"]
     free.release("10.0.0.61/26")
     assert free.allocate() == "10.0.0.3/26"
 
 
 def test_a_reserved_address_is_only_allocated_on_request() -> None:
-    free = AddressPool("10.0.0.0/29", ["10.0.0.1/29"], reserved=["10.0.0.2", "10.9.9.9"])
+    free = AddressPool(
+        "10.0.0.0/29", ["10.0.0.1/29"], reserved=["10.0.0.2", "10.9.9.9"], gateway="10.0.0.6"
+    )
     assert [free.allocate(), free.allocate(), free.allocate(), free.allocate()] == [
         "10.0.0.3/29", "10.0.0.4/29", "10.0.0.5/29", None,
     ]  # fmt: skip
@@ -130,8 +132,25 @@ def test_a_reserved_address_is_only_allocated_on_request() -> None:
 
 @given(taken=st.sets(st.integers(1, 62)), prefix=st.just(26))
 def test_every_free_address_is_given_exactly_once(taken: set[int], prefix: int) -> None:
-    free = AddressPool(f"10.0.0.0/{prefix}", [f"10.0.0.{i}/{prefix}" for i in taken])
+    free = AddressPool(
+        f"10.0.0.0/{prefix}", [f"10.0.0.{i}/{prefix}" for i in taken], gateway="10.0.0.62"
+    )
     given_out = []
     while (address := free.allocate()) is not None:
         given_out.append(int(IPv4Interface(address).ip) & 0xFF)
     assert sorted(given_out) == sorted(set(range(1, 62)) - taken)
+
+
+def test_another_gateway_leaves_the_default_one_to_the_task_that_requests_it() -> None:
+    free = AddressPool("10.0.0.0/29", [], gateway="10.0.0.1")
+    given_out = [address for _ in range(8) if (address := free.allocate())]
+    assert given_out == [f"10.0.0.{i}/29" for i in (2, 3, 4, 5)]
+    assert "not an assignable address" in free.unavailable_reason("10.0.0.1")
+    assert free.allocate_specific("10.0.0.6") == "10.0.0.6/29"
+    free.release("10.0.0.6/29")
+    assert free.allocate() is None
+
+
+def test_a_task_at_the_last_address_does_not_cause_the_reuse_of_freed_ones() -> None:
+    free = AddressPool("10.0.0.0/24", ["10.0.0.9", "10.0.0.254"], gateway="10.0.0.1")
+    assert free.allocate() == "10.0.0.10/24"

@@ -8,7 +8,13 @@ import pytest
 
 from swarmpy.agent.network.peer_table import PeerTable, address_announcements, existing_peers
 from swarmpy.core.network.gossip_endpoints import MESH
-from swarmpy.core.network.overlay import OverlayNetwork, gateway_of, mac_of, overlay_of, peer_of
+from swarmpy.core.network.overlay import (
+    OverlayNetwork,
+    default_gateway,
+    mac_of,
+    overlay_of,
+    peer_of,
+)
 from swarmpy.pb.gossip_pb2 import (
     GOSSIP_HEALTH_HEALTHY,
     GOSSIP_HEALTH_STARTING,
@@ -50,8 +56,8 @@ def at(address: str, owner: str, node: str = "192.0.2.2", net: str = NET) -> Gos
 
 
 def test_the_gateway_is_the_last_usable_address() -> None:
-    assert gateway_of("10.128.0.0/24") == "10.128.0.254"
-    assert gateway_of("10.0.0.0/29") == "10.0.0.6"
+    assert default_gateway("10.128.0.0/24") == "10.128.0.254"
+    assert default_gateway("10.0.0.0/29") == "10.0.0.6"
 
 
 def test_the_mac_address_is_derived_from_the_ip_address() -> None:

@@ -69,7 +69,7 @@ async def observe(api):
     }
     addresses = {
         "kubernetes": service_address(network.subnet),
-        "gateway": gateway_of(network.subnet),
+        "gateway": gateway_of(network),
         **{name: one["spec"].get("clusterIP") for name, one in (await listed("services")).items()},
         **{name: one["status"].get("podIP") for name, one in pods.items()},
     }

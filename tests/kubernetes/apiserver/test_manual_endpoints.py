@@ -8,7 +8,7 @@ from swarmpy.core.dns.answer import answer
 from swarmpy.core.dns.records import ClientScope
 from swarmpy.core.dns.zone import Zone
 from swarmpy.core.network.manual_endpoints import with_external_endpoints
-from swarmpy.core.network.overlay import gateway_of
+from swarmpy.core.network.overlay import default_gateway
 from swarmpy.core.routes.entry import table_entries
 from swarmpy.manager.dispatcher.balancers import compute_endpoints
 from swarmpy.manager.queries.route_status import problems_of_route
@@ -122,7 +122,13 @@ def test_addresses_of_others_are_refused_and_get_no_traffic():
         ]
         await api.swarm.run_for(65)
         subnet = api.store.view.networks.resolve("pods").subnet
-        internal = (foreign, vip["clusterIP"], gateway_of(subnet), "172.17.0.5", "198.51.100.2")
+        internal = (
+            foreign,
+            vip["clusterIP"],
+            default_gateway(subnet),
+            "172.17.0.5",
+            "198.51.100.2",
+        )
         rule = {"apiGroups": [""], "resources": ["endpoints"], "verbs": ["*"]}
         operator = SimulatedApi(api.swarm, await account_with(api, rule))
         async with operator.client:

@@ -343,7 +343,7 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
         "JobLimits": "backoff_limit active_deadline_s ttl_after_finish_s",
         "LoadBalancerSpec": "ports networks mode affinity_s unready weights",
         "NetworkPolicySpec": "limits_ingress limits_egress ingress egress",
-        "NetworkSpec": "internal attachable encrypted mtu_bytes ipv6",
+        "NetworkSpec": "internal attachable encrypted mtu_bytes ipv6 gateway",
         "NodePreference": "weight",
         "Placement": (
             "max_replicas_per_node platforms tolerations strategy preferences affinity "

@@ -30,6 +30,17 @@ CONNECTIONS_CLOSED = note(
     "the restart of {objects} closes open connections, so clients must reconnect",
     verbose=True,
 )
+GATEWAY_MOVED = note(
+    "GatewayMoved",
+    "network {object} gets the gateway {gateway}, so that a service can have {address}",
+)
+STATIC_ADDRESS_DROPPED = warning(
+    "StaticAddressDropped",
+    "{object} does not get {address}, which is the gateway of {network}: {reason_text}{users_text}",
+    "{remedy_text}",
+    meaning="A service does not get its static address, because the network's gateway has it. The "
+    "warning names the services that use this address, and a free one to use instead.",
+)
 HOST_SHARED = warning(
     "HostShared",
     "{owner} also serves {hosts_text}; {effect_text}",

@@ -11,6 +11,7 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any, Protocol
 
+from swarmpy.core.allocator.gateways import settle_gateways
 from swarmpy.core.findings.catalogue.rollout import KUBERNETES_OBJECT_REPLACED
 from swarmpy.core.findings.finding import merged
 from swarmpy.core.findings.policy import NOTHING, refuse, refuse_for_stack, unsilenced
@@ -65,6 +66,7 @@ from swarmpy.manager.controllers.apply_actions import apply_actions
 from swarmpy.manager.history import stack_revisions
 from swarmpy.manager.history.route_versions import route_changes
 from swarmpy.manager.history.service_revisions import verdict_of
+from swarmpy.manager.queries.networks import gateway_state
 from swarmpy.manager.queries.stack_ownership import (
     declared_objects,
     from_kubernetes,
@@ -309,6 +311,9 @@ def _stack_spec(view: View, intent: Intent) -> tuple[StackSpec, dict[str, str]]:
         copy_setting(next(iter(view.stacks.by("name", spec.name)), file), spec)
     spec = intent.kind.with_current_settings(view, spec)
     validate_stack(spec)
+    spec, findings = settle_gateways(spec, gateway_state(view))
+    for finding in findings:
+        warn(finding)
     return spec, with_digests(digests, intent.node_digests)
 
 
