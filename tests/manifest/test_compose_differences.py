@@ -21,6 +21,7 @@ DECLARATIONS = """
 networks: {lan: {ipam: {config: [{subnet: 10.9.0.0/24}]}}}
 volumes: {data: {}}
 secrets: {script: {file: script}, key: {file: key}, password: {file: password}}
+configs: {text: {content: x}, page: {file: password}}
 """
 SOCKET = "volumes: [/var/run/docker.sock:/var/run/docker.sock]"
 AWAIT_DB = "depends_on: {db: {condition: service_healthy}}"
@@ -175,6 +176,22 @@ EXAMPLES = {
         ["secrets: [script]", "secrets: [key]", "secrets: [{source: password, target: keyfile}]"],
         [],
         ["secrets: [password]", "secrets: [{source: key, mode: 0400}]"],
+    ),
+    "A config or secret that `user` cannot read": Example(
+        [
+            "user: '1005:1005', secrets: [{source: password, mode: 0400}]",
+            "user: app, configs: [{source: page, mode: 0600}]",
+        ],
+        [],
+        [
+            "user: '1005', secrets: [password]",
+            "user: '1005', secrets: [{source: password, mode: 0400, uid: '1005'}]",
+            "user: '1:1', group_add: [7], secrets: [{source: password, mode: 0440, gid: '7'}]",
+            "secrets: [{source: password, mode: 0400}]",
+        ],
+    ),
+    "A config or secret with `content` or `environment`": Example(
+        [], ["configs: [text]"], ["configs: [page]", "configs: [text], read_only: true"]
     ),
     "GPUs in several services": Example(["gpus: all | gpus: all"], [], ["gpus: all"]),
     "`mem_reservation`": Example([], ["mem_reservation: 1g"], ["mem_limit: 1g"]),

@@ -13,6 +13,7 @@ from swarmpy.cli.output.messages import escape_controls
 from swarmpy.cli.output.serialize import enum_value_name
 from swarmpy.client.progress import BEFORE, Progress, ServiceProgress, TaskProgress
 from swarmpy.client.wait import Asked
+from swarmpy.core.findings.catalogue.client import READ_ONLY_FILE_WRITTEN
 from swarmpy.core.findings.catalogue.traffic import NOT_LISTENING
 from swarmpy.core.findings.causes import cause_in, warnings_of
 from swarmpy.core.model.events import node_display_name, task_name
@@ -100,14 +101,27 @@ def _print_last_lines(client: SyncClient, task_id: str) -> None:
     except SwarmPyError as error:
         render.warn(f"cannot read the log of task {task_id}: {error.message}")
         return
-    lines = [line.data for response in responses for line in response.lines]
+    data = (line.data for response in responses for line in response.lines)
+    lines = [line.decode(errors="replace").rstrip().expandtabs() for line in data]
     if lines:
         render.note(f"last log lines of {name} (task {task_id}):")
     for line in lines[-LOG_LINES_SHOWN:]:
-        text = line.decode(errors="replace").rstrip().expandtabs()
-        render.note(f"  {text}")
+        render.note(f"  {line}")
     for warning in (warning for response in responses for warning in response.warnings):
         render.warn(warning)
+    _warn_of_failed_writes(client, task, lines)
+
+
+def _warn_of_failed_writes(client: SyncClient, task: Task, lines: Iterable[str]) -> None:
+    """Give the remedy if a task's log shows that it has tried to change a config or secret."""
+    from swarmpy.core.model.binds import PROJECT_FILE_LABEL  # noqa: PLC0415  slow to import
+    from swarmpy.core.status.file_access import failed_writes  # noqa: PLC0415
+
+    for file in failed_writes(task.spec, lines):
+        with suppress(SwarmPyError):  # it is a config, or the caller may not read secrets
+            if PROJECT_FILE_LABEL in client.secret(file.name).spec.labels:
+                continue  # a bind mount may hold data, which a copy would lose at each restart
+        show_finding(READ_ONLY_FILE_WRITTEN(task_name(task), target=file.target))
 
 
 def _warn_of_task(name: str, warnings: Iterable[str]) -> None:

@@ -157,13 +157,13 @@ def _apply_pod_options(task: Task) -> None:
     task.hostname = hostname_of(task) or task.hostname
     for container in all_containers(task.spec):
         for reference in (*container.configs, *container.secrets):
-            reference.mode = _mode(reference, POD_MODE)
+            reference.mode = mode_of(reference, POD_MODE)
             if options.HasField("fs_group"):
                 reference.gid = options.fs_group
                 reference.mode |= FS_GROUP_MODE
 
 
-def _mode(reference: FileReference, default: int = DEFAULT_MODE) -> int:
+def mode_of(reference: FileReference, default: int = DEFAULT_MODE) -> int:
     return reference.mode or (0 if reference.no_permissions else default)
 
 
@@ -286,7 +286,7 @@ def _files(
             data,
             reference.uid,
             reference.gid,
-            _mode(reference),
+            mode_of(reference),
             directory,
             live,
             kind == "secret",

@@ -16,6 +16,7 @@ from ipaddress import IPv4Network
 from pathlib import PurePosixPath
 
 from swarmpy.core.container.docker_socket import is_engine_socket
+from swarmpy.core.container.projected_files import mode_of
 from swarmpy.core.findings.catalogue import compose as codes
 from swarmpy.core.findings.finding import Kind
 from swarmpy.core.model.pod import words_of
@@ -24,6 +25,7 @@ from swarmpy.core.network.overlay import gateway_of
 from swarmpy.core.routes.other_proxies.own_proxy import watches
 from swarmpy.core.scheduler.affinity import affinity_terms
 from swarmpy.core.scheduler.constraint import HOSTNAME
+from swarmpy.core.status.file_access import is_unreadable
 from swarmpy.manifest.compose.files import DeclaredFile
 from swarmpy.manifest.compose.service.container import Declarations
 from swarmpy.manifest.compose.service.dependencies import read_links
@@ -342,15 +344,19 @@ def _docker_socket(service: Service, project: Project) -> Iterator[Finding]:
         yield service.finding("volumes", codes.DOCKER_SOCKET)
 
 
+def _files_of(container: ContainerSpec) -> Iterator[tuple[str, FileReference]]:
+    """Yield each mounted file, after its key: "configs" or "secrets"."""
+    yield from (("configs", reference) for reference in container.configs)
+    yield from (("secrets", reference) for reference in container.secrets)
+
+
 def _file_modes(service: Service, project: Project) -> Iterator[Finding]:
-    container = service.container
-    for kind, references in (("configs", container.configs), ("secrets", container.secrets)):
-        for reference in references:
-            declared = project.files.get((kind, reference.name))
-            if declared and (mode := _needed_mode(declared, reference)):
-                yield service.finding(
-                    kind, codes.FILE_MODE, target=reference.target, mode=f"{mode:04o}"
-                )
+    for kind, reference in _files_of(service.container):
+        declared = project.files.get((kind, reference.name))
+        if declared and (mode := _needed_mode(declared, reference)):
+            yield service.finding(
+                kind, codes.FILE_MODE, target=reference.target, mode=f"{mode:04o}"
+            )
 
 
 def _needed_mode(declared: DeclaredFile, reference: FileReference) -> int:
@@ -363,6 +369,30 @@ def _needed_mode(declared: DeclaredFile, reference: FileReference) -> int:
         b"PRIVATE KEY-----" in data or re.search("key.?file|pgpass", reference.target.lower())
     )
     return mode if is_program or is_private else 0
+
+
+def _unreadable_files(service: Service, _project: Project) -> Iterator[Finding]:
+    """A `pre_start` step inherits the service's files, but usually does not need them."""
+    for container in service.spec.task.containers:
+        for kind, reference in _files_of(container):
+            if is_unreadable(reference, container):
+                yield service.finding(
+                    kind,
+                    codes.FILE_UNREADABLE,
+                    user=container.user,
+                    target=reference.target,
+                    owner=f"{reference.uid}:{reference.gid}",
+                    mode=f"{mode_of(reference):04o}",
+                )
+
+
+def _inline_files(service: Service, project: Project) -> Iterator[Finding]:
+    if project.is_for_swarm or service.container.read_only:
+        return
+    for kind, reference in _files_of(service.container):
+        declared = project.files.get((kind, reference.name))
+        if declared and declared.is_inline:
+            yield service.finding(kind, codes.INLINE_FILE_READ_ONLY, target=reference.target)
 
 
 def _shared_gpus(service: Service, project: Project) -> Iterator[Finding]:
@@ -394,6 +424,8 @@ CHECKS: Sequence[Callable[[Service, Project], Iterator[Finding]]] = (
     _nested_engine,
     _docker_socket,
     _file_modes,
+    _unreadable_files,
+    _inline_files,
     _shared_gpus,
     _memory_reservation,
 )

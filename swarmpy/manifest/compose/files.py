@@ -47,6 +47,8 @@ class DeclaredFile:
     """The permissions of the file that it was read from, if any."""
     source_path: Path | None = None
     """A file that holds exactly `data`, if any."""
+    is_inline: bool = False
+    """It has `content` or `environment`, which Compose copies into the container."""
 
 
 def mentioned_names(services: Iterable[Reader]) -> set[str]:
@@ -90,7 +92,10 @@ def read_declared(
         section.done(dict.fromkeys(("driver", "driver_opts"), "use file, content or environment"))
         path = _source_path(section, context) if data else None
         plain_path = path if data == raw else None
-        found[name] = DeclaredFile(stored, labels, data, entries, template, _mode(path), plain_path)
+        is_inline = section.has("content") or section.has("environment")
+        found[name] = DeclaredFile(
+            stored, labels, data, entries, template, _mode(path), plain_path, is_inline
+        )
     return found
 
 

@@ -13,6 +13,12 @@ TAG_MOVED = note(
     "the tag {image} has moved, so a new image will use the data of {objects}",
     "to keep running images, set resolve_image: changed in the top-level x-swarmpy",
 )
+READ_ONLY_FILE_WRITTEN = warning(
+    "ReadOnlyFileWritten",
+    "{object} could not change {target}, because configs and secrets are read-only",
+    "set its target to {target}.orig, and start the command or entrypoint with: "
+    "cp -r {target}.orig {target}",
+)
 FILES_NOT_SENT = warning(
     "FilesNotSent",
     "the leader's version neither creates nor sends {objects}, so the nodes must have the same "

@@ -89,6 +89,16 @@ FILE_MODE = warning(
     "{objects}: {target} belongs to root with mode 0444, not {mode} as its source file",
     "set mode, and uid if the container does not run as root",
 )
+FILE_UNREADABLE = warning(
+    "FileUnreadable",
+    "{objects}: user {user} cannot read {target}, which has the owner {owner} and mode {mode}",
+    "in its entry, set uid to the user's numeric ID, with a mode such as 0400",
+)
+INLINE_FILE_READ_ONLY = _detail(
+    "InlineFileReadOnly",
+    "{objects}: {target} is read-only, so not even root can edit it or change its owner",
+    "give it another target, and copy it when the container starts",
+)
 GPU_NOT_SHARED = warning(
     "GpuNotShared",
     "{objects}: GPUs are reserved for one task, so the service cannot share those of {other}",
