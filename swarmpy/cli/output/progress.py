@@ -13,7 +13,6 @@ from swarmpy.cli.output.messages import escape_controls
 from swarmpy.cli.output.serialize import enum_value_name
 from swarmpy.client.progress import BEFORE, Progress, ServiceProgress, TaskProgress
 from swarmpy.client.wait import Asked
-from swarmpy.core.findings.catalogue.client import READ_ONLY_FILE_WRITTEN
 from swarmpy.core.findings.catalogue.traffic import NOT_LISTENING
 from swarmpy.core.findings.causes import cause_in, warnings_of
 from swarmpy.core.model.events import node_display_name, task_name
@@ -114,7 +113,8 @@ def _print_last_lines(client: SyncClient, task_id: str) -> None:
 
 def _warn_of_failed_writes(client: SyncClient, task: Task, lines: Iterable[str]) -> None:
     """Give the remedy if a task's log shows that it has tried to change a config or secret."""
-    from swarmpy.core.model.binds import PROJECT_FILE_LABEL  # noqa: PLC0415  slow to import
+    from swarmpy.core.findings.catalogue.client import READ_ONLY_FILE_WRITTEN  # noqa: PLC0415  not for listings
+    from swarmpy.core.model.binds import PROJECT_FILE_LABEL  # noqa: PLC0415
     from swarmpy.core.status.file_access import failed_writes  # noqa: PLC0415
 
     for file in failed_writes(task.spec, lines):
