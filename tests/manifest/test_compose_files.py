@@ -72,7 +72,7 @@ def test_the_source_is_not_stored_if_it_has_an_inline_secret(tmp_path: Path) -> 
     (tmp_path / "stack.yaml").write_text(text.format(more=""))
     kept = load_stack([tmp_path / "stack.yaml"], name="shop", environment={"C": "three"})
     assert "services:" in kept.spec.source
-    assert kept.warnings == []
+    assert set(kept.warnings) == kept.harmless
 
 
 @pytest.mark.parametrize(

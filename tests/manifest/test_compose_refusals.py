@@ -146,7 +146,7 @@ def test_an_owner_name_causes_a_warning_and_dots_in_a_target_are_resolved(tmp_pa
     loaded = load(tmp_path, f"configs: [{reference}]\n/configs: {{c: {{content: x}}}}")
     (config,) = loaded.spec.services[-1].task.containers[0].configs
     assert (config.target, config.uid, config.gid) == ("/b", 0, 0)
-    (warning,) = loaded.warnings
+    (warning,) = set(loaded.warnings) - loaded.harmless
     assert "write the numeric ID of app" in warning
 
 

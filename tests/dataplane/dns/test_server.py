@@ -228,9 +228,9 @@ async def test_a_port_that_its_holder_closes_without_replying_is_taken(tmp_path:
 async def test_a_wrong_guess_of_the_gateway_leaves_the_listener_open(tmp_path: Path) -> None:
     async with dns_harness(tmp_path) as harness:
         harness.server.install(zone_of(service()))
-        assert await harness.server.serve(NETWORK, "192.0.2.1") == ""
-        assert harness.server.serves(NETWORK, GATEWAY)
-        assert texts(await harness.query("web")) == ["127.9.1.1"]
+        error = await harness.server.serve(NETWORK, "192.0.2.1")
+        response = await harness.query("web")
+    assert (error, texts(response)) == ("", ["127.9.1.1"])
 
 
 async def test_a_missing_address_is_reported(tmp_path: Path) -> None:

@@ -138,9 +138,10 @@ async def test_a_partial_deployment_leaves_the_address_to_the_service_that_follo
 
 async def test_an_older_node_keeps_the_gateway_and_the_capability_unused(swarm):
     await swarm.add_older_node()
-    [warning] = findings(await swarm.deploy(FILE), "StaticAddressDropped")
-    assert "on old" in warning.message
+    response = await swarm.deploy(FILE)
     assert swarm.addresses() == UNMOVED
+    [warning] = findings(response, "StaticAddressDropped")
+    assert "on old" in warning.message
     assert "network-gateways" not in swarm.ctx.store.view.cluster.required_capabilities
 
 
