@@ -111,7 +111,7 @@ DOCKER_EQUIVALENTS = {
 
 
 def _show_finding(finding: object) -> None:
-    importlib.import_module("swarmpy.cli.output.findings").FindingPrinter()(finding)
+    importlib.import_module("swarmpy.cli.output.findings").FindingPrinter().show([finding])
 
 
 @contextmanager

@@ -314,6 +314,7 @@ def rollback(  # noqa: PLR0913  one for each flag
     take_over: TakeOverOption = False,
     *,
     fail_on: FailOnOption = None,
+    verbose: VerboseOption = False,
     flags: WaitFlags,
 ) -> None:
     """Roll back a stack to an earlier revision.
@@ -324,15 +325,16 @@ def rollback(  # noqa: PLR0913  one for each flag
     check_context(stack)
     with SyncClient.connect() as client:
         number = to or _last_good(client, stack)
-        response = client.rollback_stack(
-            stack,
-            number,
-            reason=reason or f"back to {number}",
-            take_over=take_over,
-            fail_on=fail_on,
-            on_finding=FindingPrinter(),
-            migration_timeout_s=flags.timeout,
-        )
+        with FindingPrinter(verbose=verbose) as printer:
+            response = client.rollback_stack(
+                stack,
+                number,
+                reason=reason or f"back to {number}",
+                take_over=take_over,
+                fail_on=fail_on,
+                on_finding=printer,
+                migration_timeout_s=flags.timeout,
+            )
         render.echo(f"rolling back {stack} to revision {number}")
         show_changes(response.changes, show_values=show_values)
         undo = f"swarmpy stack rollback {stack} --to {response.revision - 1}"

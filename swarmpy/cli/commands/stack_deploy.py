@@ -164,8 +164,7 @@ def diff(
             with _load(name, files, profiles, flags.as_dry_run()) as command:
                 response = _dry_run(command)
         else:
-            printer = FindingPrinter(verbose=flags.verbose)
-            with SyncClient.connect() as client:
+            with SyncClient.connect() as client, FindingPrinter(verbose=flags.verbose) as printer:
                 response = client.rollback_stack(name, -1, dry_run=True, on_finding=printer)
     finish_plan(differs=show_changes(response.changes, show_values=flags.show_values))
 
@@ -194,7 +193,7 @@ def _load(
         elif builder is None:
             builder = _inspect_builder()
         questions = Questions(assume_yes=flags.yes or flags.dry_run)
-        with call_warnings.reported_to(printer):
+        with printer, call_warnings.reported_to(printer):
             yield Command(swarm.client(), flags, loaded, builder, printer, questions)
 
 
@@ -276,7 +275,7 @@ def _resolve(command: Command) -> Deployment:
     built = client.run(
         prepare_images(sdk, loaded, builder=command.builder, dry_run=flags.dry_run, push=push)
     )
-    deployment.check(command.printer.shown)  # a build can add warnings
+    deployment.check(command.printer.findings)  # a build can add warnings
     client.run(sdk._resolve_images(deployment, loaded, built, flags.resolve_image))
     for moved in client.run(sdk._moved_tags(request, loaded)):
         if moved.image not in request.keepable_images or _wants_upgrade(command, moved):
@@ -328,11 +327,12 @@ def _dry_run(command: Command) -> DeployStackResponse:
 
 
 def _confirm(command: Command, deployment: Deployment) -> bool:
-    """Ask about the findings that need it, which have been printed. Return whether it has asked.
+    """Print the findings so far, and ask about those that need it. Return whether it has asked.
 
     Raises:
         StateConflict: the answer is no.
     """
+    command.printer.flush()
     reasons = identities(filter(needs_confirmation, deployment.findings))
     if reasons <= command.confirmed or not command.questions.can_ask:
         return False
@@ -364,6 +364,7 @@ def _report(command: Command, deployment: Deployment, response: DeployStackRespo
     client.client._report_result(deployment, loaded, response)
     if any(change.action != "unchanged" for change in response.changes):
         command.printer.show(loaded.findings)
+    command.printer.flush()
 
 
 def _warn_if_renamed(

@@ -60,7 +60,7 @@ EnvFilesOption = Annotated[
 ]
 VerboseOption = Annotated[
     bool,
-    typer.Option("--verbose", help="Also print guesses and details that need no action."),
+    typer.Option("--verbose", help="Print every note in full, including those that need no action."),
 ]
 FailOnOption = Annotated[
     str | None,

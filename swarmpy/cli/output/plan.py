@@ -38,12 +38,15 @@ def show_plan(
     if output is not Format.TABLE:
         printer.show(map(uncoded, older_notes(response)))
         changes = [one for one in response.changes if one.action != "unchanged"]
+        findings = printer.findings
+        if not (changes or flags.verbose):  # a plan without changes repeats no note
+            findings = [one for one in findings if not one.verbose]
         document = {
             "stack": response.stack.name,
             "index": str(response.index),  # too large for the numbers of jq and JavaScript
             "changes": [plain_change(one, show_values=flags.show_values) for one in changes],
             "forecasts": list(map(plain, response.forecasts)),
-            "findings": list(map(plain, merged(printer.shown))),
+            "findings": list(map(plain, merged(findings))),
         }
         render.dump(document, output)
         raise typer.Exit(CHANGES_EXIT_CODE if changes else 0)
