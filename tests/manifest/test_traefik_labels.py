@@ -108,6 +108,12 @@ def test_unusable_router_is_left_out(load: Load, labels: list[str], warning: str
     assert warning in loaded.warnings[0]
 
 
+def test_labels_for_discovery_alone_have_no_finding(load: Load) -> None:
+    loaded = load(compose("enable=true", "docker.network=front"))
+    assert not loaded.findings
+    assert not loaded.spec.routes
+
+
 def test_warning_has_the_position_of_its_label(load: Load) -> None:
     (warning,) = load(compose(RULE, USE)).warnings
     assert ":6:9 services.web.labels: traefik.http.routers.r.middlewares " in warning
@@ -183,6 +189,10 @@ def test_version_1_restriction_is_reported_by_its_own_name(load: Load, option: s
     [
         ("docker.network=front", []),
         ("swarm.network=front", []),
+        ("swarm.lbswarm=true", []),
+        ("docker.allownonrunning=true", []),
+        ("backend.loadbalancer.swarm=true", []),
+        ("constraint-label=internal", ["TraefikLabel"]),
         ("http.routers.r.tls.domains[0].main=a", ["TraefikLabel"]),
         (USE, ["TraefikRouterOmitted"]),
         ("enable=maybe", ["TraefikRouterOmitted"]),

@@ -42,11 +42,9 @@ SCHEMES = {"web": "http", "http": "http", "websecure": "https", "https": "https"
 LABEL_PROVIDERS = {"", "docker", "swarm"}
 IGNORED_ROUTER_OPTIONS = ("tls.domains", "observability.", "rulesyntax")
 """Any other unknown router option could be a restriction, such as a misspelled `middlewares`."""
-NETWORK_LABELS = ("traefik.docker.network", "traefik.swarm.network")
-"""These need no warning, because a route reaches a service on any of its networks."""
+DISCOVERY_PREFIXES = ("traefik.docker.", "traefik.swarm.", "traefik.backend.loadbalancer.swarm")
+"""These tell Traefik how to find a service's containers, so they need no warning."""
 IGNORED_PREFIXES = {
-    "traefik.docker.": "routes reach a service on every network",
-    "traefik.swarm.": "routes reach a service on every network",
     "traefik.constraint": "every ingress node serves all routes",
     SERVICES: "the option is not supported, or no deployed router uses the service",
     ROUTERS: "the option is not supported",
@@ -141,13 +139,7 @@ class TraefikTranslator:
         """Warn about the labels that no route has used. Call this after `routes`."""
         for service in self._enabled:
             labels = service.labels
-            has_streams = _report_stream_routers(service)
-            if ENABLE in labels.values and not (
-                has_streams or labels.named(ROUTERS) or labels.named(MIDDLEWARES)
-            ):
-                labels.ignore(
-                    ENABLE, "no label defines a router; add a rule", TRAEFIK_ROUTER_OMITTED
-                )
+            _report_stream_routers(service)
             for name in labels.named(MIDDLEWARES):
                 if name not in self._used:
                     message = "is not used in this file; other stacks can refer to it"
@@ -156,7 +148,7 @@ class TraefikTranslator:
             for label in labels.unread():
                 if label.startswith(MIDDLEWARES):
                     labels.ignore(label, "no deployed router uses this definition")
-                elif label not in NETWORK_LABELS:
+                elif not label.startswith(DISCOVERY_PREFIXES):
                     prefix = next(filter(label.startswith, IGNORED_PREFIXES))
                     labels.ignore(label, IGNORED_PREFIXES[prefix])
 
@@ -523,17 +515,16 @@ def _may_overlap(first: Iterable[HttpMatch], second: Iterable[HttpMatch]) -> boo
     return False
 
 
-def _report_stream_routers(service: LabelledService) -> bool:
-    """Warn about TCP and UDP routers, and return whether there are any.
+def _report_stream_routers(service: LabelledService) -> None:
+    """Warn about TCP and UDP routers.
 
     Their ports are not published automatically: the entry point's port is not in the labels, and a
     published port would bypass the router's SNI rule, TLS and allow list.
     """
-    labels, found = service.labels, False
+    labels = service.labels
     for protocol in ("tcp", "udp"):
         routers, services = f"traefik.{protocol}.routers.", f"traefik.{protocol}.services."
         for name in labels.named(routers):
-            found = True
             target = labels.take(f"{routers}{name}.service").lower().partition("@")[0]
             target = target or "".join(labels.named(services)[:1])
             port = labels.take(f"{services}{target}.loadbalancer.server.port", "PORT")
@@ -545,4 +536,3 @@ def _report_stream_routers(service: LabelledService) -> bool:
             )
         if labels.named(routers):
             labels.skip(f"traefik.{protocol}")
-    return found
