@@ -27,6 +27,8 @@ THRESHOLDS = {
     NOTHING: FINDING_SEVERITY_UNSPECIFIED,
 }
 """The values of --fail-on. A stack's `fail_on` can list codes too."""
+REFUSABLE_VERBOSE_CODES = frozenset({"ContainerNameOnlyDns"})
+"""Verbose notes that a release printed by default, so that a stack's `fail_on` may list them."""
 
 
 def unsilenced(findings: Iterable[Finding], silence: Collection[str]) -> list[Finding]:
@@ -67,7 +69,7 @@ def refuse(findings: Iterable[Finding], fail_on: FindingSeverity.ValueType) -> N
 def is_refused(finding: Finding, fail_on: Collection[str]) -> bool:
     """Return whether a stack's `fail_on` has the code of a finding, or a severity it reaches."""
     if finding.code in fail_on:
-        return not finding.verbose
+        return not finding.verbose or finding.code in REFUSABLE_VERBOSE_CODES
     return any(at_least([finding], THRESHOLDS[name]) for name in fail_on if name in THRESHOLDS)
 
 

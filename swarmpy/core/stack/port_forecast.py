@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
 from swarmpy.core.allocator.ports import allocate_ports, holders_of, set_ports
 from swarmpy.core.findings.catalogue.traffic import LOOPBACK_PORT_PUBLISHED, LOOPBACK_PORT_TAKEN
+from swarmpy.core.findings.finding import demoted
 from swarmpy.core.model.events import node_display_name
 from swarmpy.core.model.protocol import PROTOCOLS, TCP
 from swarmpy.core.model.service import phase
@@ -55,7 +56,7 @@ def loopback_notes(  # noqa: PLR0913  one keyword option
     created: Sequence[Task],
     staying: Sequence[Task],
     changed: Sequence[Service],
-    nodes: Iterable[Node],
+    nodes: Collection[Node],
     state: PortState,
     now_ms: int,
     *,
@@ -95,7 +96,8 @@ def loopback_notes(  # noqa: PLR0913  one keyword option
         text, where = port_note(ports, node_names, conflict), ", ".join(sorted(node_names))
         notes.setdefault(name, []).append(text)
         numbers = ",".join(str(port.published) for port in ports)
-        report(kind(name, ports=numbers, nodes=where, ports_text=text))
+        finding = kind(name, ports=numbers, nodes=where, ports_text=text)
+        report(demoted(finding, unless=bool(conflict) or len(nodes) > 1))
     return notes
 
 

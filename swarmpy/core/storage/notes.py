@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from swarmpy.core.findings.catalogue import protection, storage
-from swarmpy.core.findings.finding import demoted
+from swarmpy.core.findings.finding import demoted, is_risk
 from swarmpy.core.model.binds import all_constraints
 from swarmpy.core.model.events import node_name
 from swarmpy.core.model.service import is_job
@@ -166,13 +166,19 @@ def volume_notes(one: PlannedVolume, *, will_move: bool) -> Iterator[Finding]:
         has_replicas = any((concurrency(service) or 0) > 1 for service in users.services)
         kind = storage.REPLICAS_SHARE_NODE if has_replicas else storage.VOLUME_BOUND
         bound = kind(name, services=services, nodes_text=where + found)
-        yield demoted(bound, unless=bool(found) or (has_replicas and len(nodes) > 1))
+        yield _location_note(demoted(bound, unless=bool(found) or has_replicas), nodes)
     elif has_separate_copies(planned):
         is_chosen = state.is_enabled and is_plain(planned.spec)
         reason = choose(users, nodes.values(), len(planned.node_ids)).reason if is_chosen else ""
         is_split = is_chosen and any(concurrency(one) is not None for one in users.deciding())
         kind = storage.VOLUME_SPLIT if is_split and users.writers() else storage.VOLUME_PER_NODE
-        yield kind(name, services=services, reason_text=reason and f", because {reason}")
+        copies = kind(name, services=services, reason_text=reason and f", because {reason}")
+        yield _location_note(copies, nodes)
+
+
+def _location_note(finding: Finding, nodes: Collection[str]) -> Finding:
+    """Make a note about the location of data verbose if the swarm has only one node."""
+    return demoted(finding, unless=len(nodes) > 1 or is_risk(finding))
 
 
 def outside_writers(
@@ -241,7 +247,7 @@ def path_notes(
         volumes = ", ".join(sorted({use.key[1] for use in own if use.key[1][0] != "/"}))
         what = f"{path} (volume {volumes})" if volumes else path
         if row.binding == VOLUME_BINDING_SHARED:
-            yield storage.PATH_SHARED(*users, path=path, path_text=what)
+            yield _location_note(storage.PATH_SHARED(*users, path=path, path_text=what), nodes)
         elif row.binding == VOLUME_BINDING_PER_NODE:
             reason = (
                 sharing_obstacle([own[0].workload.service], ()) or "they already run on several"
@@ -270,7 +276,7 @@ def _bound_path_notes(
     where = _names(nodes, row.node_ids) or "the node of its first task"
     if not all(len(use.data.mount.node_ids) == 1 for use in own):  # else the plan for binds says it
         bound = storage.PATH_BOUND(*users, path=path, path_text=what, nodes_text=where)
-        yield demoted(bound, unless=len(nodes) > 1)
+        yield _location_note(bound, nodes)
     apart = {
         use.key[0]
         for other, uses in others

@@ -19,6 +19,7 @@ volumes: {%s: {}}
 """
 OLD, RENAMED = DB % (("old",) * 3), DB % (("new",) * 3)
 IGNORED_KEY = "services: {a: &a {image: 'web:1', mac_address: '02:00:00:00:00:01'}, b: *a}\n"
+ANONYMOUS = "services: {a: {image: 'web:1', volumes: [/a]}, b: {image: 'web:1', volumes: [/b]}}"
 
 
 @pytest.fixture
@@ -29,6 +30,10 @@ def stack(run):
 def revisions():
     with SyncClient.connect() as client:
         return len(client.stack_revisions("shop"))
+
+
+def codes(result):
+    return re.findall(r" \[(\w+)\]$", result.stderr, re.MULTILINE)
 
 
 def planned(stack, text, *args):
@@ -157,12 +162,43 @@ def test_an_ordinary_file_is_quiet(stack):
     version: "3"
     services:
       web: {image: "web:1", ports: ["8080:80"], depends_on: [db], restart: always}
-      mail: {image: "web:1", command: [send]}
+      mail: {image: "web:1", command: [send], container_name: mailer}
       db: {image: "db:1", volumes: ["data:/data"], healthcheck: {test: ready, interval: 1s}}
     volumes: {data: {}}
     """
+    assert codes(stack(text, "plan")) == ["DataUnprotected"]
     found = planned(stack, text)["findings"]
     assert {one["severity"] for one in found} == {"note"}
-    assert len(found) <= 3
+    assert {"ContainerNameOnlyDns", "DataUnprotected"} <= {one["code"] for one in found}
     stack(text, "deploy", "-d")
     assert planned(stack, text)["findings"] == []
+
+
+def test_a_stack_can_still_refuse_the_note_about_container_names(stack):
+    text = "services: {web: {image: 'web:1', container_name: site}}\n"
+    assert stack(text + "x-swarmpy: {fail_on: [ContainerNameOnlyDns]}", "deploy").exit_code == 6
+    assert stack(text, "deploy", "-d", "--fail-on", "warning").exit_code == 0
+
+
+@pytest.mark.parametrize("command", [("plan",), ("diff",), ("deploy", "-d")])
+@pytest.mark.parametrize(("flags", "lines"), [((), 1), (("--verbose",), 2)])
+def test_the_leaders_notes_of_one_code_share_a_line(stack, command, flags, lines):
+    result = stack(ANONYMOUS, *command, *flags)
+    notes = [line for line in result.stderr.splitlines() if line.endswith("[AnonymousVolume]")]
+    assert len(notes) == lines
+    for part in ("shop_a", "shop_b", "use a named volume"):
+        assert part in "".join(notes)
+
+
+@pytest.mark.parametrize(("flags", "lines"), [((), 1), (("--verbose",), 2)])
+def test_the_notes_of_a_rollback_share_a_line(run, stack, flags, lines):
+    stack(ANONYMOUS, "deploy", "-d")
+    stack("services: {c: {image: 'web:1'}}", "deploy", "-d", "--remove-now")
+    result = run("stack", "rollback", "-d", "shop", "--to", "1", *flags)
+    assert codes(result).count("AnonymousVolume") == lines
+
+
+def test_json_has_each_note_of_a_code(stack):
+    found = planned(stack, ANONYMOUS)["findings"]
+    objects = [one["objects"] for one in found if one["code"] == "AnonymousVolume"]
+    assert objects == [["shop_a"], ["shop_b"]]

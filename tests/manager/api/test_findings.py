@@ -44,6 +44,24 @@ async def test_a_web_service_with_a_database_is_quiet(scene):
     assert await shown(scene, services, volumes, dry_run=True) == []
 
 
+@pytest.mark.parametrize("workers", [0, 1])
+def test_locations_need_verbose_in_a_swarm_of_one_node(workers):
+    services = {
+        "db": {"image": "db:1", "ports": ["127.0.0.1:5432:5432"], "volumes": ["cache:/cache"]},
+    }
+    volumes = {"cache": {"x-swarmpy": {"scope": "node"}}}
+
+    async def main(_rng):
+        async with Swarm(1, managers=1, workers=workers) as swarm:
+            plan = request(services, volumes, dry_run=True)
+            response = await swarm.client().DeployStack(plan, timeout=15)
+        is_verbose = {one.code: one.verbose for one in response.findings}
+        for code in ("LoopbackPortPublished", "VolumePerNode"):
+            assert is_verbose[code] == (workers == 0), code
+
+    run(main, 1)
+
+
 @simulated
 async def test_a_lasting_condition_is_a_risk_only_when_it_reduces_protection(scene):
     async def severities(image, repository):

@@ -24,8 +24,11 @@ class Excuse:
     def code_in(self, line: str) -> str:
         """Return the code with which a line announces the violation, or ""."""
         found = FINDING.fullmatch(line)
-        is_named = found and any(mentions(found[1], name) for name in self.objects)
-        return found[2] if is_named and found[2] in self.codes.split() else ""
+        if not found or found[2] not in self.codes.split():
+            return ""
+        is_shortened = line.startswith("note:") and re.search(r" and \d+ more", line)
+        is_named = any(mentions(found[1], name) for name in self.objects)
+        return found[2] if is_named or is_shortened else ""
 
 
 @dataclass(frozen=True)

@@ -3,7 +3,7 @@
 from importlib import import_module
 
 from swarmpy.core.findings.finding import KINDS, Kind
-from swarmpy.core.findings.policy import THRESHOLDS
+from swarmpy.core.findings.policy import REFUSABLE_VERBOSE_CODES, THRESHOLDS
 
 RETIRED_CODES = frozenset(
     {
@@ -28,4 +28,5 @@ def all_kinds() -> dict[str, Kind]:
 
 def fail_on_values() -> list[str]:
     """Return what a stack's `fail_on` can list."""
-    return [*THRESHOLDS, *(code for code, kind in all_kinds().items() if not kind.verbose)]
+    printed = (code for code, kind in all_kinds().items() if not kind.verbose)
+    return [*THRESHOLDS, *printed, *REFUSABLE_VERBOSE_CODES]

@@ -31,7 +31,7 @@ RESTARTED_AFTER_SUCCESS = _detail(
     "{objects}: the service is restarted even after exit code 0",
     'set restart: "no" to run it once, or restart: always if it keeps running',
 )
-CONTAINER_NAME_ONLY_DNS = note(
+CONTAINER_NAME_ONLY_DNS = _detail(
     "ContainerNameOnlyDns",
     "{objects}: other services resolve the name, but docker exec does not find it",
     "to name the container too, set x-swarmpy.container_names: true at the top level",
