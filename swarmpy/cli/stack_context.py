@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 
-from swarmpy.cli.flags.stack import default_file
+from swarmpy.cli.default_file import default_file
 from swarmpy.cli.output import render
 from swarmpy.client.address import DEFAULT_CONTEXT, contexts_file, selected_context
 from swarmpy.errors import InvalidInput

@@ -46,8 +46,8 @@ def run_cli(tmp_path: Path, *args: str, **environment: str) -> tuple[str, set[st
     ("command", "expected", "budget"),
     [
         ("service ls", "web", 166),
-        ("service ps web", "NAME", 168),
-        ("stack ls", "NAME", 174),
+        ("service ps web", "NAME", 169),
+        ("stack ls", "NAME", 175),
         ("get deploy", "web", 228),
     ],
 )

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from swarmpy import SyncClient
+from swarmpy.cli.default_file import default_file, is_in_parent, refuse_unusable_file
 from swarmpy.cli.flags.base import AllowEmptySecretsOption, ShowValuesOption, WaitFlags
 from swarmpy.cli.flags.resolve_image import ResolveImageOption
 from swarmpy.cli.output import render
@@ -26,6 +27,7 @@ if TYPE_CHECKING:
 
 _BUILD_KEY = re.compile(rb"""^[^#\n]*?\bbuild["']?\s*:""", re.MULTILINE)
 PEEK_BYTES = 1 << 20
+_NO_FILE = "no Compose file was given"
 
 YesOption = Annotated[bool, typer.Option("--yes", "-y", help="Answer yes to every question.")]
 NameArgument = Annotated[
@@ -39,7 +41,7 @@ FilesOption = Annotated[
         "-c",
         metavar="FILE",
         help="Path to a Compose file, or - for stdin. Can be repeated; later files "
-        "override earlier ones. Default: ./compose.yaml.",
+        "override earlier ones. Default: compose.yaml in this directory or the nearest parent.",
     ),
 ]
 ProfilesOption = Annotated[
@@ -60,7 +62,7 @@ EnvFilesOption = Annotated[
 ]
 VerboseOption = Annotated[
     bool,
-    typer.Option("--verbose", help="Print every note in full, including those that need no action."),
+    typer.Option("--verbose", help="Print each note in full, including those that need no action."),
 ]
 FailOnOption = Annotated[
     str | None,
@@ -190,7 +192,7 @@ def load_compose_files(
     from swarmpy.manifest.load import load_stack  # noqa: PLC0415
 
     loaded = load_stack(
-        _given_paths(files) or _default_paths(),
+        _given_paths(files) or _default_paths(name),
         name=name,
         environment=os.environ,
         profiles=profiles or [],
@@ -219,10 +221,12 @@ def stack_or_project(name: str | None) -> str:
 
     paths = default_file()
     if not (name := stack_name(paths, os.environ) if paths else os.environ.get(NAME_VARIABLE)):
-        raise InvalidInput(
-            "no stack was named, and this directory has no Compose file",
-            remedy="name a stack; swarmpy stack ls lists them",
-        )
+        message = "no stack was named, and this directory has no Compose file"
+        remedy = "name a stack; swarmpy stack ls lists them"
+        refuse_unusable_file(message, remedy)
+        raise InvalidInput(message, remedy=remedy)
+    if paths and is_in_parent(paths[0]):
+        render.note(f"file: {paths[0]}")
     render.note(f"stack: {name}")
     return name
 
@@ -242,19 +246,39 @@ def _given_paths(files: list[Path] | None) -> list[Path]:
     return [path for given in files or () for path in _split_paths(given)]
 
 
-def default_file() -> list[Path]:
-    return [path for path in map(Path, DEFAULT_FILES) if path.is_file()][:1]
+def _default_paths(name: str | None) -> list[Path]:
+    """Return the default file, and warn about the other files that Compose would read.
 
-
-def _default_paths() -> list[Path]:
-    """Return the default file, and warn about the other files that Compose would read."""
+    Raises:
+        InvalidInput: the file is in a parent directory, and is unusable or not that of `name`.
+    """
     paths = default_file()
-    overrides = [path.with_suffix(f".override{path.suffix}") for path in map(Path, DEFAULT_FILES)]
+    if not paths:
+        refuse_unusable_file(_NO_FILE, remedy="-c FILE")
+    elif is_in_parent(paths[0]):
+        _refuse_other_stack(paths, name)
+        render.note(f"file: {paths[0]}")
     if os.environ.get("COMPOSE_FILE"):
         render.warn("COMPOSE_FILE is not read, unlike in Docker Compose; pass each file with -c")
-    elif paths and (override := next(filter(Path.is_file, overrides), None)):
+    elif paths and (override := _override_file(paths[0].parent)):
         render.warn(
             f"{override} is not read, unlike in Docker Compose; pass each file with -c: "
             f"-c {paths[0]} -c {override}"
         )
     return paths
+
+
+def _refuse_other_stack(paths: list[Path], name: str | None) -> None:
+    from swarmpy.manifest.load import stack_name  # noqa: PLC0415
+
+    if name and name != (project := stack_name(paths, os.environ)):
+        raise InvalidInput(
+            f"{_NO_FILE}; {paths[0]} is not used, because its project is {project!r}, not {name!r}",
+            remedy="-c FILE",
+        )
+
+
+def _override_file(directory: Path) -> Path | None:
+    files = (directory / name for name in DEFAULT_FILES)
+    overrides = (path.with_suffix(f".override{path.suffix}") for path in files)
+    return next(filter(Path.is_file, overrides), None)
