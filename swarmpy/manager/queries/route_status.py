@@ -27,6 +27,8 @@ from swarmpy.store.view import View
 
 def problems_of_route(view: View, route: Route, now_s: float) -> list[str]:
     """Return one message for each current problem of a route."""
+    if _is_being_removed(view, route):
+        return []
     owners = view.kubernetes_objects.by("derived", f"route/{route.spec.name}")
     return [
         *(owner.waiting for owner in owners if owner.waiting),
@@ -38,10 +40,18 @@ def problems_of_route(view: View, route: Route, now_s: float) -> list[str]:
 
 def configuration_problems(view: View, route: Route, now_s: float) -> list[str]:
     """Return the problems of a route that do not depend on tasks."""
+    if _is_being_removed(view, route):
+        return []
     return [
         *route_problems(route, rivals_of(view, route), partial(_target, view)),
         *certificate_problems(view, route.spec, now_s),
     ]
+
+
+def _is_being_removed(view: View, route: Route) -> bool:
+    """The routes of a removed stack briefly outlast its services, which needs no action."""
+    stack = view.stacks.find(route.stack_id)
+    return stack is not None and stack.removing
 
 
 def rivals_of(view: View, route: Route) -> list[Route]:

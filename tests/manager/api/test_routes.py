@@ -12,12 +12,14 @@ from swarmpy.manager.api.stack.stacks import Stacks
 from swarmpy.manager.certs.host_certificates import LIFETIME_S, HostCertificateIssuer
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.leader import LeaderState
+from swarmpy.manager.queries.route_status import configuration_problems, problems_of_route
 from swarmpy.pb.control_pb2 import (
     DeployStackRequest,
     ExplainUrlRequest,
     GetIngressRequest,
     GetRouteRequest,
     ListRoutesRequest,
+    RemoveStackRequest,
 )
 from swarmpy.pb.http_pb2 import HttpMatch, RouteBackend, RouteSpec, RouteTls
 from swarmpy.pb.objects_pb2 import Cluster, Node, NodeDescription
@@ -61,6 +63,17 @@ async def test_routes_are_listed_with_their_problems(swarm: Swarm) -> None:
     (listed,) = (await routes.list_routes(ListRoutesRequest(stack="shop"))).routes
     assert listed.troubles == ["points to missing, which does not exist"]
     assert listed == await routes.get_route(GetRouteRequest(route="shop_web"))
+
+
+@pytest.mark.parametrize("is_removed", [False, True])
+async def test_the_route_of_a_removed_stack_gets_no_warning(swarm: Swarm, is_removed: bool) -> None:
+    await deploy(swarm.ctx, shop(service="missing"))
+    if is_removed:
+        await Stacks(swarm.ctx).remove_stack(RemoveStackRequest(stack="shop"))
+    view = swarm.ctx.store.view
+    [route] = view.routes
+    assert bool(problems_of_route(view, route, EPOCH_S)) != is_removed
+    assert bool(configuration_problems(view, route, EPOCH_S)) != is_removed
 
 
 async def test_a_url_is_explained_with_the_routers_table() -> None:
