@@ -11,6 +11,7 @@ from swarmpy.pb.findings_pb2 import FINDING_SEVERITY_NOTE
 from swarmpy.rpc.call_warnings import READS_FINDINGS, received, reported_to
 from swarmpy.testing.simulation import Swarm
 from swarmpy.testing.virtual_loop import run
+from swarmpy.testing.workload_specs import TOLERATION
 from tests.simulation.test_plain_volumes import simulated
 
 pytestmark = pytest.mark.slow
@@ -54,6 +55,7 @@ def test_locations_need_verbose_in_a_swarm_of_one_node(workers):
     async def main(_rng):
         async with Swarm(1, managers=1, workers=workers) as swarm:
             plan = request(services, volumes, dry_run=True)
+            plan.spec.services[0].task.placement.tolerations.append(TOLERATION)
             response = await swarm.client().DeployStack(plan, timeout=15)
         is_verbose = {one.code: one.verbose for one in response.findings}
         for code in ("LoopbackPortPublished", "VolumePerNode"):
