@@ -17,8 +17,10 @@ from typing import TYPE_CHECKING
 import structlog
 
 from swarmpy.agent.stream import Stream
+from swarmpy.core.auth.pod_security import check_exec_user
 from swarmpy.errors import SwarmPyError, Unavailable
 from swarmpy.interfaces import Runtime
+from swarmpy.interfaces.runtime import ExecOptions
 from swarmpy.pb.dispatcher_pb2 import ExecInput, ExecOutput, ExecRequest
 from swarmpy.task_group import TaskGroup
 
@@ -36,13 +38,18 @@ Input = asyncio.Queue[ExecInput]
 Call = Stream[ExecOutput, ExecInput]
 
 
-async def attach_exec(stub: DispatcherAsyncStub, runtime: Runtime, request: ExecRequest) -> None:
-    """Run the command until it exits or the call is closed. The last frame has the result."""
+async def attach_exec(
+    stub: DispatcherAsyncStub, runtime: Runtime, request: ExecRequest, pod_security: str
+) -> None:
+    """Run the command until it exits or the call is closed. The last frame has the result.
+
+    `pod_security` is the standard that the task was admitted under.
+    """
     call: Call = Stream(stub.AttachExec())  # type: ignore[call-arg]  # the stubs want an iterator
     stdin: Input = asyncio.Queue(INPUT_QUEUE_SIZE)
     try:
         async with TaskGroup() as group:
-            running = group.create_task(_run(call, runtime, request, stdin))
+            running = group.create_task(_run(call, runtime, request, pod_security, stdin))
             await _forward_input(call, stdin if request.stdin else None)
             running.cancel()
     except* SwarmPyError as errors:
@@ -51,9 +58,13 @@ async def attach_exec(stub: DispatcherAsyncStub, runtime: Runtime, request: Exec
         call.cancel()
 
 
-async def _run(call: Call, runtime: Runtime, request: ExecRequest, stdin: Input) -> None:
+async def _run(
+    call: Call, runtime: Runtime, request: ExecRequest, pod_security: str, stdin: Input
+) -> None:
     await call.send(ExecOutput(request_id=request.id))
     try:
+        # A leader of release 0.6 passes the user on without checking it.
+        check_exec_user(request.user, pod_security)
         if request.port:
             await _relay_port(call, runtime, request, _until_end(stdin))
         else:
@@ -69,6 +80,9 @@ async def _run_command(
     call: Call, runtime: Runtime, request: ExecRequest, frames: AsyncIterator[ExecInput] | None
 ) -> None:
     run = partial(runtime.exec, size=request.size) if request.HasField("size") else runtime.exec
+    options = ExecOptions(request.user, dict(request.environment), request.working_dir)
+    if options != ExecOptions():
+        run = partial(run, options=options)
     running = run(request.task_id, list(request.argv), frames, request.tty, request.container)
     async with aclosing(running) as outputs:
         async for output in outputs:

@@ -308,7 +308,8 @@ class Session:
                 )
                 await publish_logs(self._stub, source, message.logs)
             else:
-                await attach_exec(self._stub, self._components.runtime, message.exec)
+                level = self._components.worker.pod_security_of(message.exec.task_id)
+                await attach_exec(self._stub, self._components.runtime, message.exec, level)
 
     async def _send_heartbeats(self, heartbeat_s: float) -> None:
         while True:

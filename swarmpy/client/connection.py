@@ -198,19 +198,27 @@ class Connection:
         def begin(stub: ControlAsyncStub) -> Stream[Q, A]:
             return pick(stub)(request, metadata=self._metadata)
 
-        async with aclosing(self._open(begin, repeatable=True)) as items:
+        async with aclosing(self._open(begin, request, repeatable=True)) as items:
             async for item in items:
                 yield item
 
     async def converse(
-        self, pick: Both[Q, A], frames: Callable[[], AsyncIterator[Q]], *, writes: bool = True
+        self,
+        pick: Both[Q, A],
+        frames: Callable[[], AsyncIterator[Q]],
+        *,
+        writes: bool = True,
+        first: Q | None = None,
     ) -> AsyncGenerator[A, None]:
-        """Make a bidirectional streaming call that sends `frames()`. It starts at most once."""
+        """Make a bidirectional streaming call that sends `frames()`. It starts at most once.
+
+        If the first of the frames can have a field of a capability, also pass it as `first`.
+        """
 
         def begin(stub: ControlAsyncStub) -> Stream[Q, A]:
             return pick(stub)(frames(), metadata=self._metadata)
 
-        async with aclosing(self._open(begin, repeatable=False, writes=writes)) as items:
+        async with aclosing(self._open(begin, first, repeatable=False, writes=writes)) as items:
             async for item in items:
                 yield item
 
@@ -249,12 +257,15 @@ class Connection:
     async def _open(
         self,
         begin: Callable[[ControlAsyncStub], Stream[Q, A]],
+        request: Q | None,
         *,
         repeatable: bool,
         writes: bool = False,
     ) -> AsyncGenerator[A, None]:
         async def attempt() -> AsyncGenerator[A, None]:
             async with self._connected(verified=not repeatable) as link:
+                if request is not None:
+                    await self._check_capabilities(link, request)
                 call = begin(link.stub)
                 items = aiter(call)
                 try:

@@ -237,7 +237,7 @@ class StreamCalls(Calls):
                 continue
             return
 
-    async def exec(
+    async def exec(  # noqa: PLR0913  # one parameter per option of `service exec`
         self,
         ref: str,
         argv: Sequence[str],
@@ -246,24 +246,45 @@ class StreamCalls(Calls):
         tty: bool = False,
         container: str = "",
         size: TerminalSize | None = None,
+        environment: Mapping[str, str] | None = None,
+        user: str = "",
+        working_dir: str = "",
     ) -> AsyncGenerator[ExecOutput, None]:
         """Run `argv` in a task and yield its output. The last item carries the exit code.
 
         `container` selects a container of a pod; the default is the first. With `tty`, the
         terminal starts with `size`, and a `TerminalSize` in `stdin` resizes it.
+
+        `environment` is added to the container's variables. `user`, as USER[:GROUP], and
+        `working_dir` replace the container's. If the command cannot start, the last item has
+        an `error`.
+
+        Raises:
+            PermissionDenied: pod security forbids the user.
+            WrongState: the task is not running, or its node or the leader is too old for an option.
         """
         start = ExecRequest(
-            task_id=ref, argv=argv, tty=tty, stdin=stdin is not None, container=container, size=size
+            task_id=ref,
+            argv=argv,
+            tty=tty,
+            stdin=stdin is not None,
+            container=container,
+            size=size,
+            environment=environment,
+            user=user,
+            working_dir=working_dir,
         )
+        first = ExecClientFrame(start=start)
 
         async def frames() -> AsyncIterator[ExecClientFrame]:
-            yield ExecClientFrame(start=start)
+            yield first
             if stdin is not None:
                 async for item in _inputs(stdin):
                     yield ExecClientFrame(input=item)
                 yield ExecClientFrame(input=ExecInput(end=True))
 
-        async with aclosing(self._connection.converse(lambda c: c.Exec, frames)) as outputs:
+        outputs = self._connection.converse(lambda c: c.Exec, frames, first=first)
+        async with aclosing(outputs):
             async for output in outputs:
                 yield output
 

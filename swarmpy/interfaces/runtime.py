@@ -125,6 +125,17 @@ class DiskSpace:
     total_bytes: int
 
 
+@dataclass(frozen=True, slots=True)
+class ExecOptions:
+    """What a client sets for its command. An empty value stands for the container's."""
+
+    user: str = ""
+    """USER[:GROUP], as names or numbers."""
+    environment: Mapping[str, str] = field(default_factory=dict)
+    """Added to the container's variables."""
+    working_dir: str = ""
+
+
 class DataBaseline(Protocol):
     """The state of a task's data at one time."""
 
@@ -386,11 +397,12 @@ class Runtime(Protocol):
         privileged: bool = False,
         kill_on_close: bool = False,
         size: TerminalSize | None = None,
+        options: ExecOptions | None = None,
     ) -> AsyncGenerator[ExecOutput, None]:
         """Run `argv` in the container and yield its output; the last item has the exit code.
 
-        It runs as `user`, or else as the container's user, and `privileged` gives it all
-        capabilities. With `tty`, its terminal starts with `size`.
+        `user` and `privileged` are those of a hook, which a runtime may list as unsupported. It
+        applies or refuses each of `options`. With `tty`, the terminal starts with `size`.
 
         With an empty `argv`, attach to the container's main process and replay its output from the
         start. The container's spec then decides whether there is a terminal. A container that was

@@ -48,6 +48,7 @@ from swarmpy.manager.server import (
     Method,
     ResponseWriter,
     invoke,
+    prepended,
 )
 from swarmpy.rpc import call_warnings
 from swarmpy.rpc.call_metadata import IMPERSONATE, impersonation_in
@@ -123,7 +124,11 @@ class ControlForwarder:
             impersonated = impersonation_in(metadata)
             try:
                 if leader != LOCAL:
-                    self._check_leader(method, request)
+                    first = request
+                    if method.streams_request:
+                        first = await anext(aiter(request), b"")
+                        request = prepended(first, request)
+                    self._check_leader(method, first)
                     on_behalf = (
                         call_warnings.READS_FINDINGS,
                         (FOR_ACCOUNT, account_id),
@@ -147,11 +152,11 @@ class ControlForwarder:
                     raise
             await self._ctx.clock.sleep(RETRY_S)
 
-    def _check_leader(self, method: Method, request: Any) -> None:
-        """Raise WrongState if the leader would ignore a part of the call."""
+    def _check_leader(self, method: Method, request: bytes) -> None:
+        """Raise WrongState if the leader would ignore a part of a call's first message."""
         view = self._ctx.store.view
         leader = view.nodes.find(self._ctx.consensus.leadership.leader_id or "")
-        if leader is None or method.streams_request:
+        if leader is None:
             return
         for capability in CAPABILITIES.values():
             if (

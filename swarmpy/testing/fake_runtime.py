@@ -32,7 +32,7 @@ from swarmpy.core.storage.volumes.identity import is_removed_with
 from swarmpy.core.storage.writers import MountConflict, is_same_slot, shared_source
 from swarmpy.errors import EngineUnavailable, ImageMissing, TaskRefused, WrongState
 from swarmpy.interfaces import Clock, Dependencies, DiskSpace, StoredVolume, Usage
-from swarmpy.interfaces.runtime import DataBaseline
+from swarmpy.interfaces.runtime import DataBaseline, ExecOptions
 from swarmpy.pb.binds_pb2 import Delivery, DeliveryReport, NewPath, PathState
 from swarmpy.pb.dispatcher_pb2 import (
     AnonymousVolumeReport,
@@ -516,8 +516,9 @@ class FakeRuntime:
         privileged: bool = False,
         kill_on_close: bool = False,
         size: TerminalSize | None = None,
+        options: ExecOptions | None = None,
     ) -> AsyncGenerator[ExecOutput, None]:
-        del tty, user, privileged, kill_on_close, size
+        del tty, user, privileged, kill_on_close, size, options
         await self.resumed(task_id)
         self._check_available()
         now = self._clock.monotonic()

@@ -9,13 +9,14 @@ from swarmpy.client.client import Client
 from swarmpy.client.connection import Connection
 from swarmpy.core.cluster.capabilities import CAPABILITIES, RELEASE_0_3, RELEASE_0_6, Capability
 from swarmpy.core.cluster.protocol_versions import SUPPORTED, to_wire
+from swarmpy.core.model.field_search import can_have
 from swarmpy.core.scheduler.filters.base import TaskRequirements
 from swarmpy.core.scheduler.filters.pipeline import NODE_FILTERS, applicable_filters, pass_all
 from swarmpy.core.scheduler.node_info import NodeInfo
-from swarmpy.errors import WrongState
+from swarmpy.errors import NotFound, SwarmPyError, WrongState
 from swarmpy.manager.api.cluster import Clusters
 from swarmpy.manager.version_gate import may_use
-from swarmpy.pb.control_pb2 import CreateConfigRequest
+from swarmpy.pb.control_pb2 import DESCRIPTOR, CreateConfigRequest, ExecClientFrame
 from swarmpy.pb.objects_pb2 import Config, CronJob, Node, Route, Service, Task, Volume
 from swarmpy.pb.specs_pb2 import StackSpec
 from swarmpy.pb.types_pb2 import (
@@ -188,6 +189,28 @@ async def test_a_follower_does_not_forward_the_field_to_an_older_leader():
         assert (await create(request)).spec.labels == {"a": "b"}
 
 
+async def test_a_follower_does_not_forward_the_field_in_a_stream_to_an_older_leader():
+    async def run(**options):
+        first = ExecClientFrame(start={"task_id": "t1", "argv": ["id"], **options})
+        with convert_grpc_errors():
+            await control(channel).Exec(iter([first])).read()
+
+    async with two_managers() as managers, managers.channel("m2") as channel:
+        await advertise(managers, m1=RELEASE_0_6, m2=NEW)
+        with pytest.raises(SwarmPyError, match=r"lack the capability exec-options.*: m1"):
+            await run(user="33")
+        with pytest.raises(NotFound, match="t1"):  # from the leader
+            await run()
+
+
+def test_only_exec_needs_to_pass_its_first_frame_to_the_check_of_the_sdk():
+    fields = tuple(name for one in CAPABILITIES.values() for name in one.fields)
+    streams = (
+        one for one in DESCRIPTOR.services_by_name["Control"].methods if one.client_streaming
+    )
+    assert [one.name for one in streams if can_have(one.input_type, fields)] == ["Exec"]
+
+
 async def test_the_sdk_does_not_send_the_field_to_an_older_leader(monkeypatch):
     async def unimplemented(_self, _request):
         raise WrongState("the node does not support this call")
@@ -212,9 +235,10 @@ async def test_the_sdk_does_not_send_the_field_to_an_older_leader(monkeypatch):
         (lambda client: client.stop_services("web"), "stopped-services"),
         (lambda client: client.start_services(stack="shop"), "stopped-services"),
         (lambda client: client.deploy(StackSpec(name="s"), services=["a"]), "partial-deployments"),
+        (lambda client: anext(client.exec("t1", ["id"], user="33")), "exec-options"),
     ],
 )
-async def test_an_older_leader_gets_no_stop_or_partial_deployment(monkeypatch, call, capability):
+async def test_an_older_leader_gets_no_call_that_it_would_misread(monkeypatch, call, capability):
     async def unimplemented(_self, _request):
         raise WrongState("the node does not support this call")
 
@@ -223,8 +247,9 @@ async def test_an_older_leader_gets_no_stop_or_partial_deployment(monkeypatch, c
         await advertise(managers, m1=RELEASE_0_3, m2=NEW)
         connection = Connection([managers.addresses["m1"]], grpc.aio.insecure_channel)
         async with Client(connection) as client:
-            with pytest.raises(WrongState, match=f"lack the capability {capability}"):
+            with pytest.raises(SwarmPyError, match=f"lack the capability {capability}") as raised:
                 await call(client)
+    assert raised.type is WrongState
 
 
 @pytest.mark.parametrize("schedule", ["@every 5s", "5 * * * * *", "0 0 ? * 1"])

@@ -13,6 +13,7 @@ from swarmpy import SyncClient
 from swarmpy.cli.flags.base import (
     InspectFlags,
     ListFlags,
+    ProcessFlags,
     ShowValuesOption,
     WaitFlags,
     with_flags,
@@ -208,7 +209,7 @@ def logs(service: ServiceArgument, flags: LogFlags) -> None:
 
 
 @dataclass(frozen=True, slots=True)
-class CommandFlags:
+class CommandFlags(ProcessFlags):
     """Flags of `service exec`, which `service run` also has."""
 
     interactive: Annotated[
@@ -224,12 +225,6 @@ class CommandFlags:
             show_default=False,
         ),
     ] = None
-    container: Annotated[
-        str,
-        typer.Option(
-            "--container", "-c", help="Container name, in a pod. Default: the first container."
-        ),
-    ] = ""
 
     @property
     def wants_terminal(self) -> bool:
@@ -241,17 +236,6 @@ class CommandFlags:
 class RunFlags(CommandFlags):
     """Flags of `service run`."""
 
-    env: Annotated[
-        list[str] | None,
-        typer.Option(
-            "--env",
-            "-e",
-            metavar="NAME=VALUE",
-            help="Set an environment variable. Can be repeated.",
-        ),
-    ] = None
-    user: Annotated[str, typer.Option("--user", "-u", help="User name or UID[:GID].")] = ""
-    workdir: Annotated[str, typer.Option("--workdir", "-w", help="Working directory.")] = ""
     entrypoint: Annotated[
         str | None, typer.Option(metavar="PROGRAM", help="Replace the entrypoint; '' removes it.")
     ] = None
@@ -286,10 +270,9 @@ def run(
 
     SERVICE.SLOT selects the volumes of one replica. Example: service run shop_web -- rails console
     """
-    from swarmpy.cli.flags.parse import pairs  # noqa: PLC0415  slow to import
-    from swarmpy.cli.output import terminal  # noqa: PLC0415
+    from swarmpy.cli.output import terminal  # noqa: PLC0415  slow to import
 
-    command, environment = _command_line(argv), pairs(flags.env or [])
+    command, environment = _command_line(argv), flags.environment()
     tty = terminal.can_have_terminal(interactive=flags.interactive, tty=flags.wants_terminal)
     with (
         SyncClient.connect() as client,
@@ -335,9 +318,9 @@ def exec_(
             client,
             pick_task(client, client.service(in_project(client, service))).id,
             command,
+            flags,
             interactive=flags.interactive,
             tty=flags.wants_terminal,
-            container=flags.container,
         )
 
 

@@ -7,7 +7,7 @@ from typing import Annotated
 import typer
 
 from swarmpy import SyncClient
-from swarmpy.cli.flags.base import InspectFlags, ListFlags, with_flags
+from swarmpy.cli.flags.base import InspectFlags, ListFlags, ProcessFlags, with_flags
 from swarmpy.cli.lazy import group_app
 from swarmpy.cli.output import render
 from swarmpy.cli.output.logs import LogFlags, print_logs_of
@@ -55,19 +55,16 @@ def logs(task: TaskArgument, flags: LogFlags) -> None:
 @app.command(
     "exec", context_settings={"ignore_unknown_options": True, "allow_interspersed_args": False}
 )
+@with_flags
 def exec_(
     task: TaskArgument,
     argv: Annotated[list[str], typer.Argument(metavar="COMMAND...")],
     interactive: Annotated[
         bool, typer.Option("--interactive", "-i", help="Pass stdin to the command.")
     ] = False,
-    container: Annotated[
-        str,
-        typer.Option(
-            "--container", "-c", help="Container name, in a pod. Default: the first container."
-        ),
-    ] = "",
     tty: Annotated[bool, typer.Option("--tty", "-t", help="Allocate a pseudo-TTY.")] = False,
+    *,
+    flags: ProcessFlags,
 ) -> None:
     """Execute a command in a running task.
 
@@ -76,4 +73,4 @@ def exec_(
     if argv[0] == "--" and len(argv) > 1:
         argv = argv[1:]
     with SyncClient.connect() as client:
-        exec_in_task(client, task, argv, interactive=interactive, tty=tty, container=container)
+        exec_in_task(client, task, argv, flags, interactive=interactive, tty=tty)

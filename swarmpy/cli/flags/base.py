@@ -13,7 +13,7 @@ from typing import Annotated, Any, ClassVar, TypeAlias, TypeVar, get_type_hints
 
 import typer
 
-from swarmpy.cli.flags.parse import duration_s
+from swarmpy.cli.flags.parse import duration_s, variables
 from swarmpy.cli.output.messages import warn
 from swarmpy.cli.output.table import Template
 
@@ -197,3 +197,30 @@ ShowValuesOption = Annotated[
 AllowEmptySecretsOption = Annotated[
     bool, typer.Option("--allow-empty-secrets", help="Allow a secret with content to become empty.")
 ]
+
+
+@dataclass(frozen=True, slots=True)
+class ProcessFlags:
+    """The flags that `service run`, `service exec` and `task exec` share."""
+
+    container: Annotated[
+        str,
+        typer.Option(
+            "--container", "-c", help="Container name, in a pod. Default: the first container."
+        ),
+    ] = ""
+    env: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--env",
+            "-e",
+            metavar="NAME[=VALUE]",
+            help="Set an environment variable; NAME alone passes on yours. Can be repeated.",
+        ),
+    ] = None
+    user: Annotated[str, typer.Option("--user", "-u", help="User name or UID[:GID].")] = ""
+    workdir: Annotated[str, typer.Option("--workdir", "-w", help="Working directory.")] = ""
+
+    def environment(self) -> dict[str, str]:
+        """Return the variables of --env. Raises typer.BadParameter."""
+        return variables(self.env or [])

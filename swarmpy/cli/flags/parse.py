@@ -197,6 +197,10 @@ def variables(texts: Sequence[str], files: Sequence[str] = ()) -> dict[str, str]
                 f"invalid environment variable {text!r}: expected KEY=VALUE or KEY"
             )
         found[key] = value if equals else os.environ.get(key)
+        try:
+            f"{key}{found[key]}".encode()
+        except UnicodeEncodeError:
+            raise typer.BadParameter(f"environment variable {key!r} is not valid UTF-8") from None
     return {key: value for key, value in found.items() if value is not None}
 
 

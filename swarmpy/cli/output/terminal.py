@@ -16,6 +16,7 @@ from contextlib import contextmanager, suppress
 import typer
 
 from swarmpy import SyncClient
+from swarmpy.cli.flags.base import ProcessFlags
 from swarmpy.cli.output import render
 from swarmpy.errors import TaskRefused
 from swarmpy.pb.dispatcher_pb2 import ExecOutput, TerminalSize
@@ -94,10 +95,10 @@ def exec_in_task(
     client: SyncClient,
     task: str,
     argv: Sequence[str],
+    flags: ProcessFlags,
     *,
     interactive: bool,
     tty: bool,
-    container: str,
 ) -> None:
     """Run `argv` in a task and exit with its exit code. Forwards stdin if `interactive`.
 
@@ -106,11 +107,37 @@ def exec_in_task(
     """
     tty = can_have_terminal(interactive=interactive, tty=tty)
     size = terminal_size() if tty else None
-    with raw_terminal(tty and interactive), forwarded_input(interactive, tty=tty) as stdin:
-        for output in client.exec(task, argv, stdin=stdin, tty=tty, container=container, size=size):
-            if output.error:
-                raise TaskRefused(f"{task}: {output.error}", remedy="check that the command exists")
-            write_output(output)
+    environment = flags.environment()
+    try:
+        with raw_terminal(tty and interactive), forwarded_input(interactive, tty=tty) as stdin:
+            for output in client.exec(
+                task,
+                argv,
+                stdin=stdin,
+                tty=tty,
+                container=flags.container,
+                size=size,
+                environment=environment,
+                user=flags.user,
+                working_dir=flags.workdir,
+            ):
+                if output.error:
+                    raise TaskRefused(f"{task}: {output.error}", remedy=_start_remedy(flags))
+                write_output(output)
+    except KeyboardInterrupt:
+        if argv:
+            render.warn(
+                f"stopped waiting, but the command may continue in task {task}; "
+                "Ctrl-C reaches it only through a terminal (-it)"
+            )
+        raise
+
+
+def _start_remedy(flags: ProcessFlags) -> str:
+    """Return what to check if a command did not start. The node's error names the cause."""
+    if flags.user or flags.workdir:
+        return "check the command, --user and --workdir against the task's container"
+    return "check that the command exists"
 
 
 def can_have_terminal(*, interactive: bool, tty: bool) -> bool:

@@ -63,7 +63,7 @@ NAME_FIELDS: Final = frozenset({
     "load_balancer", "receiver", "registry", "repository", "route", "account", "role", "target",
     "id",
 })  # fmt: skip
-"""The request fields that name an object. No other text of a request is ever recorded."""
+"""The request fields that name an object. Only names are ever recorded."""
 
 
 def is_always_audited(call: str) -> bool:
@@ -93,8 +93,6 @@ def describe(entry: AuditEntry, call: str, request: Any, name_of: Callable[[str]
     if isinstance(request, WriteKubernetesObjectsRequest):
         entry.verb = "delete" if all(write.delete for write in request.writes) else "apply"
         names = _kubernetes_objects(request)
-    if isinstance(request, RunTaskFrame):
-        names = iter([f"service/{name_of(request.start.target)}"])
     if isinstance(request, PushImageRequest):
         names = iter([f"image/{request.start.namespace}_{request.start.name}"])
     if isinstance(request, RemovePushedImageRequest):
@@ -136,8 +134,8 @@ def _objects(kind: str, request: Any, name_of: Callable[[str], str]) -> Iterator
             yield from (f"{item.kind.replace(' ', '-')}/{item.name}" for item in request.objects)
         case CreateAccountTokenRequest():
             yield f"account/{request.namespace}_{request.account}/token"
-        case ExecClientFrame():
-            yield f"task/{name_of(request.start.task_id)}"
+        case ExecClientFrame() | RunTaskFrame():
+            yield from _objects_of_command(request, name_of)
         case WatchRequest():
             yield from (f"{_singular(table)}/*" for table in request.tables or ["*"])
         case _:
@@ -150,6 +148,17 @@ def _objects(kind: str, request: Any, name_of: Callable[[str], str]) -> Iterator
                     yield from (
                         f"{kind}/{item.name}" for item in (value if field.is_repeated else [value])
                     )
+
+
+def _objects_of_command(
+    frame: ExecClientFrame | RunTaskFrame, name_of: Callable[[str], str]
+) -> Iterator[str]:
+    if isinstance(frame, ExecClientFrame):
+        yield f"task/{name_of(frame.start.task_id)}"
+    else:
+        yield f"service/{name_of(frame.start.target)}"
+    if frame.start.user:
+        yield f"container-user/{frame.start.user}"
 
 
 def _kubernetes_objects(request: WriteKubernetesObjectsRequest) -> Iterator[str]:

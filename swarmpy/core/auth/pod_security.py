@@ -242,6 +242,16 @@ def _restricted(container: ContainerSpec) -> Iterator[str]:
             yield "the user of a hook must be a number other than 0"
 
 
+def check_exec_user(user: str, level: str) -> None:
+    """Raise PermissionDenied if a level forbids running a command in a task as this user."""
+    if user and level == RESTRICTED and not _is_non_root(user):
+        raise PermissionDenied(
+            f'user {user!r} violates PodSecurity "{level}:latest": '
+            "the user of a command must be a number other than 0",
+            remedy="give a numeric user ID, or no user",
+        )
+
+
 def _is_non_root(user: str) -> bool:
     """A name does not count: the image decides which user ID it has."""
     uid = user.partition(":")[0]

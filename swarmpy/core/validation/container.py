@@ -16,6 +16,7 @@ from swarmpy.core.model.volumes import is_sub_path
 from swarmpy.core.validation.errors import ErrorList
 from swarmpy.core.validation.files import check_environment_from, check_files
 from swarmpy.core.validation.mounts import check_data_policies, check_tmpfs_options
+from swarmpy.pb.dispatcher_pb2 import ExecRequest
 from swarmpy.pb.specs_pb2 import BlockIo, ContainerSpec, HostOptions, Ulimit
 from swarmpy.pb.types_pb2 import (
     MOUNT_TYPE_BIND,
@@ -159,17 +160,34 @@ def check_container(container: ContainerSpec, errors: ErrorList) -> None:
         _check_extra_host(entry, errors)
 
 
+def validate_exec_options(request: ExecRequest) -> None:
+    """Raise InvalidInput for the options of a command. No error quotes a variable's value."""
+    errors = ErrorList()
+    if not request.argv:
+        errors.reject("argv", "is empty, and attach takes no options", "give a command")
+    _check_directory_and_variables(request, errors)
+    for name, value in sorted(request.environment.items()):
+        if "\0" in value:
+            errors.reject("environment", f"has a NUL byte in the value of {name!r}", "remove it")
+    errors.raise_any()
+
+
+def _check_directory_and_variables(process: ContainerSpec | ExecRequest, errors: ErrorList) -> None:
+    directory = process.working_dir
+    if directory and not directory.startswith("/"):
+        errors.add("working_dir", f"is {directory!r}", "an absolute path", "start it with /")
+    for name in process.environment:
+        if not name or "=" in name or "\0" in name:
+            errors.add("environment", f"has the name {name!r}", "one without '='", "rename it")
+
+
 def _check_process(container: ContainerSpec, errors: ErrorList) -> None:
-    hostname, directory = container.hostname, container.working_dir
+    hostname = container.hostname
     if is_template(hostname):
         errors.check_parses("hostname", lambda: check_template(hostname))
     elif hostname and not _HOSTNAME.fullmatch(hostname):
         errors.add("hostname", f"is {hostname!r}", "a valid hostname", "correct it")
-    if directory and not directory.startswith("/"):
-        errors.add("working_dir", f"is {directory!r}", "an absolute path", "start it with /")
-    for name in container.environment:
-        if not name or "=" in name or "\0" in name:
-            errors.add("environment", f"has the name {name!r}", "one without '='", "rename it")
+    _check_directory_and_variables(container, errors)
     for name, value in sorted(container.environment.items()):
         if is_template(value):
             _check_template(f"environment[{name}]", value, errors)

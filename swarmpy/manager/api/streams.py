@@ -11,13 +11,22 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import closing, suppress
 from typing import Final
 
+from swarmpy.core.auth.pod_security import check_exec_user
+from swarmpy.core.auth.rbac import EVERYTHING
+from swarmpy.core.cluster.capabilities import EXEC_OPTIONS, require_capability
 from swarmpy.core.model.events import task_name
+from swarmpy.core.model.field_search import has_any
 from swarmpy.core.model.pod import container_key
 from swarmpy.core.model.task import is_terminated
 from swarmpy.core.network.node_ports import node_port
+from swarmpy.core.validation.container import validate_exec_options
 from swarmpy.core.validation.task import PORT_MAX
 from swarmpy.errors import InvalidInput, NotFound, Unavailable
 from swarmpy.manager.api.lookup import find_target, find_task
+from swarmpy.manager.auth.admission import CALLER
+from swarmpy.manager.auth.namespaces import Namespaces
+from swarmpy.manager.auth.pod_security import enforced_level
+from swarmpy.manager.auth.rbac import namespace_of
 from swarmpy.manager.brokers.logs import LogTarget, has_started
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.leader import LeaderState
@@ -30,7 +39,7 @@ from swarmpy.pb.control_pb2 import (
     RunTaskFrame,
 )
 from swarmpy.pb.dispatcher_pb2 import ExecInput, ExecOutput, ExecRequest, LogOptions
-from swarmpy.pb.objects_pb2 import Service, Task
+from swarmpy.pb.objects_pb2 import Service, Stack, Task
 from swarmpy.store.view import View
 from swarmpy.task_group import TaskGroup
 
@@ -47,7 +56,10 @@ class Exec:
                 break
             if first.start.port:
                 raise InvalidInput("exec cannot connect to a port", remedy="use PortForward")
-            task = find_task(await self._ctx.read(), first.start.task_id)
+            view = await self._ctx.read()
+            task = find_task(view, first.start.task_id)
+            if has_any(first.start, EXEC_OPTIONS.fields):
+                _admit_options(view, task, first.start)
             inputs = (frame.input async for frame in frames)
             await self._leader_state().execs.run(task, first.start, inputs, send)
             return
@@ -60,6 +72,23 @@ class Exec:
             raise InvalidInput("the first frame must name a service")
         inputs = (frame.input async for frame in frames)
         await self._leader_state().one_offs.serve(first.start, inputs, send)
+
+
+def _admit_options(view: View, task: Task, request: ExecRequest) -> None:
+    """Raise unless a command's options are valid, permitted, and known to the task's node.
+
+    The user must meet the standard that the task was admitted under, and the one that now applies
+    to the caller in its namespace.
+    """
+    validate_exec_options(request)
+    call = CALLER.get()
+    is_administrator = call is None or call.authorize(view).allows(EVERYTHING)
+    namespace = Namespaces(view).named(namespace_of(view, task)) or Stack()
+    current_level = enforced_level(view, namespace, is_administrator=is_administrator)
+    check_exec_user(request.user, task.pod_security)
+    check_exec_user(request.user, current_level)
+    if (node := view.nodes.find(task.node_id)) is not None:
+        require_capability([node], EXEC_OPTIONS)
 
 
 class Logs:

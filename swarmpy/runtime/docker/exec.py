@@ -7,6 +7,7 @@ The others are killed from the host, which needs root and a local engine.
 from __future__ import annotations
 
 import asyncio
+import re
 from collections.abc import AsyncGenerator, AsyncIterator, Sequence
 from contextlib import AbstractAsyncContextManager, aclosing, suppress
 from functools import partial
@@ -17,6 +18,7 @@ from docker import APIClient
 
 from swarmpy.errors import EngineUnavailable, SwarmPyError, TaskRefused, WrongState
 from swarmpy.interfaces import Clock
+from swarmpy.interfaces.runtime import ExecOptions
 from swarmpy.pb.dispatcher_pb2 import ExecInput, ExecOutput, TerminalSize
 from swarmpy.runtime.docker.client import CHUNK_BYTES, Engine, Stream, open_stream
 from swarmpy.runtime.docker.logs import FrameParser
@@ -26,8 +28,9 @@ from swarmpy.task_group import TaskGroup
 
 log = structlog.get_logger()
 
-EXEC_FAILED = b"OCI runtime exec failed"
-"""The engine reports this error as output, because the response has already started."""
+EXEC_FAILED = (b"OCI runtime exec failed", b"unable to find user ", b"unable to find group ")
+"""The engine reports these errors as output, because the response has already started."""
+CHDIR_FAILED = re.compile(r'chdir to cwd \((".*")\) set in config.json failed: ([^:]+)')
 EXEC_FAILED_CODES = (126, 127)
 END_POLL_S = 0.02
 END_POLLS = 250
@@ -51,7 +54,7 @@ async def run_exec(
         WrongState: the container is no longer running.
         TaskRefused: the command could not be run, for example because it does not exist.
     """
-    failure = b""
+    failure, is_first = b"", True
     if tty and stdin is not None:
         stdin = _resizing(engine, exec_id, stdin)
     body: dict[str, Any] = {"Detach": False, "Tty": tty}
@@ -60,16 +63,28 @@ async def run_exec(
     opened = open_stream(engine.url, f"/exec/{exec_id}/start", _exec_error, body)
     async with aclosing(relay_stream(opened, stdin, tty=tty)) as outputs:
         async for output in outputs:
-            if output.stdout.startswith(EXEC_FAILED):
+            if failure:  # more has followed, so the command has printed it
+                yield ExecOutput(stdout=failure)
+                failure = b""
+            if is_first and output.stdout.startswith(EXEC_FAILED):
                 failure = output.stdout
             else:
                 yield output
+            is_first = False
     code = await _exit_code(engine, exec_id, clock)
     if failure and code in EXEC_FAILED_CODES:
-        raise TaskRefused(f"cannot run the command: {failure.decode(errors='replace').strip()}")
+        raise TaskRefused(f"cannot run the command: {_failure_reason(failure)}")
     if failure:
         yield ExecOutput(stdout=failure)
     yield ExecOutput(exited=True, exit_code=code)
+
+
+def _failure_reason(output: bytes) -> str:
+    """Return the engine's error. That for a working directory is reworded, as it is misleading."""
+    text = output.decode(errors="replace").strip()
+    if found := CHDIR_FAILED.search(text):
+        return f"working directory {found[1]}: {found[2]}"
+    return text
 
 
 async def _resizing(
@@ -87,9 +102,20 @@ async def _resizing(
         yield item
 
 
-def exec_body(argv: Sequence[str], *, stdin: bool, tty: bool) -> dict[str, Any]:
+def exec_body(
+    argv: Sequence[str], options: ExecOptions, *, stdin: bool, tty: bool
+) -> dict[str, Any]:
     """Return the keyword arguments for docker-py's `exec_create`."""
-    return {"cmd": list(argv), "stdin": stdin, "tty": tty, "stdout": True, "stderr": True}
+    return {
+        "cmd": list(argv),
+        "stdin": stdin,
+        "tty": tty,
+        "stdout": True,
+        "stderr": True,
+        "user": options.user,
+        "environment": dict(options.environment) or None,
+        "workdir": options.working_dir or None,
+    }
 
 
 async def relay_stream(

@@ -38,7 +38,7 @@ from swarmpy.core.model.standby import is_subvolume
 from swarmpy.core.storage.writers import MountConflict
 from swarmpy.errors import EngineUnavailable, SwarmPyError, WrongState
 from swarmpy.interfaces import Clock, Dependencies, DiskSpace, NameServer, StoredVolume, Usage
-from swarmpy.interfaces.runtime import DataBaseline
+from swarmpy.interfaces.runtime import DataBaseline, ExecOptions
 from swarmpy.interfaces.volume_snapshots import VolumeSnapshots
 from swarmpy.pb.binds_pb2 import Delivery, DeliveryReport, NewPath, PathState
 from swarmpy.pb.causes_pb2 import CAUSE_NOT_PUBLISHED
@@ -556,6 +556,7 @@ class DockerRuntime:
         privileged: bool = False,
         kill_on_close: bool = False,
         size: TerminalSize | None = None,
+        options: ExecOptions | None = None,
     ) -> AsyncGenerator[ExecOutput, None]:
         await self._pauses.resumed(task_id)
         inspected = await self._containers.inspect(task_id, container)
@@ -567,12 +568,10 @@ class DockerRuntime:
                 async for output in outputs:
                     yield output
             return
-        body = exec_body(argv, stdin=stdin is not None, tty=tty)
+        body = exec_body(argv, options or ExecOptions(user), stdin=stdin is not None, tty=tty)
         created: dict[str, Any] = await self._engine.change(
             "exec",
-            lambda client: client.exec_create(
-                inspected["Id"], user=user, privileged=privileged, **body
-            ),
+            lambda client: client.exec_create(inspected["Id"], privileged=privileged, **body),
         )
         has_exited = False
         try:

@@ -7,10 +7,12 @@ import pwd
 import shutil
 import socket
 from collections.abc import Sequence
+from dataclasses import replace
 from pathlib import Path
 
 from swarmpy.core.model.requests import limits_of
 from swarmpy.errors import TaskRefused
+from swarmpy.interfaces.runtime import ExecOptions
 from swarmpy.pb.objects_pb2 import Task
 from swarmpy.pb.types_pb2 import (
     PROTOCOL_SCTP,
@@ -126,11 +128,26 @@ def launch_of(
     return Launch(
         argv=[program, *argv[1:]],
         environment=environment,
-        working_dir=_working_directory(spec.working_dir, directory),
+        working_dir=_working_directory(spec.working_dir, str(directory.work)),
         uid=uid,
         gid=gid,
         cgroups=[str(group / "cgroup.procs") for group in groups],
         address_space_bytes=0 if groups else limits.memory_bytes,
+    )
+
+
+def with_options(launch: Launch, options: ExecOptions) -> Launch:
+    """Return the parameters for a client's command in a task that was started with `launch`.
+
+    Raises:
+        TaskRefused: the options name a user, or a directory that does not exist.
+    """
+    if options.user:  # the right to exec in one task would give every account of the host
+        raise TaskRefused("the process runtime cannot run a command as another user")
+    return replace(
+        launch,
+        environment={**launch.environment, **options.environment},
+        working_dir=_working_directory(options.working_dir, launch.working_dir),
     )
 
 
@@ -142,9 +159,9 @@ def _port_variables(ports: Sequence[PortBinding]) -> dict[str, str]:
     return variables
 
 
-def _working_directory(wanted: str, directory: TaskDirectory) -> str:
+def _working_directory(wanted: str, default: str) -> str:
     if not wanted:
-        return str(directory.work)
+        return default
     if not Path(wanted).is_dir():
         raise TaskRefused(f"working directory {wanted!r} does not exist on this node")
     return wanted

@@ -42,7 +42,7 @@ from swarmpy.core.storage.volumes.identity import is_removed_with
 from swarmpy.core.storage.writers import MountConflict, conflicting_source
 from swarmpy.errors import EngineUnavailable, TaskRefused, WrongState
 from swarmpy.interfaces import Clock, Dependencies, DiskSpace, StoredVolume, Usage
-from swarmpy.interfaces.runtime import DataBaseline
+from swarmpy.interfaces.runtime import DataBaseline, ExecOptions
 from swarmpy.pb.binds_pb2 import Delivery, DeliveryReport, NewPath, PathState
 from swarmpy.pb.causes_pb2 import CAUSE_SUB_PATH
 from swarmpy.pb.dispatcher_pb2 import (
@@ -65,7 +65,7 @@ from swarmpy.runtime.pause.pauses import Pauses
 from swarmpy.runtime.pause.process import ProcessHold
 from swarmpy.runtime.process import cgroup
 from swarmpy.runtime.process import exec as process_exec
-from swarmpy.runtime.process.launch import choose_ports, launch_of, listen_address
+from swarmpy.runtime.process.launch import choose_ports, launch_of, listen_address, with_options
 from swarmpy.runtime.process.logs import read_log
 from swarmpy.runtime.process.state import (
     SIGKILL_CODE,
@@ -556,6 +556,7 @@ class ProcessRuntime:
         privileged: bool = False,
         kill_on_close: bool = False,
         size: TerminalSize | None = None,
+        options: ExecOptions | None = None,
     ) -> AsyncGenerator[ExecOutput, None]:
         """Run `argv` in the task's working directory and environment.
 
@@ -570,7 +571,7 @@ class ProcessRuntime:
         directory = self._find_directory(task_id, container)
         if directory is None or not self._container(directory).running:
             raise WrongState(f"task {task_id} is not running")
-        launch = directory.launch()
+        launch = with_options(directory.launch(), options or ExecOptions())
         if tty and stdin is not None:
             outputs = process_exec.run_in_terminal(launch, argv, stdin, size)
         else:

@@ -33,3 +33,16 @@ def test_an_interrupted_wait_says_what_to_do(run, monkeypatch, command, advice):
     assert result.exit_code == 130, result.stderr
     [line] = (line for line in result.stderr.splitlines() if "continues" in line)
     assert line.endswith(advice)
+
+
+@pytest.mark.parametrize("command", ["service exec shop_web", "task exec shop_web.1"])
+def test_an_interrupted_exec_says_that_the_command_continues(run, monkeypatch, command):
+    def interrupt(_output):
+        raise KeyboardInterrupt
+
+    run("stack", "deploy", "-c", "-", "shop", stdin=FILE % 1)
+    monkeypatch.setattr("swarmpy.cli.output.terminal.read_stdin", lambda: None)
+    monkeypatch.setattr("swarmpy.cli.output.terminal.write_output", interrupt)
+    result = run(*command.split(), "echo")
+    assert result.exit_code == 130, result.stderr
+    assert "the command may continue in task" in result.stderr

@@ -271,6 +271,11 @@ def test_exec_forwards_output_and_exit_code(run: Run, swarm: ServedSwarm) -> Non
     assert run("task", "exec", "web.1", "--", "echo", "a").stdout == "a\n"
 
 
+def test_exec_refuses_a_variable_that_is_not_text(run: Run) -> None:
+    result = run("task", "exec", "-e", "A=\udcff", "web.1", "env")
+    assert (result.exit_code, "'A' is not valid UTF-8" in result.stderr) == (2, True)
+
+
 def test_exec_allocates_no_tty_when_stdin_is_not_a_terminal(
     run: Run, swarm: ServedSwarm, monkeypatch: pytest.MonkeyPatch
 ) -> None:

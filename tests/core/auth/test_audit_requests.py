@@ -1,5 +1,6 @@
 """Simulations keep no audit log, so this checks that every audited call can be described."""
 
+import pytest
 from google.protobuf.message_factory import GetMessageClass
 
 from swarmpy.core.auth import audit
@@ -18,3 +19,17 @@ def test_a_request_with_any_of_its_messages_is_described():
                 getattr(request, field.name).add()
             audit.describe(entry, method.name, request, str)
             assert entry.verb, field.full_name
+
+
+@pytest.mark.parametrize(
+    ("call", "frame", "target", "recorded"),
+    [
+        ("Exec", control_pb2.ExecClientFrame, {"task_id": "web.1"}, "task/web.1"),
+        ("RunTask", control_pb2.RunTaskFrame, {"target": "web"}, "service/web"),
+    ],
+)
+def test_the_user_of_a_command_is_recorded_but_no_variable(call, frame, target, recorded):
+    entry, start = AuditEntry(), {**target, "user": "git", "environment": {"A": "hidden"}}
+    audit.describe(entry, call, frame(start=start), str)
+    assert entry.objects == [recorded, "container-user/git"]
+    assert "hidden" not in str(entry)

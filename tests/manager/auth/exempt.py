@@ -156,6 +156,9 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
         "FileTreeEntry": "path directory mode uid gid data",
     },
     "Changes only the label of a host path that the task may mount.": {"Mount": "selinux"},
+    "Checked against the restricted standard, in manager/api/streams.py and by the node.": {
+        "ExecRequest": "user",
+    },
     POD_SECURITY: {
         "ContainerSpec": "user cap_add cap_drop devices log_driver run_as_non_root",
         "Mount": "propagation create sub_path",
@@ -321,7 +324,7 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
         "ExecClientFrame": "start input",
         "ExecInput": "stdin end size",
         "TerminalSize": "columns rows",
-        "ExecRequest": "id argv tty stdin size",
+        "ExecRequest": "id argv tty stdin size environment working_dir",
         "RunTaskFrame": "start input",
         "FileReference": "uid gid mode key on_change optional no_permissions pod_field follows_pod",
         "GrpcAction": "service",

@@ -120,6 +120,8 @@ async def test_revision_histories_record_the_user(swarm):
 def fill(message, depth=0):
     """Put a canary into every text field that is not a name."""
     names = {*audit.NAME_FIELDS, "name", "kind", "task_id", "declared", "tables", "namespace"}
+    if message.DESCRIPTOR.name in {"ExecRequest", "RunTaskRequest"}:
+        names.add("user")
     for field in message.DESCRIPTOR.fields:
         value = getattr(message, field.name)
         is_question = message.DESCRIPTOR is AccessQuestion.DESCRIPTOR

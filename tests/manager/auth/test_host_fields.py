@@ -29,6 +29,7 @@ NOT_ON_THE_HOST = {
     "ContainerSpec.working_dir",
     "ContainerSpec.termination_message_path",
     "DeploymentOrigin.path",
+    "ExecRequest.working_dir",
 }
 SAMPLES = {FieldDescriptor.CPPTYPE_STRING: "/x", FieldDescriptor.CPPTYPE_BOOL: True}
 

@@ -17,6 +17,7 @@ from swarmpy.core.container.state import Container
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.errors import EngineUnavailable, ImageMissing, TaskRefused
 from swarmpy.interfaces import Dependencies
+from swarmpy.interfaces.runtime import ExecOptions
 from swarmpy.pb.dispatcher_pb2 import LogOptions
 from swarmpy.pb.objects_pb2 import Config, Network, NetworkAddress, Secret, Task
 from swarmpy.pb.specs_pb2 import ConfigSpec, ContainerSpec, NetworkSpec, SecretSpec, TaskSpec
@@ -82,6 +83,30 @@ async def printed(runtime: DockerRuntime, task_id: str) -> list[str]:
 async def output(runtime: DockerRuntime, task_id: str, *argv: str, tty: bool = False) -> str:
     outputs = runtime.exec(task_id, argv, None, tty=tty)
     return b"".join([one.stdout + one.stderr async for one in outputs]).decode()
+
+
+async def test_a_command_gets_its_user_variables_and_directory(
+    runtime: DockerRuntime, task: Callable[..., Task]
+) -> None:
+    async def run(line: str, *, tty: bool = False, **options: Any) -> bytes:
+        argv = ["sh", "-c", line]
+        outputs = runtime.exec(running.task_id, argv, None, tty=tty, options=ExecOptions(**options))
+        return b"".join([one.stdout async for one in outputs])
+
+    running = await started(runtime, task("sleep 60"))
+    line = "echo $(id -u) $(id -g) $VERSION $A $(pwd)"
+    printed = await run(line, user="33:34", environment={"A": "b=c"}, working_dir="/tmp")
+    assert printed == b"33 34 1 b=c /tmp\n"
+    for options, message in (
+        ({"user": "nobody"}, "unable to find user nobody"),
+        ({"user": "33:none"}, "unable to find group none"),
+        ({"working_dir": "/nowhere"}, 'working directory "/nowhere": no such file or directory$'),
+    ):
+        for tty in (False, True):
+            with pytest.raises(TaskRefused, match=message):
+                await run("true", tty=tty, **options)
+    like_an_error = "echo unable to find user a; sleep 0.1; echo unable to find user b; exit 126"
+    assert await run(like_an_error) == b"unable to find user a\nunable to find user b\n"
 
 
 async def test_a_new_runtime_adopts_what_the_old_one_started(

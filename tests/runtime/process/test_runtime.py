@@ -18,6 +18,7 @@ from swarmpy.daemon.clock import SystemClock
 from swarmpy.daemon.lifecycle.processes import environment_of
 from swarmpy.errors import TaskRefused
 from swarmpy.interfaces import Dependencies
+from swarmpy.interfaces.runtime import ExecOptions
 from swarmpy.pb.dispatcher_pb2 import ExecInput, LogOptions, TerminalSize
 from swarmpy.pb.objects_pb2 import Config, Secret, Task
 from swarmpy.pb.specs_pb2 import ConfigSpec, ContainerSpec, SecretSpec, TaskSpec
@@ -96,6 +97,20 @@ async def test_a_terminal_starts_with_the_given_size(runtime: ProcessRuntime) ->
     size = TerminalSize(columns=200, rows=50)
     outputs = runtime.exec("t1", ["stty", "size"], no_keys(), tty=True, size=size)
     assert b"".join([output.stdout async for output in outputs]) == b"50 200\r\n"
+
+
+async def test_each_option_of_a_command_is_applied_or_refused(runtime: ProcessRuntime) -> None:
+    async def run(**options: Any) -> bytes:
+        argv = ["sh", "-c", "echo $A $B $(pwd)"]
+        outputs = runtime.exec("t1", argv, None, tty=False, options=ExecOptions(**options))
+        return b"".join([output.stdout async for output in outputs])
+
+    await started(runtime, task("sleep", "60", environment={"A": "1", "B": "2"}))
+    assert await run(environment={"B": "3"}, working_dir="/dev") == b"1 3 /dev\n"
+    with pytest.raises(TaskRefused, match="'/nowhere' does not exist"):
+        await run(working_dir="/nowhere")
+    with pytest.raises(TaskRefused, match="as another user"):
+        await run(user="0")
 
 
 async def test_ports_are_passed_in_the_environment(runtime: ProcessRuntime) -> None:

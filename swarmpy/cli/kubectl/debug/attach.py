@@ -7,6 +7,7 @@ from typing import Annotated
 import typer
 
 from swarmpy import SyncClient
+from swarmpy.cli.flags.base import ProcessFlags
 from swarmpy.cli.kubectl.flags import DEFAULT_NAMESPACE, NamespaceOption
 from swarmpy.cli.kubectl.objects import find_pods, wait_until
 from swarmpy.cli.kubectl.verb import Verb, verb
@@ -53,7 +54,7 @@ def attach_to_pod(
     """Attach and exit with the container's exit code. If it has already exited, print its logs."""
     uid = pod["metadata"]["uid"]
     try:
-        exec_in_task(client, uid, (), interactive=interactive, tty=tty, container=container)
+        exec_in_task(client, uid, (), ProcessFlags(container), interactive=interactive, tty=tty)
     except (WrongState, TaskRefused) as error:
         # The node refuses if the container has exited and the managers do not know it yet.
         if isinstance(error, TaskRefused) and not _ends_soon(client, uid):

@@ -7,6 +7,7 @@ from typing import Annotated
 import typer
 
 from swarmpy import SyncClient
+from swarmpy.cli.flags.base import ProcessFlags
 from swarmpy.cli.kubectl.flags import DEFAULT_NAMESPACE, NamespaceOption
 from swarmpy.cli.kubectl.objects import find_task_id
 from swarmpy.cli.kubectl.verb import Verb, verb
@@ -38,7 +39,7 @@ def exec_(
             client,
             find_task_id(client, pod, Selection(namespace)),
             argv,
+            ProcessFlags(container),
             interactive=interactive,
             tty=tty,
-            container=container,
         )
