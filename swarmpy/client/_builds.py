@@ -1,21 +1,36 @@
 """Builds and pushes the images of a stack, for a deployment and for its plan.
 
 Both call `prepare_images`. A plan differs only in that it predicts the result of each push.
+
+A build without `image:` leaves the tag STACK-SERVICE:ID on the engine. The client records the tags
+that it has pushed, and `remove_old_tags` removes no others. The engine cannot tell which those are,
+and the swarm forgets an image when no revision refers to it.
 """
 
 from __future__ import annotations
 
 import asyncio
+import json
 import shutil
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from concurrent.futures import Future
+from contextlib import suppress
 from dataclasses import replace
 from functools import partial
-from typing import Any
+from typing import Any, Final
 
+from swarmpy.client._disk_cache import DiskCache
 from swarmpy.client.images import ImageCalls
-from swarmpy.core.container.images import ImageBuild, has_registry, replace_image, used_builds
-from swarmpy.core.container.pushed_images import validate_name
+from swarmpy.client.loaded_stacks import LoadedStackCalls
+from swarmpy.core.container.images import (
+    ImageBuild,
+    has_registry,
+    images_of,
+    replace_image,
+    stack_tasks,
+    used_builds,
+)
+from swarmpy.core.container.pushed_images import KEPT_TAGS, removable_tags, validate_name
 from swarmpy.core.stack.builds import (
     Builder,
     BuiltImages,
@@ -24,7 +39,7 @@ from swarmpy.core.stack.builds import (
     registry_platforms,
 )
 from swarmpy.core.stack.selection import selected
-from swarmpy.errors import EngineUnavailable, NotFound, WrongState
+from swarmpy.errors import EngineUnavailable, NotFound, SwarmPyError, WrongState
 from swarmpy.manifest.load import LoadedStack
 from swarmpy.pb.images_pb2 import PushedImage, PushImageResult
 from swarmpy.pb.objects_pb2 import Node
@@ -35,6 +50,10 @@ from swarmpy.task_group import raising_first_error
 
 Push = Callable[..., Awaitable[PushImageResult]]
 """`push_image`, or a wrapper that shows its progress."""
+PUSHED_TAGS: Final = DiskCache("swarmpy/pushed-tags-v1", 1024)
+"""By stack and service: the content id of each tag that was pushed, in the order of the pushes."""
+RECORDED_TAGS_MAX: Final = 100
+"""A removed tag stays in the record, because another engine of this client may have it."""
 
 
 def with_builds_of(loaded: LoadedStack, services: Sequence[str]) -> LoadedStack:
@@ -76,7 +95,53 @@ async def prepare_images(
             pushed[name] = image
         if image is not None or build.image in tags:
             private.add(name)
+        if image is not None and build.image in tags and not (dry_run or build.is_named):
+            await asyncio.to_thread(_record_push, spec, build, tags[build.image], image)
     return BuiltImages(nodes, built, platforms, pushed, private)
+
+
+async def remove_old_tags(client: LoadedStackCalls, loaded: LoadedStack) -> None:
+    """Remove the `removable_tags` of the stack's builds from the local engine. Never raises."""
+    records = [await asyncio.to_thread(_pushed_tags, loaded.spec, one) for one in loaded.builds]
+    records = [record for record in records if len(record) > KEPT_TAGS]
+    if not records:
+        return
+    from swarmpy.runtime.docker.build import content_tags, docker_output  # noqa: PLC0415
+
+    present = await asyncio.to_thread(content_tags, [one.image for one in loaded.builds])
+    with suppress(SwarmPyError):
+        stored = (await client.pushed_images(loaded.spec.name)).images
+        nodes = await client.visible_nodes()
+        needed = await _needed_names(client, loaded.spec.name, stored)
+        old: list[str] = []
+        for record in records:
+            on_engine = {tag: content_id for tag, content_id in record.items() if tag in present}
+            old += removable_tags(on_engine, stored, nodes, needed)
+        if old:  # without --force, the engine keeps the last tag of an image that a container uses
+            await asyncio.to_thread(docker_output, "rmi", *old)
+
+
+async def _needed_names(
+    client: LoadedStackCalls, stack: str, stored: Sequence[PushedImage]
+) -> set[str]:
+    """Return the image names that a node may look up on its engine, now or after a rollback."""
+    tasks = [row.spec.task for row in (await client.services()).services]
+    tasks += [row.cron_job.spec.job.task for row in await client.cron_jobs()]
+    current = {name for task in tasks for name in images_of(task)}
+    revisions = await client.stack_revisions(stack)
+    earlier_tasks = [task for revision in revisions for task in stack_tasks(revision.spec)]
+    earlier = {name for task in earlier_tasks for name in images_of(task)}
+    return current | (earlier - {image.name for image in stored})
+
+
+def _pushed_tags(spec: StackSpec, build: ImageBuild) -> dict[str, str]:
+    return dict(json.loads(PUSHED_TAGS.read(f"{spec.name}/{build.service}") or b"[]"))
+
+
+def _record_push(spec: StackSpec, build: ImageBuild, tag: str, image: PushedImage) -> None:
+    earlier = [item for item in _pushed_tags(spec, build).items() if item[0] != tag]
+    record = [*earlier, (tag, image.content_id)][-RECORDED_TAGS_MAX:]
+    PUSHED_TAGS.write(f"{spec.name}/{build.service}", json.dumps(record).encode())
 
 
 async def _build(

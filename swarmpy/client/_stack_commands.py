@@ -64,7 +64,7 @@ class StackCommandCalls(DependencyCalls, WaitCalls, LoadedStackCalls, CronJobCal
         The response has the `changes` and all `findings`. Pass it to `wait_outcome` or `wait_done`.
         Raises InvalidManifest, ImageMissing if a build fails, and the errors of `deploy`.
         """
-        from swarmpy.client._builds import prepare_images, with_builds_of
+        from swarmpy.client._builds import prepare_images, remove_old_tags, with_builds_of
         from swarmpy.manifest.load import load_stack
         from swarmpy.runtime.docker.build import inspect_builder_in_background
 
@@ -116,6 +116,8 @@ class StackCommandCalls(DependencyCalls, WaitCalls, LoadedStackCalls, CronJobCal
             deployment.report(one.finding() for one in await self._moved_tags(request, loaded))
             response = await deployment.run(MIGRATION_TIMEOUT_S)
             self._report_result(deployment, loaded, response)
+        if builder is not None and not dry_run:
+            await remove_old_tags(self, loaded)
         response.ClearField("findings")
         response.findings.extend(merged(found))
         for one in () if on_finding else at_least(response.findings, FINDING_SEVERITY_WARNING):

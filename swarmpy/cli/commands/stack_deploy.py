@@ -120,6 +120,10 @@ def deploy(
         if planned.needs_restore_point:
             render.note("making a restore point first; --no-backup skips it")
         _execute(command, deployment)
+        if command.builder is not None:
+            from swarmpy.client._builds import remove_old_tags  # noqa: PLC0415  slow to import
+
+            command.client.run(remove_old_tags(command.client.client, command.loaded))
 
 
 @app.command("plan")

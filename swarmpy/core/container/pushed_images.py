@@ -37,6 +37,8 @@ NAME_MAX = 384
 CHUNK_BYTES = 256 << 10
 GRACE_S = 3600.0
 """A replaced or built image is kept this long after its push, so that a deployment can follow."""
+KEPT_TAGS = 3
+"""The number of a service's builds that keep their tags on the engine that built them."""
 ENGINE_HOST = "swarmpy.invalid"
 """The registry in the engine's tags for pushed images. RFC 2606 reserves it, so no public or
 private image has such a name.
@@ -269,3 +271,23 @@ def expirable_images(
         return age_s >= GRACE_S if image.built else has_newer and age_s >= max_age_s
 
     return list(filter(is_expired, images))
+
+
+def removable_tags(
+    pushed: Mapping[str, str],
+    stored: Iterable[PushedImage],
+    nodes: Iterable[Node],
+    needed_names: Iterable[str],
+) -> list[str]:
+    """Return the tags of a service's earlier builds that the building engine need not keep.
+
+    `pushed` maps each tag to its content id, oldest first. `stored` are the namespace's images in
+    the swarm; one that is no longer among them has expired because nothing referred to it. A node
+    that shares the engine holds its copy under a tag of its own, the `engine_reference`.
+    """
+    ready_ids = {node.id for node in nodes if is_ready(node)}
+    without_copy = {image.content_id for image in stored if ready_ids.isdisjoint(image.node_ids)}
+    needed = set(map(image_key, needed_names))
+    older = list(pushed)[:-KEPT_TAGS]
+    unneeded = (tag for tag in older if image_key(tag) not in needed)
+    return [tag for tag in unneeded if pushed[tag] not in without_copy]

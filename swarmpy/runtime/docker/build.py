@@ -276,10 +276,22 @@ def _tag_by_content(builds: Sequence[ImageBuild]) -> dict[str, str]:
     references = {}
     for build, line in zip(builds, found.splitlines(), strict=True):
         image_id, *tags = line.split()
-        references[build.image] = f"{build.image}:{image_id.removeprefix('sha256:')[:TAG_LENGTH]}"
+        references[build.image] = _content_tag(build.image, image_id)
         if references[build.image] not in tags:
             run_docker(build, "tag", image_id, references[build.image])
     return references
+
+
+def _content_tag(repository: str, image_id: str) -> str:
+    return f"{repository}:{image_id.removeprefix('sha256:')[:TAG_LENGTH]}"
+
+
+def content_tags(repositories: Sequence[str]) -> set[str]:
+    """Return the repositories' tags that match the id of their image; none if the engine fails."""
+    filters = (f"--filter=reference={name}" for name in repositories)
+    listed = docker_output("images", "--format={{.Repository}}:{{.Tag}} {{.ID}}", *filters)
+    rows = (line.partition(" ") for line in listed.splitlines())
+    return {tag for tag, _, image_id in rows if tag == _content_tag(repository_of(tag), image_id)}
 
 
 def push_to_registry(build: ImageBuild) -> None:

@@ -12,11 +12,13 @@ from swarmpy.core.container.pushed_images import (
     expirable_images,
     find_pushed,
     parse_config,
+    removable_tags,
     used_ids,
 )
 from swarmpy.errors import InvalidInput
 from swarmpy.pb.images_pb2 import PushedImage
 from swarmpy.pb.objects_pb2 import CronJob, Revision, StackRevision
+from swarmpy.pb.types_pb2 import NODE_STATE_DOWN
 from swarmpy.testing import builders
 
 OLD, NEW = (f"sha256:{digit * 64}" for digit in "01")
@@ -103,3 +105,21 @@ def test_expiry(fields, has_newer, age_s, expires, is_pruned):
     for pruning, expected in ((False, expires), (True, is_pruned)):
         found = expirable_images([image, later], int(age_s * 1000), 7 * DAY_S, pruning=pruning)
         assert found == ([image] if expected else [])
+
+
+@pytest.mark.parametrize(
+    ("holders", "needed", "removed"),
+    [
+        (["up"], [], ["a:1", "a:2"]),
+        (["down", "up"], ["b:2"], ["a:1", "a:2"]),
+        (["down"], [], ["a:1"]),
+        ([], [], ["a:1"]),
+        (["up"], ["docker.io/library/a:1"], ["a:2"]),
+    ],
+)
+def test_an_old_tag_stays_if_it_is_needed_or_the_swarm_has_no_copy(holders, needed, removed):
+    pushed = {f"a:{number}": f"content{number}" for number in range(1, 6)}
+    nodes = [builders.node("up"), builders.node("down")]
+    nodes[1].status.state = NODE_STATE_DOWN
+    stored = [PushedImage(content_id="content2", node_ids=holders)]  # the first has expired
+    assert removable_tags(pushed, stored, nodes, needed) == removed
