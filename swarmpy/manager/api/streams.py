@@ -11,17 +11,18 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import closing, suppress
 from typing import Final
 
-from swarmpy.core.auth.pod_security import check_exec_user
+from swarmpy.core.auth.pod_security import BASELINE, check_exec_user, violations
 from swarmpy.core.auth.rbac import EVERYTHING
 from swarmpy.core.cluster.capabilities import EXEC_OPTIONS, require_capability
 from swarmpy.core.model.events import task_name
 from swarmpy.core.model.field_search import has_any
 from swarmpy.core.model.pod import container_key
 from swarmpy.core.model.task import is_terminated
+from swarmpy.core.model.volumes import mounted_volumes
 from swarmpy.core.network.node_ports import node_port
 from swarmpy.core.validation.container import validate_exec_options
 from swarmpy.core.validation.task import PORT_MAX
-from swarmpy.errors import InvalidInput, NotFound, Unavailable
+from swarmpy.errors import InvalidInput, NotFound, PermissionDenied, Unavailable
 from swarmpy.manager.api.lookup import find_target, find_task
 from swarmpy.manager.auth.admission import CALLER
 from swarmpy.manager.auth.namespaces import Namespaces
@@ -30,6 +31,7 @@ from swarmpy.manager.auth.rbac import namespace_of
 from swarmpy.manager.brokers.logs import LogTarget, has_started
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.leader import LeaderState
+from swarmpy.manager.queries.volumes import volume_finder
 from swarmpy.manager.server import Send
 from swarmpy.pb.control_pb2 import (
     ExecClientFrame,
@@ -40,6 +42,7 @@ from swarmpy.pb.control_pb2 import (
 )
 from swarmpy.pb.dispatcher_pb2 import ExecInput, ExecOutput, ExecRequest, LogOptions
 from swarmpy.pb.objects_pb2 import Service, Stack, Task
+from swarmpy.pb.specs_pb2 import ServiceSpec
 from swarmpy.store.view import View
 from swarmpy.task_group import TaskGroup
 
@@ -87,8 +90,27 @@ def _admit_options(view: View, task: Task, request: ExecRequest) -> None:
     current_level = enforced_level(view, namespace, is_administrator=is_administrator)
     check_exec_user(request.user, task.pod_security)
     check_exec_user(request.user, current_level)
+    if request.user and current_level and not task.pod_security:
+        _require_isolation(view, task, namespace.name)
     if (node := view.nodes.find(task.node_id)) is not None:
         require_capability([node], EXEC_OPTIONS)
+
+
+def _require_isolation(view: View, task: Task, stack: str) -> None:
+    """Raise PermissionDenied if another user in a task could have more rights on its host.
+
+    An administrator may have given a task access to the host, and limited that with its user.
+    """
+    attached = {one.network for one in task.spec.networks}
+    networks = [row.spec for row in view.networks if attached & {row.id, row.spec.name}]
+    volumes = [row.spec for row in map(volume_finder(view), mounted_volumes(task.spec)) if row]
+    found = violations(ServiceSpec(task=task.spec), BASELINE, networks, volumes, stack=stack)
+    if found:
+        raise PermissionDenied(
+            f"task {task_name(task)} has access to its host ({found[0]}), so only an "
+            "administrator may choose the user of a command",
+            remedy="give no user",
+        )
 
 
 class Logs:

@@ -6,7 +6,7 @@ from swarmpy.core.auth.pod_security import BASELINE, RESTRICTED, check_exec_user
 from swarmpy.core.cluster.capabilities import RELEASE_0_6
 from swarmpy.errors import InvalidInput, PermissionDenied, SwarmPyError, WrongState
 from swarmpy.pb.specs_pb2 import ClusterSpec
-from swarmpy.pb.types_pb2 import TASK_STATE_FAILED
+from swarmpy.pb.types_pb2 import MOUNT_TYPE_BIND, TASK_STATE_FAILED
 from swarmpy.testing import builders
 from tests.manager.auth.test_pod_security import label
 from tests.manager.auth.test_references import workload
@@ -71,6 +71,19 @@ async def test_the_callers_level_applies_to_a_task_that_was_admitted_without_one
     await label(swarm, RESTRICTED)
     with pytest.raises(SwarmPyError, match="violates PodSecurity"):
         await run(swarm.admin, user="root")
+
+
+async def test_a_member_cannot_choose_the_user_in_a_task_with_access_to_its_host(swarm):
+    task = builders.task("t2", on="m1", state=TASK_STATE_FAILED)
+    task.service_id = swarm.service("a_x").id
+    task.spec.containers.add().mounts.add(type=MOUNT_TYPE_BIND, source="/etc", target="/host")
+    await put(swarm.store, tasks=[task])
+    await swarm.admin.update_cluster(ClusterSpec(default_pod_security=BASELINE))
+    with pytest.raises(SwarmPyError, match="only an administrator may choose the user"):
+        await run(swarm.ed, "t2", user="33")
+    for client, options in ((swarm.ed, {"working_dir": "/"}), (swarm.admin, {"user": "0"})):
+        with pytest.raises(WrongState, match=ADMITTED):
+            await run(client, "t2", **options)
 
 
 async def test_an_older_node_gets_no_option(swarm):
