@@ -3572,6 +3572,7 @@ class StackRevision(_message.Message):
     ROLLED_BACK_FIELD_NUMBER: _builtins.int
     REMOVED_FIELD_NUMBER: _builtins.int
     HAD_SUCCEEDED_FIELD_NUMBER: _builtins.int
+    RESTORES_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     version: _builtins.int
     created_at_ms: _builtins.int
@@ -3632,6 +3633,10 @@ class StackRevision(_message.Message):
     def removed(self) -> Global___RemovedServices:
         """only from release 0.5; never sent to clients"""
 
+    @_builtins.property
+    def restores(self) -> _containers.RepeatedCompositeFieldContainer[Global___DataRestore]:
+        """the latest that have added no revision, oldest first"""
+
     def __init__(
         self,
         *,
@@ -3659,14 +3664,43 @@ class StackRevision(_message.Message):
         rolled_back: _builtins.bool = ...,
         removed: Global___RemovedServices | None = ...,
         had_succeeded: _builtins.bool = ...,
+        restores: _abc.Iterable[Global___DataRestore] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["failure", b"failure", "origin", b"origin", "removed", b"removed", "rollback", b"rollback", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["awaited_volume_ids", b"awaited_volume_ids", "config_ids", b"config_ids", "created_at_ms", b"created_at_ms", "deployed_by", b"deployed_by", "failure", b"failure", "had_succeeded", b"had_succeeded", "has_restored_data", b"has_restored_data", "id", b"id", "image_digests", b"image_digests", "number", b"number", "origin", b"origin", "outcome", b"outcome", "outcome_message", b"outcome_message", "reason", b"reason", "removed", b"removed", "requested_at_ms", b"requested_at_ms", "rollback", b"rollback", "rolled_back", b"rolled_back", "secret_ids", b"secret_ids", "spec", b"spec", "spec_versions", b"spec_versions", "stack_id", b"stack_id", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["awaited_volume_ids", b"awaited_volume_ids", "config_ids", b"config_ids", "created_at_ms", b"created_at_ms", "deployed_by", b"deployed_by", "failure", b"failure", "had_succeeded", b"had_succeeded", "has_restored_data", b"has_restored_data", "id", b"id", "image_digests", b"image_digests", "number", b"number", "origin", b"origin", "outcome", b"outcome", "outcome_message", b"outcome_message", "reason", b"reason", "removed", b"removed", "requested_at_ms", b"requested_at_ms", "restores", b"restores", "rollback", b"rollback", "rolled_back", b"rolled_back", "secret_ids", b"secret_ids", "spec", b"spec", "spec_versions", b"spec_versions", "stack_id", b"stack_id", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___StackRevision: _TypeAlias = StackRevision  # noqa: Y015
+
+@_typing.final
+class DataRestore(_message.Message):
+    """A restore of a stack, for its history."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    AT_MS_FIELD_NUMBER: _builtins.int
+    USER_FIELD_NUMBER: _builtins.int
+    REASON_FIELD_NUMBER: _builtins.int
+    at_ms: _builtins.int
+    user: _builtins.str
+    """as StackRevision.deployed_by"""
+    reason: _builtins.str
+    def __init__(
+        self,
+        *,
+        at_ms: _builtins.int = ...,
+        user: _builtins.str = ...,
+        reason: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["at_ms", b"at_ms", "reason", b"reason", "user", b"user"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___DataRestore: _TypeAlias = DataRestore  # noqa: Y015
 
 @_typing.final
 class DeploymentOrigin(_message.Message):

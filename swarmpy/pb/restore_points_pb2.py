@@ -25,25 +25,31 @@ _sym_db = _symbol_database.Default()
 from swarmpy.pb import backups_pb2 as swarmpy_dot_pb_dot_backups__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1fswarmpy/pb/restore_points.proto\x12\nswarmpy.v1\x1a\x18swarmpy/pb/backups.proto\"\xe8\x01\n\x0cRestorePoint\x12\n\n\x02id\x18\x01 \x01(\t\x12\r\n\x05stack\x18\x02 \x01(\t\x12\r\n\x05\x61t_ms\x18\x03 \x01(\x03\x12\x12\n\nrepository\x18\x04 \x01(\t\x12\x10\n\x08revision\x18\x05 \x01(\x04\x12\x13\n\x0brevision_id\x18\x06 \x01(\t\x12\x30\n\x07trigger\x18\x07 \x01(\x0e\x32\x1f.swarmpy.v1.RestorePointTrigger\x12/\n\x07members\x18\x08 \x03(\x0b\x32\x1e.swarmpy.v1.RestorePointMember\x12\x10\n\x08paused_s\x18\t \x01(\x01\"_\n\x12RestorePointMember\x12\x0e\n\x06volume\x18\x01 \x01(\t\x12\x0b\n\x03key\x18\x02 \x01(\t\x12,\n\x08snapshot\x18\x03 \x01(\x0b\x32\x1a.swarmpy.v1.VolumeSnapshot\"E\n\x0bRevisionPin\x12\x13\n\x0brevision_id\x18\x01 \x01(\t\x12\x12\n\nrepository\x18\x02 \x01(\t\x12\r\n\x05\x61t_ms\x18\x03 \x01(\x03\"#\n\x12\x42\x61\x63kupStackRequest\x12\r\n\x05stack\x18\x01 \x01(\t\")\n\x18ListRestorePointsRequest\x12\r\n\x05stack\x18\x01 \x01(\t\"E\n\x19ListRestorePointsResponse\x12(\n\x06points\x18\x01 \x03(\x0b\x32\x18.swarmpy.v1.RestorePoint*\xc8\x01\n\x13RestorePointTrigger\x12%\n!RESTORE_POINT_TRIGGER_UNSPECIFIED\x10\x00\x12\"\n\x1eRESTORE_POINT_TRIGGER_SCHEDULE\x10\x01\x12 \n\x1cRESTORE_POINT_TRIGGER_MANUAL\x10\x02\x12!\n\x1dRESTORE_POINT_TRIGGER_UPGRADE\x10\x03\x12!\n\x1dRESTORE_POINT_TRIGGER_RESTORE\x10\x04\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1fswarmpy/pb/restore_points.proto\x12\nswarmpy.v1\x1a\x18swarmpy/pb/backups.proto\"\x9a\x02\n\x0cRestorePoint\x12\n\n\x02id\x18\x01 \x01(\t\x12\r\n\x05stack\x18\x02 \x01(\t\x12\r\n\x05\x61t_ms\x18\x03 \x01(\x03\x12\x12\n\nrepository\x18\x04 \x01(\t\x12\x10\n\x08revision\x18\x05 \x01(\x04\x12\x13\n\x0brevision_id\x18\x06 \x01(\t\x12\x30\n\x07trigger\x18\x07 \x01(\x0e\x32\x1f.swarmpy.v1.RestorePointTrigger\x12/\n\x07members\x18\x08 \x03(\x0b\x32\x1e.swarmpy.v1.RestorePointMember\x12\x10\n\x08paused_s\x18\t \x01(\x01\x12\x30\n\x08returned\x18\xb2\x0f \x01(\x0b\x32\x1d.swarmpy.v1.ReturnedWorkloads\"\x8d\x01\n\x11ReturnedWorkloads\x12\x44\n\x0crevision_ids\x18\x01 \x03(\x0b\x32..swarmpy.v1.ReturnedWorkloads.RevisionIdsEntry\x1a\x32\n\x10RevisionIdsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"_\n\x12RestorePointMember\x12\x0e\n\x06volume\x18\x01 \x01(\t\x12\x0b\n\x03key\x18\x02 \x01(\t\x12,\n\x08snapshot\x18\x03 \x01(\x0b\x32\x1a.swarmpy.v1.VolumeSnapshot\"E\n\x0bRevisionPin\x12\x13\n\x0brevision_id\x18\x01 \x01(\t\x12\x12\n\nrepository\x18\x02 \x01(\t\x12\r\n\x05\x61t_ms\x18\x03 \x01(\x03\"#\n\x12\x42\x61\x63kupStackRequest\x12\r\n\x05stack\x18\x01 \x01(\t\")\n\x18ListRestorePointsRequest\x12\r\n\x05stack\x18\x01 \x01(\t\"E\n\x19ListRestorePointsResponse\x12(\n\x06points\x18\x01 \x03(\x0b\x32\x18.swarmpy.v1.RestorePoint*\xc8\x01\n\x13RestorePointTrigger\x12%\n!RESTORE_POINT_TRIGGER_UNSPECIFIED\x10\x00\x12\"\n\x1eRESTORE_POINT_TRIGGER_SCHEDULE\x10\x01\x12 \n\x1cRESTORE_POINT_TRIGGER_MANUAL\x10\x02\x12!\n\x1dRESTORE_POINT_TRIGGER_UPGRADE\x10\x03\x12!\n\x1dRESTORE_POINT_TRIGGER_RESTORE\x10\x04\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'swarmpy.pb.restore_points_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
-  _globals['_RESTOREPOINTTRIGGER']._serialized_start=628
-  _globals['_RESTOREPOINTTRIGGER']._serialized_end=828
+  _globals['_RETURNEDWORKLOADS_REVISIONIDSENTRY']._loaded_options = None
+  _globals['_RETURNEDWORKLOADS_REVISIONIDSENTRY']._serialized_options = b'8\001'
+  _globals['_RESTOREPOINTTRIGGER']._serialized_start=822
+  _globals['_RESTOREPOINTTRIGGER']._serialized_end=1022
   _globals['_RESTOREPOINT']._serialized_start=74
-  _globals['_RESTOREPOINT']._serialized_end=306
-  _globals['_RESTOREPOINTMEMBER']._serialized_start=308
-  _globals['_RESTOREPOINTMEMBER']._serialized_end=403
-  _globals['_REVISIONPIN']._serialized_start=405
-  _globals['_REVISIONPIN']._serialized_end=474
-  _globals['_BACKUPSTACKREQUEST']._serialized_start=476
-  _globals['_BACKUPSTACKREQUEST']._serialized_end=511
-  _globals['_LISTRESTOREPOINTSREQUEST']._serialized_start=513
-  _globals['_LISTRESTOREPOINTSREQUEST']._serialized_end=554
-  _globals['_LISTRESTOREPOINTSRESPONSE']._serialized_start=556
-  _globals['_LISTRESTOREPOINTSRESPONSE']._serialized_end=625
+  _globals['_RESTOREPOINT']._serialized_end=356
+  _globals['_RETURNEDWORKLOADS']._serialized_start=359
+  _globals['_RETURNEDWORKLOADS']._serialized_end=500
+  _globals['_RETURNEDWORKLOADS_REVISIONIDSENTRY']._serialized_start=450
+  _globals['_RETURNEDWORKLOADS_REVISIONIDSENTRY']._serialized_end=500
+  _globals['_RESTOREPOINTMEMBER']._serialized_start=502
+  _globals['_RESTOREPOINTMEMBER']._serialized_end=597
+  _globals['_REVISIONPIN']._serialized_start=599
+  _globals['_REVISIONPIN']._serialized_end=668
+  _globals['_BACKUPSTACKREQUEST']._serialized_start=670
+  _globals['_BACKUPSTACKREQUEST']._serialized_end=705
+  _globals['_LISTRESTOREPOINTSREQUEST']._serialized_start=707
+  _globals['_LISTRESTOREPOINTSREQUEST']._serialized_end=748
+  _globals['_LISTRESTOREPOINTSRESPONSE']._serialized_start=750
+  _globals['_LISTRESTOREPOINTSRESPONSE']._serialized_end=819
 # @@protoc_insertion_point(module_scope)

@@ -60,6 +60,7 @@ class RestorePoint(_message.Message):
     TRIGGER_FIELD_NUMBER: _builtins.int
     MEMBERS_FIELD_NUMBER: _builtins.int
     PAUSED_S_FIELD_NUMBER: _builtins.int
+    RETURNED_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     stack: _builtins.str
     """its name"""
@@ -80,6 +81,10 @@ class RestorePoint(_message.Message):
     def members(self) -> _containers.RepeatedCompositeFieldContainer[Global___RestorePointMember]:
         """sorted by key"""
 
+    @_builtins.property
+    def returned(self) -> Global___ReturnedWorkloads:
+        """unset in a point of release 0.6"""
+
     def __init__(
         self,
         *,
@@ -92,14 +97,59 @@ class RestorePoint(_message.Message):
         trigger: Global___RestorePointTrigger.ValueType = ...,
         members: _abc.Iterable[Global___RestorePointMember] | None = ...,
         paused_s: _builtins.float = ...,
+        returned: Global___ReturnedWorkloads | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["returned", b"returned"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["at_ms", b"at_ms", "id", b"id", "members", b"members", "paused_s", b"paused_s", "repository", b"repository", "revision", b"revision", "revision_id", b"revision_id", "stack", b"stack", "trigger", b"trigger"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["at_ms", b"at_ms", "id", b"id", "members", b"members", "paused_s", b"paused_s", "repository", b"repository", "returned", b"returned", "revision", b"revision", "revision_id", b"revision_id", "stack", b"stack", "trigger", b"trigger"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___RestorePoint: _TypeAlias = RestorePoint  # noqa: Y015
+
+@_typing.final
+class ReturnedWorkloads(_message.Message):
+    """The services and cron jobs that ran as an earlier revision describes them, as after a rollback."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class RevisionIdsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    REVISION_IDS_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def revision_ids(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """by name, as in StackRollback.restored"""
+
+    def __init__(
+        self,
+        *,
+        revision_ids: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["revision_ids", b"revision_ids"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ReturnedWorkloads: _TypeAlias = ReturnedWorkloads  # noqa: Y015
 
 @_typing.final
 class RestorePointMember(_message.Message):

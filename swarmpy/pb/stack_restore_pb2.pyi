@@ -51,6 +51,26 @@ class StackRestore(_message.Message):
 
     DESCRIPTOR: _descriptor.Descriptor
 
+    @_typing.final
+    class ReturnedEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.int
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.int = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     ID_FIELD_NUMBER: _builtins.int
     PHASE_FIELD_NUMBER: _builtins.int
     SOURCE_FIELD_NUMBER: _builtins.int
@@ -69,6 +89,7 @@ class StackRestore(_message.Message):
     REMEDY_FIELD_NUMBER: _builtins.int
     FINISHED_AT_MS_FIELD_NUMBER: _builtins.int
     UNSAVED_IDS_FIELD_NUMBER: _builtins.int
+    RETURNED_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     """also the owner of its volumes' holds"""
     phase: Global___StackRestorePhase.ValueType
@@ -107,6 +128,10 @@ class StackRestore(_message.Message):
     def unsaved_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """the volumes that the plan has left out of the undo point"""
 
+    @_builtins.property
+    def returned(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]:
+        """the workloads that get an earlier revision -> its number"""
+
     def __init__(
         self,
         *,
@@ -128,10 +153,11 @@ class StackRestore(_message.Message):
         remedy: _builtins.str = ...,
         finished_at_ms: _builtins.int = ...,
         unsaved_ids: _abc.Iterable[_builtins.str] | None = ...,
+        returned: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["at_ms", b"at_ms", "error", b"error", "failures", b"failures", "finished_at_ms", b"finished_at_ms", "groups", b"groups", "id", b"id", "no_backup", b"no_backup", "phase", b"phase", "point_id", b"point_id", "remedy", b"remedy", "revision", b"revision", "source", b"source", "spread_ms", b"spread_ms", "stopped_ids", b"stopped_ids", "undo_point_id", b"undo_point_id", "unsaved_ids", b"unsaved_ids", "user", b"user", "volumes", b"volumes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["at_ms", b"at_ms", "error", b"error", "failures", b"failures", "finished_at_ms", b"finished_at_ms", "groups", b"groups", "id", b"id", "no_backup", b"no_backup", "phase", b"phase", "point_id", b"point_id", "remedy", b"remedy", "returned", b"returned", "revision", b"revision", "source", b"source", "spread_ms", b"spread_ms", "stopped_ids", b"stopped_ids", "undo_point_id", b"undo_point_id", "unsaved_ids", b"unsaved_ids", "user", b"user", "volumes", b"volumes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -72,6 +72,8 @@ RESTORE_AND_UNDO = (
     Step("stack-restore", wait_s=20),
     Step("stack-restore", wait_s=20),
 )
+FAILED_RESTORE_SHARE = 0.12
+"""Of the seeds without a slip, those that end with a restore after a failed release."""
 DIRECTORIES_SHARE = 0.12
 """Of all seeds, those that end with edits to a project directory and a backup of the stack."""
 HEALTH_SHARE = 0.2
@@ -144,6 +146,8 @@ def without_commits(seed: int) -> Scenario:
         steps += _rename_onto_other_volume(merge_rng, _last_deployment(steps))
     if (slip_rng := random.Random(f"slips {seed}")).random() < SLIP_SHARE:
         steps += slip_after(slip_rng, _last_deployment(steps))
+    elif (restore_rng := random.Random(f"restores {seed}")).random() < FAILED_RESTORE_SHARE:
+        steps += restore_after_failure(restore_rng, _last_deployment(steps))
     return with_versions(replace(scenario, steps=tuple(with_secret(steps))))
 
 
@@ -177,6 +181,30 @@ def _rename_onto_other_volume(rng: random.Random, last: Step) -> list[Step]:
     renamed = replace(inbox, name="mailbox", renamed_from=inbox.key, mounts=archive.mounts)
     files = (replace(last.file, services=(*others, archive, one)) for one in (inbox, renamed))
     return [Step("deploy", file=file, client=last.client, wait_s=30) for file in files]
+
+
+def restore_after_failure(rng: random.Random, last: Step) -> list[Step]:
+    """Back up a stack after a failed release, which may have run a migration, and restore it."""
+    others = [one.repaired for one in last.file.services if one.role != "migration"]
+    books = Service("books", mounts=(Mount("/mnt/books", "books"),))
+    front = Service("front", has_health_check=True, published=8060)
+    schema = [Service("schema", role="migration")] if rng.random() < 0.6 else []
+    flaw = rng.choice(sorted({*FLAWS, *ROUTED_FLAWS} - {"rare-crash", "dependency"}))
+
+    def deploy(services: list[Service], wait_s: int) -> Step:
+        file = replace(last.file, services=(*others, *services), has_backup=True)
+        return Step("deploy", file=file, client=last.client, wait_s=wait_s)
+
+    changed = [replace(one, release=2) for one in (*schema, front)]
+    changed[-1] = replace(changed[-1], flaw=flaw)
+    changed.append(replace(books, release=rng.choice((1, 2))))
+    return [
+        deploy([*schema, front, books], 45),
+        deploy(changed, OBSERVED_S.get(flaw, 60)),
+        Step("stack-backup", wait_s=10),
+        Step("stack-restore", wait_s=30),
+        Step("stack-restore", wait_s=30),
+    ]
 
 
 def slip_after(rng: random.Random, last: Step) -> list[Step]:

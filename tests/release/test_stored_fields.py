@@ -33,6 +33,7 @@ RELEASED = {
 }
 SAFE_TO_IGNORE: dict[str, str] = {
     "Listening.open_ports": "only agents read it; without it, a task is ready on its first port",
+    "StackRevision.restores": "it is only shown in the history",
 }
 """New fields and enum values that a manager of the latest release may ignore -> why.
 

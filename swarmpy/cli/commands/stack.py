@@ -49,7 +49,7 @@ from swarmpy.cli.stack_context import check_context
 from swarmpy.core.model.service import (
     phase,
 )
-from swarmpy.core.stack.history import describe_outcome
+from swarmpy.core.stack.history import describe_outcome, history_lines
 from swarmpy.core.stack.masking import mask_revisions
 from swarmpy.core.stack.origin import describe_commit, describe_origin, running_revision
 from swarmpy.errors import StateConflict
@@ -247,7 +247,8 @@ def history(
         sources = client.git_sources(name) if is_table else []
     if not show_values:
         mask_revisions(revisions)
-    render.listing(revisions, _REVISION_COLUMNS, lambda row: str(row.number), flags)
+    lines = list(history_lines(revisions)) if is_table else revisions
+    render.listing(lines, _REVISION_COLUMNS, lambda row: str(row.number), flags)
     if is_table and (running := running_revision(revisions)):
         render.note(f"revision {running.number} is from {describe_origin(running.origin)}")
     for source in sources:

@@ -13,7 +13,7 @@ from swarmpy.cli.flags.stack import NameArgument, stack_or_project
 from swarmpy.cli.lazy import group_app
 from swarmpy.cli.output import render, time
 from swarmpy.cli.output.table import Columns
-from swarmpy.core.storage.restore_points.tags import trigger_name
+from swarmpy.core.storage.restore_points.tags import revision_ids, trigger_name
 from swarmpy.errors import InvalidInput, NotFound, PermissionDenied
 from swarmpy.pb.restore_points_pb2 import RestorePoint
 
@@ -64,7 +64,9 @@ def _list(client: SyncClient, name: str, flags: ListFlags) -> None:
     lost_ids = _lost_revision_ids(client, name, points)
 
     def revision(point: RestorePoint) -> str:
-        return f"{point.revision}{' (not in the history)' if point.revision_id in lost_ids else ''}"
+        if not lost_ids.isdisjoint(revision_ids(point)):
+            return f"{point.revision} (not in the history)"
+        return f"{point.revision}{' (partly rolled back)' if point.returned.revision_ids else ''}"
 
     columns: Columns[RestorePoint] = {
         "ID": lambda point: point.id,
@@ -79,7 +81,7 @@ def _list(client: SyncClient, name: str, flags: ListFlags) -> None:
 
 def _lost_revision_ids(client: SyncClient, name: str, points: Sequence[RestorePoint]) -> set[str]:
     """Return the ids of the points' revisions that the stack is known to lack."""
-    ids = {point.revision_id for point in points}
+    ids = {key for point in points for key in revision_ids(point)}
     try:
         return ids - {revision.id for revision in client.stack_revisions(name)}
     except NotFound:

@@ -163,6 +163,12 @@ def _show_plan(stack: str, plan: RestoreStackResponse) -> None:
         render.echo("the current data is not saved, so this restore cannot be undone")
     if planned.revision:
         render.echo(f"{stack} returns to revision {planned.revision}")
+        for number in sorted(set(planned.returned.values())):
+            names = sorted(name for name in planned.returned if planned.returned[name] == number)
+            if any(names):
+                render.echo(
+                    f"  with {', '.join(filter(None, names))} of revision {number}, as ran then"
+                )
         show_changes(plan.changes, show_values=False)
     else:
         render.echo(f"{stack} keeps its current revision")

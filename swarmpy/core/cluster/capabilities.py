@@ -336,6 +336,11 @@ PUSHED_IMAGES: Final = _register(
     tables=("pushed_images",),
     fields=("Cluster.pushed_images_format",),
 )
+RESTORED_RELEASES: Final = _register(
+    "restored-releases",
+    "restore a stack whose services ran different revisions",
+    fields=("StackRestore.returned",),
+)
 RESERVED_PORTS: Final = _register(
     "reserved-ports", "reserve a port", fields=("ClusterSpec.reserved_ports",)
 )

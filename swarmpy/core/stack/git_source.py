@@ -10,7 +10,8 @@ from typing import Final, NamedTuple
 
 from google.protobuf.message import Message
 
-from swarmpy.core.stack.history import after_rollback, is_same_deployment
+from swarmpy.core.stack.history import is_same_deployment
+from swarmpy.core.stack.rollback.release import reported_release
 from swarmpy.errors import InvalidInput
 from swarmpy.pb.git_pb2 import (
     COMMIT_STATE_FAILED,
@@ -201,7 +202,7 @@ def live_revision(revisions: Sequence[StackRevision]) -> StackRevision | None:
             return row
         # A restore supersedes earlier revisions, even the one that a rollback has returned to.
         if row.has_restored_data and row.rollback.restored:
-            return after_rollback(row, revisions)
+            return reported_release(row, revisions).revision
     return None
 
 

@@ -6,7 +6,7 @@ A revision does not copy file contents. It refers to the config and secret versi
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from copy import deepcopy
 from typing import Any
 
@@ -15,6 +15,7 @@ from swarmpy.errors import NotFound
 from swarmpy.pb.objects_pb2 import (
     REVISION_OUTCOME_FAILED,
     REVISION_OUTCOME_SUCCEEDED,
+    REVISION_OUTCOME_SUPERSEDED,
     REVISION_OUTCOME_UNKNOWN,
     Config,
     CronJob,
@@ -85,6 +86,13 @@ def _restore_contents(
         file_spec.entries.update(stored.spec.entries)
 
 
+def file_ids(revision: StackRevision, kind: str) -> dict[str, str]:
+    """Return the ids of a revision's configs, or of its secrets, by name."""
+    files = revision.spec.configs if kind == "config" else revision.spec.secrets
+    ids = revision.config_ids if kind == "config" else revision.secret_ids
+    return dict(zip([one.name for one in files], ids, strict=True))
+
+
 def has_same_manifest(a: StackRevision, b: StackRevision) -> bool:
     """Return whether two revisions have the same spec, configs and secrets."""
     return (a.spec, a.config_ids, a.secret_ids) == (b.spec, b.config_ids, b.secret_ids)
@@ -119,15 +127,6 @@ def _has_failed_since(revision: StackRevision, later: Sequence[StackRevision]) -
     return was_on_probation and any(is_same_deployment(row, revision) for row in failed)
 
 
-def after_rollback(revision: StackRevision, revisions: Sequence[StackRevision]) -> StackRevision:
-    """An automatic rollback adds no revision. A service that it kept may have converted data."""
-    restored = revision.rollback.restored
-    is_partial = any(entry.name not in restored for entry in revision.rollback.services)
-    if is_good(revision) or is_partial or not restored:
-        return revision
-    return next((row for row in revisions if row.number == max(restored.values())), revision)
-
-
 def mark_rolled_back(revisions: Sequence[StackRevision], number: int) -> None:
     """Mark what a rollback to `number` rejects. Undoing an earlier rollback rejects nothing."""
     target = next((row for row in revisions if row.number == number), None)
@@ -140,6 +139,36 @@ def describe_outcome(revision: StackRevision) -> str:
     mark = "rolled back by a user" if revision.rolled_back else ""
     summary = "" if is_good(revision) else revision.rollback.summary
     return "; ".join(filter(None, (mark, revision.outcome_message, summary)))
+
+
+def as_shown(revision: StackRevision, revisions: Sequence[StackRevision]) -> StackRevision:
+    """Return a revision with the outcome that people should see. No decision may use it.
+
+    A restore marks the revisions that had succeeded as superseded, so that no rollback returns to
+    them. They have succeeded all the same.
+    """
+    is_superseded = revision.outcome == REVISION_OUTCOME_SUPERSEDED and revision.had_succeeded
+    restores = (row for row in revisions if row.number >= revision.number and row.has_restored_data)
+    if not is_superseded or revision.outcome_message or not any(restores):
+        return revision
+    shown = deepcopy(revision)
+    shown.outcome = REVISION_OUTCOME_SUCCEEDED
+    return shown
+
+
+def history_lines(revisions: Sequence[StackRevision]) -> Iterator[StackRevision]:
+    """Yield each revision `as_shown`, and then a line for each restore that has kept it."""
+    for row in revisions:
+        yield as_shown(row, revisions)
+        for restore in row.restores:
+            yield StackRevision(
+                number=row.number,
+                spec=row.spec,
+                created_at_ms=restore.at_ms,
+                deployed_by=restore.user,
+                reason=restore.reason,
+                outcome=REVISION_OUTCOME_SUCCEEDED,
+            )
 
 
 def is_same_deployment(a: StackRevision, b: StackRevision) -> bool:

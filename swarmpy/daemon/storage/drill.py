@@ -24,6 +24,7 @@ from swarmpy.core.storage.backups.repositories import local_path
 from swarmpy.core.storage.backups.snapshots import OUTPUT_FILE, ROOT_TAG, Snapshot
 from swarmpy.core.storage.recovery.lost_hosts import unrecorded_paths, unsaved_reason
 from swarmpy.core.storage.recovery.volume_restore import NoSnapshot, is_output
+from swarmpy.core.storage.restore_points.tags import revision_ids
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.daemon.restore.saved_swarm import RestoreSource, SavedSwarm
 from swarmpy.errors import InvalidInput, PermissionDenied, StorageFull, SwarmPyError, WrongState
@@ -191,9 +192,10 @@ class Drill:
         notes = []
         if remaining:
             notes.append("a restore of the swarm uses later snapshots, from different instants")
-        if (revision := view.stack_revisions.find(point.revision_id)) is None:
+        revisions = list(map(view.stack_revisions.find, sorted(revision_ids(point))))
+        if not all(revisions):
             notes.append(f"the state lacks its revision {point.revision}, so it has only the data")
-        else:
+        for revision in filter(None, revisions):
             restore_stack_spec(revision, view.configs.find, view.secrets.find)
         return "; ".join(notes)
 

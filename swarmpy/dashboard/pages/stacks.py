@@ -9,7 +9,7 @@ from contextlib import suppress
 from swarmpy.client.client import Client
 from swarmpy.core.auth.rbac import STACK_HISTORY_RESOURCES, needed_to_deploy
 from swarmpy.core.model.service import is_job, phase, rules_of
-from swarmpy.core.stack.history import describe_outcome
+from swarmpy.core.stack.history import as_shown, describe_outcome
 from swarmpy.core.stack.origin import describe_origin
 from swarmpy.dashboard.cache import SwarmState
 from swarmpy.dashboard.pages.commits import follow_offer, git_statuses
@@ -205,15 +205,17 @@ async def history(ctx: ViewContext) -> Json:
             danger=True,
         )
         is_current = revision is revisions[-1]
+        reasons = (revision.reason, *(one.reason for one in revision.restores))
+        outcome = as_shown(revision, revisions).outcome
         models.append(
             {
                 "number": revision.number,
                 "at_ms": revision.created_at_ms,
                 "by": revision.deployed_by,
                 "origin": describe_origin(revision.origin),
-                "reason": revision.reason,
+                "reason": "; then ".join(filter(None, reasons)),
                 "current": is_current,
-                "outcome": outcome_status(revision.outcome, describe_outcome(revision)),
+                "outcome": outcome_status(outcome, describe_outcome(revision)),
                 "changes": before and _changes(ctx, before, revision),
                 "offers": await permitted(ctx, name, [] if is_current else [offer]),
             }

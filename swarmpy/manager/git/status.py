@@ -19,7 +19,7 @@ from swarmpy.core.stack.git_source import (
     state_name,
     title,
 )
-from swarmpy.core.stack.history import describe_outcome
+from swarmpy.core.stack.history import as_shown, describe_outcome
 from swarmpy.core.stack.manual_changes import undone_scales
 from swarmpy.core.stack.outcome import evaluate_outcome
 from swarmpy.core.status.problem import Problem
@@ -166,6 +166,12 @@ def for_response(view: View, stored: GitSource, now_ms: int) -> GitSource:
     for commit in all_commits(source):
         commit.content_hash = commit.input_hash = b""
     source.drift = drift(view, source)
+    revisions = revisions_of(view, source.stack_id)
+    shown = {row.number: as_shown(row, revisions).outcome for row in revisions}
+    for commit in source.commits:
+        has_succeeded = shown.get(commit.revision) == REVISION_OUTCOME_SUCCEEDED
+        if has_succeeded and not commit.unchanged:
+            commit.state = COMMIT_STATE_SUCCEEDED
     return source
 
 

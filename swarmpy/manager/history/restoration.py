@@ -19,6 +19,7 @@ from swarmpy.core.model.file_versions import (
 )
 from swarmpy.core.model.service import is_job, phase, runs_to_completion
 from swarmpy.core.routes.hosts.host_claims import covering_patterns, patterns_of
+from swarmpy.core.stack.history import file_ids
 from swarmpy.core.stack.rollback.target import NO_SERVICE, RollbackTarget, rollback_spec
 from swarmpy.core.stack.route_succession import match_set, remainder
 from swarmpy.core.storage.model import written_keys
@@ -26,7 +27,7 @@ from swarmpy.core.storage.writers import shared_source
 from swarmpy.errors import InUse, NotFound
 from swarmpy.manager.history.exclusions import is_cron_job_of, is_idle
 from swarmpy.manager.history.removed_services import retirement_of
-from swarmpy.manager.history.restored_files import changed_files, file_ids
+from swarmpy.manager.history.restored_files import changed_files
 from swarmpy.manager.queries.volumes import volume_finder
 from swarmpy.pb.http_pb2 import RouteSpec
 from swarmpy.pb.objects_pb2 import ChangedService, Config, Retirement, Service, StackRevision

@@ -10,8 +10,8 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from swarmpy.core.model.file_versions import REFERENCES, File, newest_of, same_content
+from swarmpy.core.stack.history import file_ids
 from swarmpy.core.stack.rollback.target import RollbackTarget, source_of
-from swarmpy.pb.objects_pb2 import StackRevision
 from swarmpy.store.view import View
 
 
@@ -37,13 +37,6 @@ def changed_files(view: View, target: RollbackTarget) -> Iterator[FileChange]:
             stays = wanted.id == deployed_id and not same_content(before.spec, wanted.spec)
             is_written = same_content(wanted.spec, newest.spec)
             yield FileChange(f"{kind} {name}", stays, None if is_written else wanted)
-
-
-def file_ids(revision: StackRevision, kind: str) -> dict[str, str]:
-    """Return the ids of a revision's configs, or of its secrets, by name."""
-    files = revision.spec.configs if kind == "config" else revision.spec.secrets
-    ids = revision.config_ids if kind == "config" else revision.secret_ids
-    return dict(zip([one.name for one in files], ids, strict=True))
 
 
 def _restored_id(view: View, target: RollbackTarget, kind: str, name: str) -> str:

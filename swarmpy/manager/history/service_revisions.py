@@ -77,7 +77,8 @@ def record_revision(tx: Transaction, service: Service, reason: str, ids: IdSourc
     has_limit = service.spec.HasField("revisions_kept")
     kept = service.spec.revisions_kept if has_limit else REVISIONS_KEPT
     for row in tx.view.revisions.by("service_id", service.id):
-        if row.number < service.revision - kept and row.number != service.proven_revision:
+        is_old = row.number < service.revision - kept and row.number != service.proven_revision
+        if is_old and tx.revisions.find(row.id):  # a transaction can record several revisions
             tx.revisions.delete(row.id)
 
 

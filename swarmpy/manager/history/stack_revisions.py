@@ -5,8 +5,10 @@ from __future__ import annotations
 from collections.abc import Mapping
 from copy import deepcopy
 
-from swarmpy.core.container.images import common_digests, images_of
+from swarmpy.core.container.images import common_digests, images_of, stack_tasks
 from swarmpy.core.model.actions import SetRevisionOutcome
+from swarmpy.core.model.file_versions import following_references, version_number
+from swarmpy.core.model.references import file_references
 from swarmpy.core.model.service import phase, runs_to_completion
 from swarmpy.core.model.task import is_serving
 from swarmpy.core.stack.history import (
@@ -29,6 +31,7 @@ from swarmpy.core.stack.outcome import (
     set_outcome,
 )
 from swarmpy.core.stack.plan import StackPlan
+from swarmpy.core.stack.rollback.release import Release, as_revision
 from swarmpy.core.status.replicas import Replicas
 from swarmpy.core.storage.volumes import conversion
 from swarmpy.core.update.probation import is_between_crashes
@@ -143,7 +146,7 @@ def record(
     revision.requested_at_ms = request.waiting_since_ms
     revision.outcome, revision.deployed_by = REVISION_OUTCOME_IN_PROGRESS, ACTOR.get()
     tx.stack_revisions.create(revision)
-    deleted = {row.id for row in expired([*before, revision])} - _pinned_ids(tx.view, stack)
+    deleted = {row.id for row in expired([*before, revision])} - _pinned_ids(tx.view, stack, before)
     for row in before:
         if row.id in deleted:
             tx.stack_revisions.delete(row.id)
@@ -153,10 +156,13 @@ def record(
     return revision.number
 
 
-def _pinned_ids(view: View, stack: Stack) -> set[str]:
-    """Return the ids of the revisions that have a restore point in one of the repositories."""
+def _pinned_ids(view: View, stack: Stack, revisions: list[StackRevision]) -> set[str]:
+    """Return the ids of the revisions that a restore point in one of the repositories needs."""
     pins = stack.revision_pins
-    return {pin.revision_id for pin in pins if view.repositories.by("name", pin.repository)}
+    ids = {pin.revision_id for pin in pins if view.repositories.by("name", pin.repository)}
+    # A point of release 0.6 has not pinned the revisions to which its services had returned.
+    sources = {x for row in revisions if row.id in ids for x in row.rollback.restored.values()}
+    return ids | {row.id for row in revisions if row.number in sources}
 
 
 def _origin_of(
@@ -291,18 +297,33 @@ def _has_converged(view: View, services: list[Service], planned: StackPlan, now_
     return all(Convergence(x, now_ms, now_ms, by_name.get).assess() == SUCCEEDED for x in replicas)
 
 
-def find(view: View, stack: str, number: int) -> tuple[StackSpec, Mapping[str, str]]:
-    """Return the spec and the image digests of a stack revision.
+def find(
+    view: View, stack: str, number: int, returned: Mapping[str, int] | None = None
+) -> tuple[StackSpec, Mapping[str, str]]:
+    """Return the spec and the image digests of a stack revision. `returned` is as in `Release`.
 
     Raises:
-        NotFound: the revision, or a config or secret that it needs, no longer exists.
+        NotFound: a revision, or a config or secret that it needs, no longer exists.
     """
-    for row in revisions_of(view, view.stacks.resolve(stack).id):
-        if row.number == number:
-            return restore_stack_spec(row, view.configs.find, view.secrets.find), row.image_digests
+    revisions = revisions_of(view, view.stacks.resolve(stack).id)
+    for stored in revisions:
+        if stored.number == number:
+            row = as_revision(Release(stored, returned or {}), revisions)
+            spec = restore_stack_spec(row, view.configs.find, view.secrets.find)
+            if returned:
+                _pin_versions(view, spec)
+            return spec, row.image_digests
     raise NotFound(
         f"stack {stack!r} has no revision {number}", remedy=f"swarmpy stack history {stack}"
     )
+
+
+def _pin_versions(view: View, spec: StackSpec) -> None:
+    """Keep each reference that has an id from following the version that the spec declares."""
+    for task in stack_tasks(spec):
+        for table, reference in list(following_references(task)):
+            if file := view.table(table).find(reference.id):
+                reference.version = version_number(file)
 
 
 def awaited_volumes(view: View, stack_id: str) -> dict[str, int]:
@@ -320,7 +341,12 @@ def has_succeeded(view: View, stack_id: str, number: int) -> bool:
 def referenced_file_ids(view: View, stack_id: str) -> frozenset[str]:
     """Return the ids of the configs and secrets that a stack's revisions reference."""
     rows = view.stack_revisions.by("stack_id", stack_id)
-    return frozenset(file for row in rows for file in (*row.config_ids, *row.secret_ids))
+    declared = (file for row in rows for file in (*row.config_ids, *row.secret_ids))
+    # A restore can give a workload another version than the one that its revision declares.
+    restored = [row.spec for row in rows if row.has_restored_data]
+    tasks = (task for spec in restored for task in stack_tasks(spec))
+    pinned = (reference.id for task in tasks for reference in file_references(task))
+    return frozenset(filter(None, (*declared, *pinned)))
 
 
 def index(view: View, stack_id: str) -> int:

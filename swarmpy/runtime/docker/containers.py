@@ -149,7 +149,7 @@ def _omit_absent_timezone(plan: ContainerPlan, error: APIError) -> bool:
     mounts = host["Mounts"]
     host["Mounts"] = [one for one in mounts if one.get("Source") != TIMEZONE_PATH]
     log.info("mount_omitted", container=plan.name, source=TIMEZONE_PATH)
-    return host["Mounts"] != mounts
+    return len(host["Mounts"]) < len(mounts)
 
 
 def _body(client: APIClient, plan: ContainerPlan) -> Json:

@@ -10,6 +10,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from tests.operator_sim.oracle.data import uses_by_data
+from tests.operator_sim.oracle.deployments import STEADY_S, is_serving
 from tests.operator_sim.oracle.history import (
     History,
     Period,
@@ -33,6 +34,7 @@ def violations(history: History) -> Iterator[Violation]:
     yield from itertools.islice(_snapshots(history), 1)
     yield from itertools.islice(_reductions(history), 1)
     yield from _undone_restores(history)
+    yield from _restored_releases(history)
     for period in history.periods:
         if period.step.action in {"lose", "power-cut", "unplug"}:
             yield from _automatic_failover(history, period)
@@ -53,6 +55,40 @@ def _undone_restores(history: History) -> Iterator[Violation]:
         if missing := sorted(set(before.result.stored) - set(undo.result.stored)):
             message = f"undoing the restore did not bring back {', '.join(missing)}"
             yield Violation(3, "restore-not-undone", undo.started_s, message)
+
+
+def _restored_releases(history: History) -> Iterator[Violation]:
+    """What served at a backup serves after its restore. Each restore backs up for the next."""
+    for backup, restore in _restores(history):
+        if history.faults(backup.started_s - STEADY_S, restore.ended_s):
+            continue
+        for entry in sorted({request.entry for request in history.run.requests}):
+            if not is_serving(history, entry, backup.started_s):
+                continue
+            before = _answering_versions(history, entry, backup.started_s)
+            after = _answering_versions(history, entry, restore.ended_s)
+            if not after or not after <= before:
+                message = (
+                    f"{entry} had {sorted(before)} at the backup, and {sorted(after)} after it"
+                )
+                yield Violation(3, "restore-other-release", restore.started_s, message)
+
+
+def _restores(history: History) -> Iterator[tuple[Period, Period]]:
+    """Yield each `stack restore` that has taken effect, after the step that made its point."""
+    backup = None
+    for period in history.periods:
+        action = period.step.action
+        if action not in {"stack-backup", "stack-restore"} or not period.command.has_taken_effect:
+            continue
+        if action == "stack-restore" and backup is not None:
+            yield backup, period
+        backup = period
+
+
+def _answering_versions(history: History, entry: str, until_s: float) -> set[int]:
+    requests = history.requests(entry, until_s - STEADY_S, until_s)
+    return {history.tasks[one.task_id].version for one in requests if one.task_id}
 
 
 def _requested(period: Period) -> tuple[Volume, ...]:

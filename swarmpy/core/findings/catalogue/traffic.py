@@ -149,3 +149,10 @@ POLICY_ADMITS_ALL_CLIENTS = warning(
     "from the nodes' addresses",
     _ALLOW_LIST,
 )
+RESTORE_OPENS_PORT = warning("RestoreOpensPort", "the restore publishes {ports} of {object}")
+RESTORE_CLOSES_PORT = warning("RestoreClosesPort", "the restore closes {ports} of {object}")
+RESTORE_KEEPS_PORT_CLOSED = warning(
+    "RestoreKeepsPortClosed",
+    "{ports} of {object} stays closed, because it would bypass the restrictions of a route",
+    "to publish it all the same, deploy a file that has it",
+)

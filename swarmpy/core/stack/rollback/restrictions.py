@@ -35,27 +35,37 @@ def restricted_parts(
     """
     services = {one.service for one in route.backends}
     answering = [*(routes_to(services, routes) for routes in answering), *inherited]
-    matches = list(_single_matches(route))
-    for other in (x for routes in (*answering, newest) for x in routes if x.backends):
-        if rest := remainder(other, match_set([RouteSpec(matches=matches)])):
-            matches += (one for one in _single_matches(rest) if _serving(stored, one) == route)
+    matches = distinct_matches(
+        route, stored, [x for routes in (*answering, newest) for x in routes]
+    )
     found = []
     for match in matches:
         filters = list(route.filters)
-        if added := _serving(newest, match):
+        if added := serving_route(newest, match):
             filters = _combined(_with_users_of(added, filters), added)
         for routes in answering:
-            if old := _serving(routes, match) or _only_restricted(routes):
+            if old := serving_route(routes, match) or _only_restricted(routes):
                 filters = _combined(filters, old)
         found.append((match, filters))
     stricter = [match for match, filters in found if filters != list(route.filters)]
     parts: dict[bytes, RouteSpec] = {}
     for match, filters in found if stricter else ():
         # An open path below a restricted one is a part too, so that it stays open.
-        if _serving([RouteSpec(matches=stricter, backends=route.backends)], match):
+        if serving_route([RouteSpec(matches=stricter, backends=route.backends)], match):
             part = RouteSpec(filters=filters)
             parts.setdefault(part.SerializeToString(deterministic=True), part).matches.append(match)
     return list(parts.values())
+
+
+def distinct_matches(
+    route: RouteSpec, stored: Sequence[RouteSpec], others: Iterable[RouteSpec]
+) -> list[HttpMatch]:
+    """Return a route's matches with one host each, and those of `others` that it would serve."""
+    matches = list(_single_matches(route))
+    for other in (one for one in others if one.backends):
+        if rest := remainder(other, match_set([RouteSpec(matches=matches)])):
+            matches += (one for one in _single_matches(rest) if serving_route(stored, one) == route)
+    return matches
 
 
 def with_restrictions(route: Route) -> Iterator[RouteSpec]:
@@ -75,7 +85,7 @@ def _single_matches(route: RouteSpec) -> Iterator[HttpMatch]:
         yield single
 
 
-def _serving(routes: Iterable[RouteSpec], match: HttpMatch) -> RouteSpec | None:
+def serving_route(routes: Iterable[RouteSpec], match: HttpMatch) -> RouteSpec | None:
     """Return the first route with a backend that selects all requests of a single host's match."""
     hosts = covering_patterns(match.hosts[0] if match.hosts else ANY_HOST)
     found = {

@@ -1,19 +1,16 @@
-"""Decides which volumes form a stack's set, when they are saved alone, and which revision ran."""
+"""Decides which volumes form a stack's set, and when they are saved alone."""
 
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Collection, Iterable, Mapping, Sequence
-from itertools import pairwise
+from collections.abc import Collection
 from typing import Final
 
-from swarmpy.core.model.task import is_live
 from swarmpy.core.model.volumes import backup_obstacle, is_per_node
-from swarmpy.core.stack.history import is_good
 from swarmpy.core.storage.backups.schedule import due_at_ms
 from swarmpy.core.storage.backups.transfers import pause_limit_s
 from swarmpy.errors import TimedOut
-from swarmpy.pb.objects_pb2 import Stack, StackRevision, Task, Volume
+from swarmpy.pb.objects_pb2 import Stack, Volume
 
 RETRY_BELOW_SHARE: Final = 0.8
 """After a pause has reached its limit, the predicted pause must fall below this share of it."""
@@ -68,27 +65,3 @@ def predicted_failure(stack: Stack, members: Collection[Volume]) -> PauseTooLong
     if max(by_node.values()) < RETRY_BELOW_SHARE * limit_s:
         return None
     return pause_too_long(f"earlier pauses predict that the limit of {limit_s:g} s is too short")
-
-
-def revision_that_ran(
-    revisions: Sequence[StackRevision], versions: Mapping[str, int], tasks: Iterable[Task]
-) -> StackRevision:
-    """Return the revision that a stack's data belongs to, or an empty one without a history.
-
-    `revisions` are oldest first, and `versions` has each service's current spec version by name.
-    A revision that has not succeeded counts once it has started a task, which may have converted
-    the data, and until that task's version is rolled back. That of a restore counts at once.
-    """
-    started = [
-        task
-        for task in tasks
-        if task.status.started_at_ms
-        if is_live(task) or task.spec_version == versions.get(task.service_name)
-    ]
-    for revision, previous in pairwise(reversed(revisions)):
-        changed = set(revision.spec_versions.items()) - set(previous.spec_versions.items())
-        later = (task for task in started if task.created_at_ms >= revision.created_at_ms)
-        has_started = any((task.service_name, task.spec_version) in changed for task in later)
-        if is_good(revision) or revision.has_restored_data or has_started:
-            return revision
-    return revisions[0] if revisions else StackRevision()

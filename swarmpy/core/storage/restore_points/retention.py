@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
 from swarmpy.core.storage.backups.retention import kept_by_policy
 from swarmpy.core.storage.backups.snapshots import Snapshot
-from swarmpy.core.storage.restore_points.tags import restore_points, snapshot_sets
+from swarmpy.core.storage.restore_points.tags import restore_points, revision_ids, snapshot_sets
 from swarmpy.pb.backups_pb2 import BackupPolicy
 from swarmpy.pb.objects_pb2 import Stack
 from swarmpy.pb.restore_points_pb2 import RestorePoint, RevisionPin
@@ -49,7 +49,7 @@ def unneeded_pins(
     A pin is stored before its set is uploaded, so only a later point shows that the upload is over.
     """
     points = restore_points(snapshots, repository)
-    needed = {point.revision_id for point in points}
+    needed = {key for point in points for key in revision_ids(point)}
     newest_ms = {point.stack: point.at_ms for point in points if point.at_ms <= now_ms}
     for stack in stacks:
         for pin in stack.revision_pins:

@@ -11,6 +11,8 @@ The tags are a stored format. They extend those of core/storage/backups/snapshot
     point-trigger=schedule  or `manual`, `upgrade` or `restore`
     point-revision=N
     point-revision-id=ID
+    point-returned.v1=ID:NAME+NAME;ID:NAME    the workloads that ran as these earlier revisions
+                            describe them, percent-encoded; release 0.6 does not write it
     point-key=TEXT          the member's name in the file, percent-encoded
 """
 
@@ -28,9 +30,10 @@ from swarmpy.core.storage.backups.snapshots import (
     Snapshot,
     volume_snapshot,
 )
-from swarmpy.pb.restore_points_pb2 import RestorePoint, RestorePointTrigger
+from swarmpy.pb.restore_points_pb2 import RestorePoint, RestorePointTrigger, ReturnedWorkloads
 
 _FORMAT: Final = {**FORMAT_TAG, "point-format": "1"}
+_RETURNED: Final = "point-returned.v1"
 _TRIGGER_PREFIX: Final = "RESTORE_POINT_TRIGGER_"
 
 
@@ -45,8 +48,10 @@ def point_selector(stack: str) -> dict[str, str]:
 
 def member_tags(point: RestorePoint, key: str) -> dict[str, str]:
     """Return the tags that a member has in addition to those of its volume."""
+    returned = {_RETURNED: _format_returned(point.returned)} if point.HasField("returned") else {}
     return {
         **point_selector(point.stack),
+        **returned,
         "point": point.id,
         "point-size": str(len(point.members)),
         "point-at-ms": str(point.at_ms),
@@ -56,6 +61,28 @@ def member_tags(point: RestorePoint, key: str) -> dict[str, str]:
         "point-revision-id": point.revision_id,
         "point-key": quote(key, safe=":/"),
     }
+
+
+def _format_returned(returned: ReturnedWorkloads) -> str:
+    names = defaultdict[str, list[str]](list)
+    for name, revision_id in sorted(returned.revision_ids.items()):
+        names[revision_id].append(quote(name, safe=""))
+    return ";".join(
+        f"{revision_id}:{'+'.join(names[revision_id])}" for revision_id in sorted(names)
+    )
+
+
+def _parse_returned(text: str) -> ReturnedWorkloads:
+    returned = ReturnedWorkloads()
+    for group in filter(None, text.split(";")):
+        revision_id, names = group.split(":")
+        returned.revision_ids.update(dict.fromkeys(map(unquote, names.split("+")), revision_id))
+    return returned
+
+
+def revision_ids(point: RestorePoint) -> set[str]:
+    """Return the ids of the revisions that a point names."""
+    return {point.revision_id, *point.returned.revision_ids.values()}
 
 
 def restore_points(snapshots: Iterable[Snapshot], repository: str) -> list[RestorePoint]:
@@ -90,6 +117,7 @@ def _parse(members: Sequence[Snapshot], repository: str) -> RestorePoint:
         revision_id=tags["point-revision-id"],
         trigger=RestorePointTrigger.Value(_TRIGGER_PREFIX + tags[POINT_TRIGGER_TAG].upper()),
         paused_s=int(tags["point-paused-ms"]) / 1000,
+        returned=_parse_returned(tags[_RETURNED]) if _RETURNED in tags else None,
     )
     by_key = {unquote(snapshot.tags["point-key"]): snapshot for snapshot in members}
     for key, snapshot in sorted(by_key.items()):

@@ -1,11 +1,11 @@
-"""Selects the snapshots of a stack's restore, and the revision that belongs to them."""
+"""Selects the snapshots of a stack's restore, and the release that belongs to them."""
 
 from __future__ import annotations
 
 from collections.abc import Collection, Sequence
 from typing import NamedTuple
 
-from swarmpy.core.stack.history import after_rollback
+from swarmpy.core.stack.rollback.release import Release, reported_release
 from swarmpy.errors import Ambiguous, NotFound
 from swarmpy.pb.backups_pb2 import VolumeSnapshot
 from swarmpy.pb.objects_pb2 import StackRevision
@@ -83,33 +83,45 @@ def oldest_data_ms(point: RestorePoint) -> int:
     return min(member.snapshot.at_ms for member in point.members)
 
 
-def revision_for(point: RestorePoint, revisions: Sequence[StackRevision]) -> StackRevision:
-    """Return the revision that belongs to a point's data. `revisions` are oldest first.
+def release_for(point: RestorePoint, revisions: Sequence[StackRevision]) -> Release:
+    """Return what ran on a point's data. `revisions` are oldest first.
+
+    A point of release 0.6 names only a revision, and separate snapshots have only their time. The
+    report of that revision's rollback then tells the rest.
 
     Raises:
         NotFound: the history does not have it.
     """
     if point.trigger:
         found = next((row for row in revisions if row.id == point.revision_id), None)
-        problem = f"the stack's history no longer has the revision of restore point {point.id}"
+        problem = f"the stack's history no longer has a revision of restore point {point.id}"
     else:
-        found = _revision_during(oldest_data_ms(point), point.at_ms, revisions)
+        found = _newest_during(oldest_data_ms(point), point.at_ms, revisions)
         problem = "the stack's history has no revision that ran at the time of all these snapshots"
+    numbers = {row.id: row.number for row in revisions}
     if found is None:
+        release = None
+    elif point.HasField("returned"):
+        ids = point.returned.revision_ids
+        release = Release(found, {name: numbers.get(ids[name], 0) for name in ids})
+    else:
+        release = reported_release(found, revisions)
+    if release is None or not set(release.returned.values()) <= set(numbers.values()):
         raise NotFound(
             problem,
             remedy="choose another time, or deploy the file that belongs to the data and add "
             "--data-only",
         )
-    return found
+    return release
 
 
-def _revision_during(
+def _newest_during(
     start_ms: int, end_ms: int, revisions: Sequence[StackRevision]
 ) -> StackRevision | None:
+    """Return the revision that was the newest during all of this time, if the history has it."""
     earlier = [row for row in revisions if row.created_at_ms <= end_ms]
     if not earlier or earlier[-1].created_at_ms > start_ms:
         return None
     later = revisions[len(earlier) :]
     has_gap = bool(later) and later[0].number != earlier[-1].number + 1
-    return None if has_gap else after_rollback(earlier[-1], revisions)
+    return None if has_gap else earlier[-1]

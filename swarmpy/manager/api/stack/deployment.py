@@ -190,17 +190,22 @@ async def _needs_restore_point(ctx: ManagerContext, intent: Intent) -> bool:
 
 
 async def resolve(
-    ctx: ManagerContext, broker: StorageBroker | None, request: DeployStackRequest, origin: Origin
+    ctx: ManagerContext,
+    broker: StorageBroker | None,
+    request: DeployStackRequest,
+    origin: Origin,
+    kind: WholeFile | None = None,
 ) -> Intent:
+    """`kind` replaces the one that follows from the request."""
     validate_origin(request.origin)
-    kind = kind_of(request)
+    kind = kind or kind_of(request)
     own = kind.request
     survey = Survey()
     binds = None
     digests = {}
     check_index = request.check_index
     if broker is not None:
-        binds, check_index = await plan_storage(ctx, broker, own, survey, kind.file)
+        binds, check_index = await plan_storage(ctx, broker, kind, survey)
         spec = own.spec if binds is None else binds.spec
         digests = await node_digests(ctx.store.view, broker, own, spec, survey)
         if kind.sets_backups:
@@ -301,7 +306,7 @@ def _running(revisions: Sequence[StackRevision]) -> StackRevision | None:
 def _stack_spec(view: View, intent: Intent) -> tuple[StackSpec, dict[str, str]]:
     """Return the whole stack after the deployment, and its digests. Raises InvalidInput."""
     request = intent.request
-    spec, digests = requested(view, request)
+    spec, digests = requested(view, intent.kind)
     if intent.binds is not None:
         spec = intent.kind.refreshed(view, intent.binds.spec)
     if request.keep_content:

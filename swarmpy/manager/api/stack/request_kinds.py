@@ -29,6 +29,8 @@ class WholeFile:
         """Without what belongs only to services that it does not deploy."""
         self.file: StackSpec | None = None
         """The whole file, if `request` has only a part of it."""
+        self.returned: Mapping[str, int] = {}
+        """As in `Release`, if it deploys a revision."""
 
     def refreshed(self, view: View, spec: StackSpec) -> StackSpec:
         """Bring a spec up to date that was resolved before the transaction."""

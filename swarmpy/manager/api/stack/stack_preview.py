@@ -21,6 +21,7 @@ from swarmpy.core.storage.policy_changes import with_current_protection
 from swarmpy.core.storage.survey import Survey
 from swarmpy.core.validation.stack import validate_stack
 from swarmpy.manager.api.stack.partial_deployment import whole_stack
+from swarmpy.manager.api.stack.request_kinds import WholeFile
 from swarmpy.manager.brokers.storage import StorageBroker
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.history import stack_revisions
@@ -42,7 +43,6 @@ from swarmpy.manager.storage.preview import Preview
 from swarmpy.manager.storage.standby.space import warn_of_missing_room
 from swarmpy.pb.binds_pb2 import BindSource
 from swarmpy.pb.control_pb2 import (
-    DeployStackRequest,
     TaskForecast,
 )
 from swarmpy.pb.objects_pb2 import Service, Stack
@@ -53,13 +53,14 @@ from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
 
 
-def requested(view: View, request: DeployStackRequest) -> tuple[StackSpec, dict[str, str]]:
+def requested(view: View, kind: WholeFile) -> tuple[StackSpec, dict[str, str]]:
     """Return the spec and the image digests of a request, or of the revision that it names."""
+    request = kind.request
     digests = dict(request.image_digests)
     validate_digests(digests)
     if not request.revision:
         return whole_stack(view, request.spec) if request.services else request.spec, digests
-    spec, recorded = stack_revisions.find(view, request.spec.name, request.revision)
+    spec, recorded = stack_revisions.find(view, request.spec.name, request.revision, kind.returned)
     spec, notes = with_current_protection(spec, volume_finder(view))
     for note in notes:
         warn(note)
@@ -67,19 +68,16 @@ def requested(view: View, request: DeployStackRequest) -> tuple[StackSpec, dict[
 
 
 async def plan_storage(
-    ctx: ManagerContext,
-    broker: StorageBroker,
-    request: DeployStackRequest,
-    survey: Survey,
-    file: StackSpec | None,
+    ctx: ManagerContext, broker: StorageBroker, kind: WholeFile, survey: Survey
 ) -> tuple[BindPlan | None, int]:
     """Fill `survey`. Return the plan for the bind mounts, if any, and the index to check."""
+    request = kind.request
     is_whole = not (request.revision or request.services)
     if is_whole and not _uses_storage(request.spec, request.bind_sources):
         # This saves the round trip to the followers that a read takes.
         return None, request.check_index
     view = await ctx.read()
-    spec, _ = requested(view, request)
+    spec, _ = requested(view, kind)
     described = list(request.bind_sources)
     if not (described or request.revision):
         described = deployed_sources(view, spec)
@@ -105,7 +103,7 @@ async def plan_storage(
     stack = next(iter(view.stacks.by("name", spec.name)), Stack())
     index = stack_revisions.index(view, stack.id)
     preview = preview or Preview(view, spec, survey)
-    binds = await inspect_and_plan(ctx, broker, spec, described, preview.find, file=file)
+    binds = await inspect_and_plan(ctx, broker, spec, described, preview.find, file=kind.file)
     if binds.spec != spec:
         await ask_nodes(binds.spec)
     # A concurrent deployment may have created the same directories on another node.

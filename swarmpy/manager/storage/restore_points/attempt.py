@@ -7,15 +7,15 @@ from collections.abc import Callable, Mapping
 from contextlib import AsyncExitStack
 from typing import Final
 
+from swarmpy.core.stack.rollback.release import current_release
 from swarmpy.core.storage.backups.repositories import find_repository
 from swarmpy.core.storage.backups.source import source_node, without_command
 from swarmpy.core.storage.backups.transfers import pause_limit_s
-from swarmpy.core.storage.restore_points.decisions import revision_that_ran
-from swarmpy.core.storage.restore_points.tags import member_tags
+from swarmpy.core.storage.restore_points.tags import member_tags, revision_ids
 from swarmpy.errors import InUse, SwarmPyError, WrongState
 from swarmpy.manager.brokers.transfer import TransferBroker
 from swarmpy.manager.context import ManagerContext
-from swarmpy.manager.history.stack_revisions import revisions_of
+from swarmpy.manager.history.stack_revisions import revisions_of, state_of
 from swarmpy.manager.storage.backups.attempt import BackupAttempts, BackupOptions, nodes_of
 from swarmpy.manager.storage.restore_points.capture import Capture
 from swarmpy.manager.storage.restore_points.members import stack_data
@@ -83,7 +83,7 @@ class SetAttempt:
                     await capture.start(transfers, jobs, resources)
                     await capture.run()
             self._describe(capture)
-            await self._ctx.write(self._pin_revision)
+            await self._ctx.write(self._pin_revisions)
             self._is_captured = True
             if on_captured is not None:
                 on_captured(self._point)
@@ -154,27 +154,30 @@ class SetAttempt:
         for key, volume in stack_data(view, stack, self._hold_id).members.items():
             if volume.id not in captured_ids:
                 raise InUse(f"{key} was added during the backup", remedy="repeat the command")
-        services = view.services.by("stack_id", stack.id)
-        revision = revision_that_ran(
-            revisions_of(view, stack.id),
-            {service.spec.name: service.spec_version for service in services},
-            (task for service in services for task in view.tasks.by("service_id", service.id)),
+        revisions = revisions_of(view, stack.id)
+        revision, returned = current_release(revisions, state_of(view, stack.id))
+        ids = {row.number: row.id for row in revisions}
+        self._point.returned.SetInParent()
+        self._point.returned.revision_ids.update(
+            {name: ids[number] for name, number in returned.items() if number in ids}
         )
         self._point.at_ms = capture.at_ms
         self._point.paused_s = capture.paused_s
         self._point.revision = revision.number
         self._point.revision_id = revision.id
 
-    def _pin_revision(self, tx: Transaction) -> None:
+    def _pin_revisions(self, tx: Transaction) -> None:
         point = self._point
         with tx.stacks.edit(self._stack.id) as stack:
-            for pin in stack.revision_pins:
-                if (pin.revision_id, pin.repository) == (point.revision_id, point.repository):
-                    pin.at_ms = point.at_ms
-                    return
-            stack.revision_pins.add(
-                revision_id=point.revision_id, repository=point.repository, at_ms=point.at_ms
-            )
+            pins = {
+                x.revision_id: x for x in stack.revision_pins if x.repository == point.repository
+            }
+            for key in sorted(revision_ids(point)):
+                if key not in pins:
+                    pins[key] = stack.revision_pins.add(
+                        revision_id=key, repository=point.repository
+                    )
+                pins[key].at_ms = point.at_ms
 
     async def _upload(
         self, member: RestorePointMember, lock: AsyncExitStack

@@ -3,10 +3,15 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Container, Iterable, Iterator
+from collections.abc import Container, Iterable, Iterator, Mapping
 from functools import partial
+from typing import Final
 
-from swarmpy.core.findings.catalogue.storage import STARTS_EMPTY
+from swarmpy.core.findings.catalogue import storage
+from swarmpy.core.findings.catalogue.fallback import (
+    OLD_VERSION_ON_CHANGED_DATA,
+    RESTORE_POINT_AVAILABLE,
+)
 from swarmpy.core.model.binds import is_within
 from swarmpy.core.model.volumes import (
     data_kind,
@@ -14,10 +19,11 @@ from swarmpy.core.model.volumes import (
     is_per_node,
     nonlocal_data_reason,
 )
+from swarmpy.core.stack.rollback.release import Release, as_revision
 from swarmpy.core.storage.anonymous import may_mount
 from swarmpy.core.storage.binds.sources import workloads_of
 from swarmpy.core.storage.model import written_keys
-from swarmpy.core.storage.stack_restore.selection import oldest_data_ms, revision_for
+from swarmpy.core.storage.stack_restore.selection import oldest_data_ms, release_for
 from swarmpy.core.storage.volumes.binding import is_plain
 from swarmpy.core.storage.volumes.reattach import owner_id
 from swarmpy.errors import InvalidInput, NotFound, WrongState
@@ -54,6 +60,18 @@ from swarmpy.pb.stack_restore_pb2 import (
 from swarmpy.rpc.call_warnings import reported_to, warn
 from swarmpy.store.transaction import Transaction
 
+_ABOUT_CURRENT_DATA: Final = frozenset(
+    kind.code
+    for kind in (
+        OLD_VERSION_ON_CHANGED_DATA,
+        storage.DATA_DIRECTORY_CHANGED,
+        storage.DATA_HIDDEN,
+        storage.INITIAL_PASSWORD_CHANGED,
+        storage.MOUNT_MOVED,
+    )
+)
+"""The findings that say that a version does not fit the data that the stack has now."""
+
 
 async def plan_and_begin(
     ctx: ManagerContext, leader: LeaderState, request: RestoreStackRequest
@@ -73,12 +91,15 @@ async def plan_and_begin(
             f"restore point {point.id} has the data that an earlier restore of {point.stack} "
             f"replaced; to choose another, see swarmpy stack backup {point.stack} --list"
         )
-    revision = StackRevision()
+    release = Release(StackRevision(), {})
+    revisions = revisions_of(ctx.store.view, stack.id)
     if point.stack == stack.name and not request.data_only:
-        revision = revision_for(point, revisions_of(ctx.store.view, stack.id))
+        release = release_for(point, revisions)
+    revision = as_revision(release, revisions)
 
     def decide(tx: Transaction) -> RestoreStackResponse:
-        return _Planner(ctx, tx, tx.view.stacks.get(stack.id), point, revision).begin(request)
+        planner = _Planner(ctx, tx, tx.view.stacks.get(stack.id), point, revision)
+        return planner.begin(request, release.returned)
 
     response = await ctx.dry_run(decide)
     changes: Iterable[StackChange] = ()
@@ -88,7 +109,7 @@ async def plan_and_begin(
             intent = await resolve_revision(ctx, leader.storage, stack, response.restore)
             changes = (await ctx.dry_run(partial(deployment.plan, ctx, intent))).changes
         for finding in findings:
-            if _applies_to(response.restore, finding):
+            if _applies_to(response, finding):
                 warn(finding)
     if not request.dry_run:
         response = await ctx.write(decide)
@@ -96,12 +117,16 @@ async def plan_and_begin(
     return response
 
 
-def _applies_to(restore: StackRestore, finding: Finding) -> bool:
+def _applies_to(plan: RestoreStackResponse, finding: Finding) -> bool:
     """A deployment's plan does not know that the restore fills the volumes that it mounts."""
-    if finding.code != STARTS_EMPTY.code:
+    if finding.code == RESTORE_POINT_AVAILABLE.code:
+        return False
+    if finding.code in _ABOUT_CURRENT_DATA:
+        return bool(plan.obstacles)  # some of the current data may then stay
+    if finding.code != storage.STARTS_EMPTY.code:
         return True
     source = finding.facts.get("source", "")
-    return not any(is_within(source, one.volume) for one in restore.volumes)
+    return not any(is_within(source, one.volume) for one in plan.restore.volumes)
 
 
 def _validate(request: RestoreStackRequest) -> None:
@@ -142,9 +167,12 @@ class _Planner:
         self._revision = revision
         self._data = stack_data(tx.view, stack)
 
-    def begin(self, request: RestoreStackRequest) -> RestoreStackResponse:
+    def begin(
+        self, request: RestoreStackRequest, returned: Mapping[str, int]
+    ) -> RestoreStackResponse:
         stack = self._stack
         restore = self._new_restore(no_backup=request.no_backup)
+        restore.returned.update(returned)
         targets: dict[str, Volume] = {}
         obstacles = []
         for member in self._point.members:

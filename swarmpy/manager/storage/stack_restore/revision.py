@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
-from dataclasses import dataclass, field, replace
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field
 
-from swarmpy.core.stack.history import is_same_deployment
+from swarmpy.core.model.events import format_utc_time
+from swarmpy.core.model.file_versions import newest_of
+from swarmpy.core.stack.history import REVISIONS_KEPT, as_shown, is_good, is_same_deployment
+from swarmpy.core.stack.origin import running_revision
 from swarmpy.core.storage.stack_restore.access import with_current_access
 from swarmpy.manager.api.stack import deployment
 from swarmpy.manager.api.stack.request_kinds import StoredRevision
+from swarmpy.manager.auth.admission import ACTOR
 from swarmpy.manager.brokers.storage import StorageBroker
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.history.stack_revisions import revisions_of
@@ -20,9 +24,11 @@ from swarmpy.pb.objects_pb2 import (
     REVISION_OUTCOME_UNKNOWN,
     Service,
     Stack,
+    StackRevision,
 )
 from swarmpy.pb.specs_pb2 import StackSpec
 from swarmpy.pb.stack_restore_pb2 import StackRestore
+from swarmpy.rpc.call_warnings import warn
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
 
@@ -31,10 +37,41 @@ Commit = Callable[[Transaction], None]
 
 
 class _RestoredRevision(StoredRevision):
+    def __init__(self, request: DeployStackRequest, returned: Mapping[str, int]) -> None:
+        super().__init__(request)
+        self.returned = returned
+
     def with_current_settings(self, view: View, spec: StackSpec) -> StackSpec:
         stack_id = view.stacks.resolve(spec.name).id
         newest = revisions_of(view, stack_id)[-1]
-        return with_current_access(spec, newest.spec, view.routes.by("stack_id", stack_id))
+        rows = view.services.by("stack_id", stack_id)
+        services = {row.spec.name: row.spec for row in rows if not row.removing}
+        routes = view.routes.by("stack_id", stack_id)
+        spec, findings = with_current_access(spec, newest.spec, routes, services)
+        for name in sorted({row.spec.tls.secret for row in routes} - {""}):
+            _keep_certificate(view, stack_id, spec, name)
+        for finding in findings:
+            warn(finding)
+        return spec
+
+    def has_run_migrations(self, view: View, stack_id: str) -> bool:
+        """A migration that has failed or was still running must not keep the others waiting."""
+        revisions = revisions_of(view, stack_id)
+        shown = (as_shown(row, revisions) for row in revisions)
+        has_succeeded = any(row.number == self.request.revision and is_good(row) for row in shown)
+        return has_succeeded or bool(self.returned)
+
+
+def _keep_certificate(view: View, stack_id: str, spec: StackSpec, name: str) -> None:
+    """Give a route's secret the content that it has now. The earlier one may have expired."""
+    current = newest_of(row for row in view.secrets.by("family", name) if row.stack_id == stack_id)
+    if current is None or current.standalone or all(x.tls.secret != name for x in spec.routes):
+        return
+    declared = next((one for one in spec.secrets if one.name == name), None)
+    secret = spec.secrets.add(name=name) if declared is None else declared
+    secret.data = current.spec.data
+    secret.entries.clear()
+    secret.entries.update(current.spec.entries)
 
 
 @dataclass(slots=True)
@@ -65,16 +102,25 @@ async def resolve_revision(
     request = DeployStackRequest(
         spec=StackSpec(name=stack.name),
         revision=restore.revision,
-        reason=f"restored {restore.revision} with its data",
+        reason=_reason(stack, restore),
         remove_now=True,
         take_over=True,
         reads_outcome=True,
     )
-    intent = await deployment.resolve(ctx, broker, request, _Restore(commit))
-    return replace(intent, kind=_RestoredRevision(request))
+    kind = _RestoredRevision(request, restore.returned)
+    return await deployment.resolve(ctx, broker, request, _Restore(commit), kind)
 
 
-def close_history(tx: Transaction, stack: Stack) -> None:
+def _reason(stack: Stack, restore: StackRestore) -> str:
+    if restore.revision:
+        numbers = sorted({restore.revision, *restore.returned.values()})
+        own = "their" if restore.returned else "its"
+        return f"restored {' and '.join(map(str, numbers))} with {own} data"
+    source = "" if restore.source == stack.name else f" of {restore.source}"
+    return f"restored the data{source} from {format_utc_time(restore.at_ms)}"
+
+
+def close_history(tx: Transaction, stack: Stack, now_ms: int) -> None:
     """Keep rollbacks and Git from returning to what ran on the data that a restore replaces."""
     for row in tx.view.services.by("stack_id", stack.id):
         if not (row.removing or row.cron_job_id):
@@ -89,12 +135,29 @@ def close_history(tx: Transaction, stack: Stack) -> None:
         revision.has_restored_data = True
         if not revision.rollback.restored:  # otherwise its report says what runs
             revision.ClearField("rollback")
+        if tx.view.stack_revisions.find(newest.id):  # the restore has added no revision
+            reason = _reason(stack, stack.restore)
+            revision.restores.add(at_ms=now_ms, user=ACTOR.get(), reason=reason)
+            del revision.restores[:-REVISIONS_KEPT]
+        elif stack.restore.returned:
+            _set_origin(
+                revision, [row for x, row in revisions.items() if x <= stack.restore.revision]
+            )
     target = revisions.get(stack.restore.revision, newest)
     for number, later in revisions.items():
         is_undone = target.number < number < newest.number and not is_same_deployment(later, target)
         if is_undone and tx.stack_revisions.find(later.id):
             with tx.stack_revisions.edit(later.id) as revision:
                 revision.rolled_back = True
+
+
+def _set_origin(revision: StackRevision, earlier: Sequence[StackRevision]) -> None:
+    """A partly rolled back release counts as the checkout that it had returned to."""
+    running = running_revision(earlier)
+    revision.ClearField("origin")
+    if running is not None:
+        revision.origin.CopyFrom(running.origin)
+        revision.origin.ClearField("user")
 
 
 def _close_service_history(tx: Transaction, service: Service) -> None:

@@ -1,17 +1,17 @@
 """The stored tags of restore points, their retention, and the revision that they name."""
 
 import json
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
 from swarmpy.core.storage.backups.snapshots import Snapshot
 from swarmpy.core.storage.hostnames import hostname_tags, restored_hostnames
-from swarmpy.core.storage.restore_points.decisions import revision_that_ran
 from swarmpy.core.storage.restore_points.retention import kept_member_ids, unneeded_pins
 from swarmpy.core.storage.restore_points.tags import member_tags, restore_points, trigger_name
 from swarmpy.pb.backups_pb2 import BackupPolicy
-from swarmpy.pb.objects_pb2 import Stack, StackRevision, Task
+from swarmpy.pb.objects_pb2 import Stack
 
 GOLDEN = json.loads((Path(__file__).parent / "golden/point-tags-1.json").read_text())
 
@@ -35,6 +35,16 @@ def test_format_1_is_read_and_written():
     assert (trigger_name(point), point.revision, point.revision_id) == ("upgrade", 7, "r7")
     assert (member.key, member.volume, member.snapshot.id) == ("./a, b", "/a, b", "s")
     assert member_tags(point, member.key) == GOLDEN
+
+
+def test_returned_workloads_of_format_1_are_read_and_written():
+    tags = json.loads((Path(__file__).parent / "golden/point-returned-1.json").read_text())
+    [point] = restore_points([Snapshot("s", 1000, GOLDEN | tags | {"volume": "v"})], "main")
+    assert dict(point.returned.revision_ids) == {"": "r5", "shop_web": "r5", "shop_api": "r6"}
+    assert member_tags(point, "./a, b") == GOLDEN | tags
+    point.returned.revision_ids.clear()
+    none = Snapshot("s", 1000, member_tags(point, "a") | {"volume": "v"})
+    assert restore_points([none], "main")[0].HasField("returned")
 
 
 def test_hostname_tags_of_format_1_are_read_and_written():
@@ -74,28 +84,10 @@ def test_a_pin_is_released_only_without_a_point_and_after_a_later_one():
     assert [pin.revision_id for _, pin in released] == ["r2"]
 
 
-@pytest.mark.parametrize(
-    ("outcome", "task_state", "current_version", "expected"),
-    [
-        ("SUCCEEDED", "PENDING", 2, 2),
-        ("IN_PROGRESS", "PENDING", 2, 1),
-        ("IN_PROGRESS", "RUNNING", 2, 2),
-        ("FAILED", "FAILED", 2, 2),
-        ("FAILED", "FAILED", 3, 1),
-    ],
-)
-def test_a_revision_counts_from_its_first_task_until_its_rollback(
-    outcome, task_state, current_version, expected
-):
-    revisions = [
-        StackRevision(number=1, spec_versions={"db": 1}),
-        StackRevision(number=2, spec_versions={"db": 2}, outcome=f"REVISION_OUTCOME_{outcome}"),
+def test_a_pin_stays_for_a_revision_to_which_a_service_had_returned():
+    stack = Stack(name="shop")
+    stack.revision_pins.add(revision_id="r0", repository="main", at_ms=1)
+    first = [
+        replace(one, tags={**one.tags, "point-returned.v1": "r0:web"}) for one in snapshot_set(1)
     ]
-    status = {"state": f"TASK_STATE_{task_state}", "started_at_ms": int(task_state != "PENDING")}
-    task = Task(service_name="db", spec_version=2, status=status)
-    assert revision_that_ran(revisions, {"db": current_version}, [task]).number == expected
-
-
-def test_restored_data_belongs_to_its_revision_before_any_task_starts():
-    restored = StackRevision(number=2, outcome="REVISION_OUTCOME_FAILED", has_restored_data=True)
-    assert revision_that_ran([StackRevision(number=1), restored], {}, []) == restored
+    assert not list(unneeded_pins([stack], "main", [*first, *snapshot_set(3)], now_ms=10))
