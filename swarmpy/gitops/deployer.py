@@ -250,7 +250,7 @@ def _hash(spec: StackSpec, loaded: LoadedStack) -> bytes:
 def _hashed(source: BindSource) -> BindSource:
     """Omit what 0.6 did not hash, so that an upgrade makes no commit look like a change."""
     copy = deepcopy(source)
-    copy.ClearField("create_if_new")
+    copy.create_if_new = copy.is_directory = copy.has_writer = False
     return copy
 
 

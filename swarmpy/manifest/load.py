@@ -269,7 +269,7 @@ def _read(
             )
     builds = used_builds(context.builds, spec)
     mounted = {one.source for item in workloads_of(spec).values() for one in bind_mounts(item.task)}
-    binds = describe_sources((bind for bind in context.binds if bind.path in mounted), compose_file)
+    binds = describe_sources(context.binds, mounted, compose_file)
     sources.paths |= context.paths | {client_path(one.path) for one in binds if one.name}
     available = set(context.stored.names).intersection(context.stored.supplied)
     used = {NAME_VARIABLE, PROFILES_VARIABLE, *lookups.names}

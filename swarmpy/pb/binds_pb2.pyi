@@ -180,6 +180,8 @@ class BindSource(_message.Message):
     COMPOSE_FILE_FIELD_NUMBER: _builtins.int
     REPOSITORY_PATH_FIELD_NUMBER: _builtins.int
     CREATE_IF_NEW_FIELD_NUMBER: _builtins.int
+    IS_DIRECTORY_FIELD_NUMBER: _builtins.int
+    HAS_WRITER_FIELD_NUMBER: _builtins.int
     path: _builtins.str
     """as in Mount.source"""
     name: _builtins.str
@@ -194,6 +196,10 @@ class BindSource(_message.Message):
     """from the root of a followed repository, if `name` starts with ".." """
     create_if_new: _builtins.bool
     """As in the long syntax without `create_host_path`: like `create`, unless it replaces another mount."""
+    is_directory: _builtins.bool
+    """it is written with a slash at its end"""
+    has_writer: _builtins.bool
+    """a mount in the file, also in an inactive profile, writes at or below it"""
     @_builtins.property
     def content(self) -> Global___FileTree:
         """unset if it is absent, or if `error` is set"""
@@ -209,10 +215,12 @@ class BindSource(_message.Message):
         compose_file: _builtins.str = ...,
         repository_path: _builtins.str = ...,
         create_if_new: _builtins.bool = ...,
+        is_directory: _builtins.bool = ...,
+        has_writer: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["content", b"content"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["compose_file", b"compose_file", "content", b"content", "create", b"create", "create_if_new", b"create_if_new", "error", b"error", "name", b"name", "path", b"path", "repository_path", b"repository_path"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["compose_file", b"compose_file", "content", b"content", "create", b"create", "create_if_new", b"create_if_new", "error", b"error", "has_writer", b"has_writer", "is_directory", b"is_directory", "name", b"name", "path", b"path", "repository_path", b"repository_path"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -373,7 +373,7 @@ def test_a_directory_that_was_created_empty_is_data(simulate, tmp_path, placehol
 
 @pytest.mark.parametrize(
     ("text", "step"),
-    [("edit", "shop_web -- tee /c/site < ./conf/site"), ("\0", f"copy it to {CONF} on the node")],
+    [("edit", "tee shop_web -- /c/site < ./conf/site"), ("\0", f"copy it to {CONF} on the node")],
 )
 def test_an_edit_of_a_file_that_a_task_has_written_names_a_step_that_works(simulate, text, step):
     async def scenario(shop):

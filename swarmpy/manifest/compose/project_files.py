@@ -9,7 +9,7 @@ from __future__ import annotations
 import os
 import posixpath
 import stat
-from collections.abc import Iterable
+from collections.abc import Container, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -36,26 +36,37 @@ class WrittenBind:
     create: bool
     create_if_new: bool
     """Both are as in `BindSource`."""
+    is_writable: bool
 
 
 class _CannotTravelError(Exception):
     """Its text completes the sentence "it ..."."""
 
 
-def describe_sources(binds: Iterable[WrittenBind], compose_file: Path | None) -> list[BindSource]:
-    """Return one description for each path. Without a Compose file, nothing is read."""
+def describe_sources(
+    binds: Sequence[WrittenBind], mounted: Container[str], compose_file: Path | None
+) -> list[BindSource]:
+    """Return a description of each `mounted` path. Without a Compose file, nothing is read.
+
+    `binds` include those of the services whose profiles are not active.
+    """
     sources: dict[str, BindSource] = {}
     room_bytes, checkout = TOTAL_MAX_BYTES, CHECKOUT.get()
+    written = {Path(bind.path) for bind in binds if bind.is_writable}
+    with_writer = written.union(*(path.parents for path in written))
+    active = (bind for bind in binds if bind.path in mounted)
     # If a path is also written as an absolute one, that is its meaning.
-    for bind in sorted(binds, key=lambda bind: not bind.text.startswith("/")):
+    for bind in sorted(active, key=lambda bind: not bind.text.startswith("/")):
         # Windows would look for a node's path on the current drive.
         file = None if IS_WINDOWS and bind.text.startswith("/") else compose_file
         if bind.path not in sources:
             source = sources[bind.path] = BindSource(path=bind.path)
+            source.has_writer = Path(bind.path) in with_writer
             if file is not None and checkout is None:
                 _describe(source, bind.text, file)
             elif file is not None and checkout and not bind.text.startswith("/"):
                 _describe_in_checkout(source, file.parent, checkout)
+        sources[bind.path].is_directory |= bind.text.endswith("/")
         if not _is_file(bind.path, file):
             sources[bind.path].create |= bind.create
             sources[bind.path].create_if_new |= bind.create_if_new

@@ -82,9 +82,11 @@ def test_the_printed_steps_deliver_an_edit_of_a_generated_file(alice):
     (project / "generated/app.ini").write_text("a=mine\n")
     [steps] = re.findall(r"run in the project: (.*?); to keep", deploy(alice, web=mounts))
     environment = alice.environment | {"PATH": f"{Path(SWARMPY).parent}:{os.environ['PATH']}"}
-    subprocess.run(["sh", "-ec", steps], cwd=project, env=environment, check=True, timeout=120)
+    for _ in range(2):  # the second time must not overwrite the saved version
+        subprocess.run(["sh", "-ec", steps], cwd=project, env=environment, check=True, timeout=120)
     assert shell(alice, "cat /etc/app/app.ini; stat -c %u /etc/app/app.ini") == "a=mine\n1234\n"
-    assert (project / "app.ini.old").read_text() == "a=default\n"
+    saved = [file.read_text() for file in sorted(project.glob("app.ini.*.old"))]
+    assert saved == ["a=default\n", "a=mine\n"]
     assert "not delivered" not in deploy(alice, web=mounts)
 
 

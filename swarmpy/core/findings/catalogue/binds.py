@@ -6,8 +6,8 @@ _IF_DATA = "if it is data, add x-swarmpy: {{data: {{{target}: local}}}} to the s
 WITH_NEXT_UPDATE = "when the image, command or environment of its service next changes"
 REPLACE_IN_TASK = (
     "to save the node's version of a file and replace it, run in the project: "
-    "swarmpy cp{container} {service}:{remote} {saved} && "
-    "swarmpy service exec{container} {service} -- tee {remote} < {local} > /dev/null && "
+    "{run} cat {service} -- {remote} > {saved}.$(date +%s).old && "
+    "{run} tee {service} -- {remote} < {local} > /dev/null && "
     "swarmpy service restart {service}; to keep the node's files, add "
     "x-swarmpy: {{data: {{{target}: local}}}} to the service"
 )
@@ -45,7 +45,8 @@ IGNORED_FILES_KEPT = note(
 SOURCE_ABSENT = risk(
     "SourceAbsent",
     "no source exists for {objects}, so {effect} there",
-    "correct the path, or add the source and deploy again; if it is optional, nothing is needed",
+    "correct the path, or add the source and deploy again; to create a writable directory with "
+    "such a name, end it with a slash",
     meaning="The tasks start without a read-only source or a file that does not exist.",
 )
 READ_ONLY_SOURCE_EMPTY = warning(

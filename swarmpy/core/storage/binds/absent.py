@@ -90,14 +90,17 @@ def has_placeholder(use: Use, state: BindState) -> bool:
 def use_placeholder(use: Use, *, is_file: bool) -> str:
     """Replace a mount by an empty, read-only directory, or remove it. Return which, for a message.
 
-    A file's mount is removed if its target is inside another mount. The engine would create a
+    A file's mount is removed if its target is inside a lasting mount. The engine would create a
     directory there as the mount point, and could never mount the real file on that.
     """
     _, container, mount = use
     target = mount_path(mount.target)
     container.labels[PLACEHOLDERS_LABEL] = json.dumps(sorted({*_placeholders(container), target}))
     container.data.pop(target, None)
-    is_nested = any(is_within(target, other) for other in _targets(container) - {target})
+    temporary = {mount_path(x.target) for x in container.mounts if x.type == MOUNT_TYPE_TMPFS}
+    above = (other for other in _targets(container) - {target} if is_within(target, other))
+    parent = max(above, key=len, default="")
+    is_nested = bool(parent) and parent not in temporary
     if is_file and is_nested:
         container.mounts.remove(mount)
         return "nothing is mounted"
@@ -140,7 +143,7 @@ def _is_written_directory(
     is_inside_written = any(is_within(source.path, path) for path in written)
     # With `create_host_path: true`, the user has asked for a real directory.
     is_requested = any(use.mount.create for use in source.uses)
-    return source.is_writable or is_inside_written or is_requested
+    return source.is_writable or source.project.has_writer or is_inside_written or is_requested
 
 
 def _why_no_placeholder(

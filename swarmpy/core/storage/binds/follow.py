@@ -221,12 +221,14 @@ class Follower:
         if not (is_text and uses and len(self.node_ids) == 1 and self.source.project.name):
             return binds.COPY_ON_NODE.format(path=self.path, target=self._target)
         service, container, mount = uses[0]
+        choice = f" -c {container.name}" if self._is_sidecar(uses[0]) else ""
         return binds.REPLACE_IN_TASK.format(
+            # Unlike exec, this also works if the service exits until the file is edited.
+            run=f"swarmpy service run -T{choice} --entrypoint",
             service=service,
-            container=f" -c {container.name}" if self._is_sidecar(uses[0]) else "",
             remote=shlex.quote(posixpath.join(mount_path(mount.target), name)),
             local=shlex.quote(posixpath.join(self.source.name, name)),
-            saved=shlex.quote(f"./{posixpath.basename(name)}.old"),
+            saved=shlex.quote(f"./{posixpath.basename(name)}"),
             target=self._target,
         )
 

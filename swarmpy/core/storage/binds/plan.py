@@ -294,7 +294,9 @@ class _Locator:
             node_ids = usable[name]
             if not self._obstacle(name):
                 node_ids = self.chooser.candidates(name, node_ids)
-                node_ids = {self.chooser.choose(name, node_ids)} - {""}
+                chosen = {self.chooser.choose(name, node_ids)} - {""}
+                # An only candidate gets it even without room, so the task starts once it fits.
+                node_ids = node_ids if len(node_ids) == 1 else chosen
             for node_id in node_ids - state.holders(path):
                 new = NewPath(path=path, content=_first_content(source))
                 self.plan.create.setdefault(node_id, {})[path] = new

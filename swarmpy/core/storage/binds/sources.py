@@ -123,7 +123,8 @@ class Source:
     def looks_like_file(self) -> bool:
         """Whether an absent source is evidently not meant to be a directory."""
         paths = (self.path, *(use.mount.target for use in self.uses))
-        return self.is_system_path or any(map(_FILE_NAME.search, paths))
+        has_file_name = any(map(_FILE_NAME.search, paths)) and not self.project.is_directory
+        return self.is_system_path or has_file_name
 
     @property
     def is_system_path(self) -> bool:

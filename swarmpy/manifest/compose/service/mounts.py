@@ -98,7 +98,7 @@ def read_mounts(
         text = mount.source
         _resolve(mount, item.place, path, volumes, context)
         if mount.type == MOUNT_TYPE_BIND:
-            context.binds.append(WrittenBind(mount.source, text, *creation))
+            context.binds.append(WrittenBind(mount.source, text, *creation, not mount.read_only))
         else:
             mount.selinux = ""  # the engine labels volumes by itself
     mounts = [mount for mount, *_ in by_target.values()]

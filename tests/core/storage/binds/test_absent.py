@@ -177,6 +177,21 @@ def test_a_read_only_directory_that_another_mount_writes_to_is_created(world, wr
     assert (len(created(plan)), len(plan.create), empty_directories(plan)) == (2, 1, [])
 
 
+@pytest.mark.parametrize("written", ["./data", "./data/sub"])
+def test_so_is_one_that_a_service_of_an_inactive_profile_writes_to(world, written):
+    tool = service(f"'{written}:/w'", ", profiles: [tools]", "tool")
+    assert list(created(world.plan(tool, service("'./data:/r:ro'")))) == [STABLE]
+
+
+def test_a_slash_at_its_end_makes_a_source_a_directory(world):
+    assert list(created(world.plan(service("'/srv/acme.sh/:/acme.sh'")))) == ["/srv/acme.sh"]
+
+
+def test_a_file_inside_a_tmpfs_is_not_left_out_because_writes_would_be_lost(world):
+    plan = world.plan(service("'./acme.sh:/home/.acme.sh'", ", tmpfs: [/home]"))
+    assert empty_directories(plan) == ["/home/.acme.sh"]
+
+
 # --- what is awaited
 
 

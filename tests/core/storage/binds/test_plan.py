@@ -250,15 +250,21 @@ def test_the_scheduler_chooses_the_node(world):
 
 @pytest.mark.parametrize("has_project", [False, True])
 def test_a_reservation_counts_once_for_all_directories_of_its_service(world, has_project):
-    world.nodes = {"n1": node("n1", cpus=2)}
-    if has_project:
-        world.host_project("n1")
+    world.nodes = {name: node(name, cpus=1) for name in ("n1", "n2")}
+    for name in world.nodes if has_project else ():
+        world.host_project(name)
     reserved = ", deploy: {resources: {reservations: {cpus: '1'}}}"
     four = "'./{0}1:/1', './{0}2:/2', './{0}3:/3', './{0}4:/4'"
     plan = world.plan(*(service(four.format(name), reserved, name) for name in "abc"))
     assert sorted(path[-2] for path in created(plan)) == [*"aaaabbbb"]
     unplaced = [one for one in plan.findings if one.code == "BindSourceMissing"]
     assert [(*one.objects, "1.0 cpus" in one.message) for one in unplaced] == [("shop_c", True)] * 4
+
+
+def test_the_only_node_gets_the_directory_of_a_task_that_does_not_fit_yet(world):
+    world.nodes = {"n1": node("n1", cpus=1)}
+    plan = world.plan(service("'./data:/d'", ", deploy: {resources: {reservations: {cpus: '4'}}}"))
+    assert (created(plan), warnings(plan)) == ({STABLE: ["n1"]}, [])
 
 
 def test_on_a_single_node_a_location_is_a_verbose_note(world):
