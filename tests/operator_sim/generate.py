@@ -187,7 +187,7 @@ def restore_after_failure(rng: random.Random, last: Step) -> list[Step]:
     """Back up a stack after a failed release, which may have run a migration, and restore it."""
     others = [one.repaired for one in last.file.services if one.role != "migration"]
     books = Service("books", mounts=(Mount("/mnt/books", "books"),))
-    front = Service("front", has_health_check=True, published=8060)
+    front = Service("kiosk", has_health_check=True, published=8040, host="kiosk.example")
     schema = [Service("schema", role="migration")] if rng.random() < 0.6 else []
     flaw = rng.choice(sorted({*FLAWS, *ROUTED_FLAWS} - {"rare-crash", "dependency"}))
 
@@ -200,7 +200,7 @@ def restore_after_failure(rng: random.Random, last: Step) -> list[Step]:
     changed.append(replace(books, release=rng.choice((1, 2))))
     return [
         deploy([*schema, front, books], 45),
-        deploy(changed, OBSERVED_S.get(flaw, 60)),
+        deploy(changed, OBSERVED_S.get(flaw, 130)),
         Step("stack-backup", wait_s=10),
         Step("stack-restore", wait_s=30),
         Step("stack-restore", wait_s=30),

@@ -8,6 +8,7 @@ from dataclasses import replace
 
 import pytest
 
+from swarmpy.core.stack.rollback.release import Release
 from swarmpy.manager.auth.namespaces import Namespaces
 from tests.operator_sim import __main__ as command
 from tests.operator_sim import known_failures
@@ -84,6 +85,25 @@ def test_stops_and_deployments_of_one_service_are_checked(kind, falsify):
     web = [task for task in run.tasks if task.service == "web"]
     falsify(web, [result.command.ended_s for result in run.results])
     assert kind in {violation.kind for violation in check(run)}
+
+
+@pytest.mark.long
+def test_a_restore_that_starts_the_failed_release_is_a_violation(monkeypatch):
+    def deploy(release, flaw=""):
+        web = replace(WEB, mounts=(), release=release, flaw=flaw)
+        services = (
+            Service("db", mounts=WEB.mounts),
+            Service("migrate", role="migration", release=release),
+            web,
+        )
+        return Step("deploy", file=File(services, has_backup=True), wait_s=60)
+
+    steps = (deploy(1), deploy(2, "crash"), Step("stack-backup"), Step("stack-restore", wait_s=30))
+    scenario = with_versions(Scenario(steps))
+    assert check(simulate(scenario)) == []
+    plan = "swarmpy.manager.storage.stack_restore.plan"
+    monkeypatch.setattr(f"{plan}.release_for", lambda _, revisions: Release(revisions[-1], {}))
+    assert "restore-other-release" in {violation.kind for violation in check(simulate(scenario))}
 
 
 @pytest.mark.long
