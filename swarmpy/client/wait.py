@@ -33,6 +33,7 @@ from swarmpy.errors import (
 from swarmpy.pb.control_pb2 import DeployStackResponse, GetStackResponse, SetStoppedResponse
 from swarmpy.pb.findings_pb2 import Finding
 from swarmpy.pb.git_pb2 import GitCommit
+from swarmpy.pb.monitoring_pb2 import GetHealthRequest
 from swarmpy.pb.objects_pb2 import (
     FAILURE_KIND_ROLLED_BACK,
     FAILURE_KIND_UNPLACEABLE,
@@ -179,6 +180,9 @@ class WaitCalls(StreamCalls, ServiceCalls, StackCalls):
         try:
             yield
         except (Unhealthy, RolledBack, CannotBePlaced):
+            from swarmpy.core.findings.catalogue.fallback import (  # noqa: PLC0415
+                DATABASE_MAY_BE_MIGRATED,
+            )
             from swarmpy.core.status.fallback import aftermath, is_undecided  # noqa: PLC0415
             from swarmpy.core.status.restore_point import way_back  # noqa: PLC0415
 
@@ -198,12 +202,29 @@ class WaitCalls(StreamCalls, ServiceCalls, StackCalls):
                             break
             for finding in filter(None, map(aftermath, services)):
                 warn(finding)
+            migrated = await self._with_migrated_database(x.service for x in services)
+            for name in migrated:
+                warn(DATABASE_MAY_BE_MIGRATED(name))
             rollback = target.stored.rollback
-            kept = {one.name for one in rollback.services if one.kept_because}
-            stuck = (x.service for x in services if aftermath(x) or x.service.spec.name in kept)
+            names = {one.name for one in rollback.services if one.kept_because}.union(migrated)
+            stuck = (x.service for x in services if aftermath(x) or x.service.spec.name in names)
             if command := next(filter(None, map(way_back, stuck)), None):
                 warn(command)
             raise
+
+    async def _with_migrated_database(self, services: Iterable[Service]) -> list[str]:
+        """Return the names of those whose failed rollback the leader attributes to a migration."""
+        from swarmpy.core.status.migrated_database import has_failed_rollback  # noqa: PLC0415
+
+        ids = {row.id for row in services if has_failed_rollback(row)}
+        if not ids:
+            return []
+        try:
+            health = await self._connection.read(lambda c: c.GetHealth, GetHealthRequest())
+        except SwarmPyError:
+            return []  # the deployment's own error matters more
+        blamed = (one for one in health.problems if one.reason == "DatabaseMayBeMigrated")
+        return [one.name for one in blamed if one.id in ids]
 
     async def wait_done(
         self,
@@ -573,7 +594,7 @@ def _wait_error(
     if progress is None:
         return TimedOut(
             f"no manager reported the current state within {limits.timeout_s:g} s",
-            remedy="check the managers with swarmpy doctor",
+            remedy="run swarmpy doctor on each manager",
         )
     if progress.conversions and not is_unplaced:
         return TimedOut(

@@ -268,26 +268,50 @@ async def test_a_failed_rollback_names_the_database(scene, image, is_named):
     stop_first = {"update_config": {"order": "stop-first"}}
     await scene.deploy(db=DB, web=service(deploy=stop_first))
     scene.script(CRASHES)
-    failure = await scene.fail(db=DB, web=service(image, CRASHES, deploy=stop_first))
-    assert ("DatabaseMayBeMigrated" in failure.message) == is_named
+    await scene.fail(db=DB, web=service(image, CRASHES, deploy=stop_first))
+    assert ("may have migrated" in str(scene.warnings)) == is_named
     assert ("DatabaseMayBeMigrated" in await status(scene)) == is_named
 
 
 @pytest.mark.long
 @pytest.mark.parametrize("rollback_on_failure", [True, False])
+@pytest.mark.parametrize(("after_s", "is_named"), [(45, True), (200, False)])
 @simulated
-async def test_a_later_crash_loop_names_it_too(scene, rollback_on_failure):
+async def test_a_later_crash_loop_names_it_unless_the_previous_version_has_worked(
+    scene, rollback_on_failure, after_s, is_named
+):
     stop_first = {"update_config": {"order": "stop-first"}}
     await scene.deploy(db=DB, web=service(deploy=stop_first))
     web = service("web:2", CRASHES, deploy=stop_first)
     await begin(scene, web, rollback_on_failure=rollback_on_failure)
-    await scene.run_for(90)
+    await scene.run_for(after_s)
     assert "DatabaseMayBeMigrated" not in await status(scene)
     scene.script(CRASHES)
     [container] = scene.running()
     container.end(now_s(), Exit(1))
-    await scene.run_for(400)
-    assert "DatabaseMayBeMigrated" in await status(scene)
+    for _ in range(10):  # also after the reaper has deleted the task that worked
+        await scene.run_for(60)
+        assert ("DatabaseMayBeMigrated" in await status(scene)) == is_named
+
+
+@pytest.mark.parametrize(("works_s", "is_named"), [(0, True), (200, False)])
+@test_responses.simulated
+async def test_error_responses_name_it_unless_the_previous_version_has_worked(
+    site, works_s, is_named
+):
+    database = app(1, name="db", data=True)
+    site.status = 200
+    await site.release(app(1), database)
+    await site.release(app(2), database)
+    await Scene(site.swarm).client.rollback_stack("shop")
+    await site.send(works_s)
+    ingress = site.swarm.hosts["m1"].ingress
+    for _ in range(400):
+        await site.swarm.run_for(1)
+        ingress.count(ingress.answer("shop.example")[1], 500)
+    problems = await status(Scene(site.swarm))
+    assert "ErrorResponses" in problems
+    assert ("DatabaseMayBeMigrated" in problems) == is_named
 
 
 @pytest.mark.parametrize("has_failed", [True, False])

@@ -151,13 +151,14 @@ async def test_failures_on_converted_data_name_the_point_before_the_first_of_the
     await deploy(team, compose(1))
     for tag in ("crash", "crash-again"):
         output = await deploy(team, compose(tag), exit_code=4)
-        command = f"swarmpy stack restore shop {(await points(team))[0].id} --force"
-        assert output.count(command) == 1, output
+        command = f"swarmpy stack restore shop {(await points(team))[0].id}"
+        assert output.count(f"{command} [RestorePointAvailable]") == 1, output
         await team.sleep(60)
         problems = await team.problems()
         assert any(command in problem["remedy"] for problem in problems), problems
         assert "web:1" not in team.images()
-    await team.run(command.removeprefix("swarmpy "))
+    assert "will be lost" in await team.run(command.removeprefix("swarmpy "), 1)
+    await team.run(command.removeprefix("swarmpy ") + " --force")
     await team.sleep(60)
     assert (team.images(), await team.problems()) == (["web:1"], [])
 
@@ -182,7 +183,84 @@ async def test_a_rollback_that_the_data_makes_fail_names_the_point(team):
     await team.sleep(900)
     exit_codes(team, {"web:1": 1})
     [point] = await points(team)
-    assert f"stack restore shop {point.id} --force" in await team.run("stack rollback shop", 4)
+    assert f"stack restore shop {point.id}" in await team.run("stack rollback shop", 4)
+
+
+WITH_CACHE = """
+x-swarmpy: {backup: {schedule: '@yearly'}}
+services:
+  db: {image: db, volumes: ['data:/data'], restart: always}
+  cache: {image: cache, restart: always}
+  web: {image: 'web:TAG', restart: always, depends_on: [cache]}
+volumes: {data: }
+"""
+
+
+async def undo_upgrade(team):
+    await team.client().add_repository("main", LOCATION, PASSWORD, state_schedule="off")
+    for tag in "12":
+        await deploy(team, WITH_CACHE.replace("TAG", tag))
+    await team.run("stack rollback shop")
+
+
+async def crash_web(team):
+    """Return the remedies of `status` once it is in a crash loop."""
+    exit_codes(team, {"web:1": 1})
+    [host] = team.cluster.hosts.values()
+    [task] = (task for task in team.tasks() if task.service_name == "shop_web")
+    host.runtime.kill(task.id)
+    await team.sleep(60)
+    return await remedies(team)
+
+
+async def remedies(team):
+    return {one["reason"]: one["remedy"] for one in await team.problems()}
+
+
+@simulated()
+async def test_a_stopped_dependency_is_named_instead_of_a_migration(team):
+    await undo_upgrade(team)
+    await team.run("stack stop shop cache")
+    found = await crash_web(team)
+    assert list(found) == ["TasksFailing"]
+    exit_codes(team, {})
+    await team.run(re.search(r"swarmpy (service start \w+)", found["TasksFailing"])[1] + " -d")
+    for _ in range(40):
+        await team.sleep(5)
+        assert "DatabaseMayBeMigrated" not in await remedies(team)
+    assert await remedies(team) == {}
+
+
+@simulated()
+async def test_a_stopped_database_is_named_without_depends_on(team):
+    await undo_upgrade(team)
+    await team.run("stack stop shop db")
+    found = await crash_web(team)
+    assert list(found) == ["TasksFailing"]
+    assert "swarmpy service start shop_db" in found["TasksFailing"]
+
+
+@simulated()
+async def test_a_rollback_that_fails_without_its_dependency_suggests_no_restore(team):
+    await team.client().add_repository("main", LOCATION, PASSWORD, state_schedule="off")
+    for tag in "12":
+        await deploy(team, WITH_CACHE.replace("TAG", tag))
+    await team.run("stack stop shop cache")
+    exit_codes(team, {"web:1": 1})
+    assert "stack restore" not in await team.run("stack rollback shop", 4)
+    await team.sleep(60)
+    assert "stack restore" not in str(await remedies(team))
+
+
+@simulated()
+async def test_a_restore_that_has_not_helped_is_not_suggested_again(team):
+    await undo_upgrade(team)
+    remedy = (await crash_web(team))["DatabaseMayBeMigrated"]
+    command = re.search(r"swarmpy (stack restore .*)", remedy)[1]
+    assert "will be lost" in await team.run(command, 1)
+    await team.run(f"{command} --force --detach")
+    await team.sleep(200)
+    assert list(await remedies(team)) == ["TasksFailing"]
 
 
 WITH_MIGRATION = """
@@ -207,7 +285,7 @@ async def test_a_failure_after_a_migration_names_the_point_to_a_member(team):
     await team.invite("ann")
     output = await deploy(team, WITH_MIGRATION.replace("TAG", "2"), exit_code=4, user="ann")
     [point] = await points(team)
-    assert f"stack restore shop {point.id} --force" in output, output
+    assert f"stack restore shop {point.id} [RestorePointAvailable]" in output, output
 
 
 @pytest.mark.long

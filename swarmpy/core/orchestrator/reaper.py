@@ -46,7 +46,7 @@ from swarmpy.core.orchestrator.restart import BACKOFF_RESET_MS, history_needed
 from swarmpy.core.orchestrator.stop_first import is_at_most_one
 from swarmpy.core.stack.objects import StackObject
 from swarmpy.core.status.fallback import last_started
-from swarmpy.core.status.migrations import failed_migrating_task
+from swarmpy.core.status.migrated_database import failed_migrating_task
 from swarmpy.pb.objects_pb2 import (
     Config,
     CronJob,

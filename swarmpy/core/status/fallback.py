@@ -25,7 +25,6 @@ from swarmpy.core.model.task import (
     unhealthy_since_ms,
 )
 from swarmpy.core.orchestrator.stop_first import may_be_running
-from swarmpy.core.status.migrations import failed_rollback
 from swarmpy.core.status.replicas import Replicas
 from swarmpy.core.storage.model import writes_data
 from swarmpy.pb.findings_pb2 import Finding
@@ -191,8 +190,8 @@ def _may_be_starting(task: Task) -> bool:
 
 
 def aftermath(replicas: Replicas) -> Finding | None:
-    """Return what becomes of a failed version if the previous one does not return, or fails."""
-    return keeps_running(replicas) or stays_down(replicas) or failed_rollback(replicas)
+    """Return what becomes of a failed version if the previous one does not return."""
+    return keeps_running(replicas) or stays_down(replicas)
 
 
 def pause_message(replicas: Replicas) -> str:

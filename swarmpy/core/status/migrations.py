@@ -1,4 +1,4 @@
-"""Tells the user that a new version may be migrating its database, or may have done so.
+"""Tells the user that a new version may be migrating its database.
 
 core/update/migrations.py decides for which versions that is possible.
 """
@@ -8,15 +8,11 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import Final
 
-from swarmpy.core.findings.catalogue.fallback import DATABASE_MAY_BE_MIGRATED
 from swarmpy.core.model.events import format_utc_time
-from swarmpy.core.model.service import is_current_version, is_restored
-from swarmpy.core.model.slots import oldest_first
+from swarmpy.core.model.service import is_current_version
 from swarmpy.core.model.task import is_live, may_have_started, since_ms
 from swarmpy.core.status.problem import Problem
 from swarmpy.core.status.replicas import Replicas
-from swarmpy.core.status.restore_point import with_way_back
-from swarmpy.pb.findings_pb2 import Finding
 from swarmpy.pb.monitoring_pb2 import SEVERITY_WARNING
 from swarmpy.pb.objects_pb2 import ROLLOUT_STATE_PAUSED, Service, Task, Verdict
 
@@ -24,9 +20,6 @@ ORDINARY_START_MS: Final = 10_000
 """A shorter start is no problem in `status`."""
 RECENT_RESPONSE_MS: Final = 35_000
 """Two samples of the ingress's counts."""
-_FAILURES: Final = frozenset(
-    {"TasksFailing", "Unhealthy", "PortNotListening", "BadGateway", "ErrorResponses"}
-)
 
 
 def migration_deadline_ms(service: Service, tasks: Iterable[Task]) -> int:
@@ -72,47 +65,3 @@ def _describe_wait(until_ms: int) -> str:
 
 def _way_back(replicas: Replicas) -> str:
     return f"to go back sooner: {replicas.rollback_command}"
-
-
-# --- after the previous version has returned
-
-
-def failed_migrating_task(service: Service, tasks: Iterable[Task]) -> Task | None:
-    """Return the last task of a paused or rolled back version that may have migrated a database.
-
-    The reaper keeps it, so that it can explain a later failure of the previous version.
-    """
-    if is_restored(service):
-        version = service.spec_version - 1
-    elif service.rollout.state == ROLLOUT_STATE_PAUSED:
-        version = service.spec_version
-    else:
-        return None
-    marked = (task for task in tasks if task.may_migrate and task.spec_version == version)
-    return max(filter(may_have_started, marked), key=oldest_first, default=None)
-
-
-def failed_rollback(replicas: Replicas) -> Finding | None:
-    """Return the finding for a rollback that has failed, if a migration may be the cause."""
-    service = replicas.service
-    has_failed = is_restored(service) and service.rollout.state == ROLLOUT_STATE_PAUSED
-    if has_failed and _has_returned_from_migration(replicas):
-        return DATABASE_MAY_BE_MIGRATED(service.spec.name)
-    return None
-
-
-def migrated_database_problems(replicas: Replicas, others: Iterable[Problem]) -> Iterator[Problem]:
-    """Yield a problem if a migration may explain the `others` that the service has."""
-    is_failing = any(problem.reason in _FAILURES for problem in others)
-    if is_failing and _has_returned_from_migration(replicas):
-        finding = DATABASE_MAY_BE_MIGRATED(replicas.service.spec.name)
-        remedy = with_way_back(finding.remedy, replicas.service)
-        yield Problem(SEVERITY_WARNING, "DatabaseMayBeMigrated", finding.message, remedy)
-
-
-def _has_returned_from_migration(replicas: Replicas) -> bool:
-    """Return whether the previous version has replaced one that may have migrated the database."""
-    failed = failed_migrating_task(replicas.service, replicas.all_tasks)
-    if failed is None:
-        return False
-    return all(task.spec_version != failed.spec_version for task in replicas.tasks)

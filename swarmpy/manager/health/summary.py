@@ -27,7 +27,7 @@ from swarmpy.core.status.backup import (
     state_backup_problems,
 )
 from swarmpy.core.status.cron_job import cron_job_status
-from swarmpy.core.status.migrations import migrated_database_problems, migration_problems
+from swarmpy.core.status.migrations import migration_problems
 from swarmpy.core.status.node import node_problems
 from swarmpy.core.status.problem import Problem
 from swarmpy.core.status.service import STARTUP_GRACE_MS, ServiceStatus, slow_start_problems
@@ -48,6 +48,7 @@ from swarmpy.manager.auth.rbac import namespace_of, permission_for
 from swarmpy.manager.health.causes import is_planned, lost_nodes, mark_consequences
 from swarmpy.manager.health.certificates import certificate_states, dns_problems, expiry_problems
 from swarmpy.manager.health.gateway import gateway_problems, own_proxy_problems
+from swarmpy.manager.health.likely_causes import explain_failures
 from swarmpy.manager.health.offline import unstored_secrets_note
 from swarmpy.manager.health.snapshot import Snapshot
 from swarmpy.manager.history.service_revisions import verdict_of
@@ -251,8 +252,8 @@ class _Summary:
             gateway = gateway_problems(status, self._snapshot.now_ms)
             gateway += own_proxy_problems(status, self._view)
             problems = (*status.problems, *gateway, *undone_migration(self._view, service))
-            problems += tuple(migrated_database_problems(replicas, problems))
-            self._add_for_row(problems, "service", service)
+            explained = explain_failures(self._snapshot, replicas, problems)
+            self._add_for_row(explained, "service", service)
             totals.tasks_pending += len(replicas.pending)
             if not is_job(service):
                 totals.services += 1

@@ -28,8 +28,8 @@ OLD_VERSION_ON_CHANGED_DATA = risk(
 RESTORE_POINT_AVAILABLE = warning(
     "RestorePointAvailable",
     "stack {object} has a restore point from before the upgrade",
-    "to return to that release and its data, losing the writes since {time}, run: "
-    "swarmpy stack restore {object} {id} --force",
+    "returning to that release and its data loses the writes since {time}; to see the plan, run: "
+    "swarmpy stack restore {object} {id}",
 )
 MIGRATION_SKIPPED = risk(
     "MigrationSkipped",

@@ -91,7 +91,9 @@ REASONS: Final = {one.code: one for one in (
         "502, and [gets until its progress deadline](../guides/releases.md"
         "#applications-that-migrate-as-they-start). It is neither a notification nor a metric."),
     Reason("DatabaseMayBeMigrated", "warning", "The previous version of a service fails, after a "
-        "newer one that may have migrated its database."),
+        "newer one that may have migrated its database. It [ends](../guides/releases.md"
+        "#applications-that-migrate-as-they-start) with a restore, or once that version has "
+        "worked."),
     Reason("ProxyOnOtherNode", "warning", "A service runs apart from [the proxy that reads its "
         "labels](../guides/placement.md#your-own-proxy) through the Docker socket."),
     Reason("BadGateway", "warning", "Within 30 s, the ingress answered three or more of a "
