@@ -10,7 +10,8 @@ from __future__ import annotations
 
 import json
 import shlex
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from contextlib import suppress
 
 from swarmpy import SyncClient
 from swarmpy.cli.commands.volume.snapshot_restore import describe_result
@@ -27,6 +28,7 @@ from swarmpy.core.storage.recovery.surviving_data import has_one_copy, may_set_a
 from swarmpy.core.storage.volumes.identity import mismatch
 from swarmpy.core.storage.volumes.reattach import owner_id
 from swarmpy.errors import Ambiguous, NotFound, SwarmPyError, TimedOut, WrongState
+from swarmpy.pb.backups_pb2 import VolumeSnapshot
 from swarmpy.pb.control_pb2 import ListVolumesResponse, VolumeSummary
 from swarmpy.pb.objects_pb2 import Node, Volume
 from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER, NODE_ROLE_WORKER, NodeRole
@@ -69,22 +71,59 @@ def find_lost(text: str, members: Sequence[Node], former: Sequence[Node], host_i
     return found[0]
 
 
-def has_current_copy(volume: Volume, lost: Node, identities: Mapping[str, str]) -> bool:
-    """Return whether a host with these copies has the data that a volume had on the lost node."""
+def has_current_copy(
+    volume: Volume, lost: Node, identities: Mapping[str, str], moved: Collection[str] = ()
+) -> bool:
+    """Return whether a host with these copies has the data that a volume is to continue with.
+
+    `moved` has the ids of the volumes for which `has_moved_away` is true.
+    """
+    if volume.restore.id and (volume.id in moved or not _may_end_restore(volume)):
+        return False
+    return _has_lost_nodes_copy(volume, lost, identities)
+
+
+def _has_lost_nodes_copy(volume: Volume, lost: Node, identities: Mapping[str, str]) -> bool:
     if owner_id(volume) != lost.id or volume.id not in identities:
         return False
     return not mismatch(volume.identity, identities[volume.id])
 
 
+def has_moved_away(volume: Volume, lost: Node, snapshots: Iterable[VolumeSnapshot]) -> bool:
+    """Return whether the backup being restored shows a move that the recovered state lacks."""
+    known_ms = max(volume.backup.snapshot_at_ms, volume.confirmed_at_ms)
+    return any(
+        one.at_ms == volume.restore.snapshot_at_ms
+        and one.at_ms > known_ms
+        and one.hostname != lost.description.hostname
+        for one in snapshots
+    )
+
+
+def _may_end_restore(volume: Volume) -> bool:
+    """Return whether a pending restore only stands in for the lost host's data.
+
+    That is one which a recovery began without --at, and which has written nothing.
+    """
+    restore = volume.restore
+    return restore.is_automatic and not restore.not_after_ms and not restore.is_committing
+
+
 def outdated_copies(
-    volumes: Sequence[Volume], lost: Node, identities: Mapping[str, str]
+    volumes: Sequence[Volume],
+    lost: Node,
+    identities: Mapping[str, str],
+    moved: Collection[str] = (),
 ) -> list[Volume]:
     """Return the volumes whose copy the host has to set aside before it joins."""
-    current = [volume for volume in volumes if has_current_copy(volume, lost, identities)]
+    current = [volume for volume in volumes if has_current_copy(volume, lost, identities, moved)]
 
     def is_outdated(volume: Volume) -> bool:
         if volume.id not in identities or volume in current:
             return False
+        if volume.restore.id and _has_lost_nodes_copy(volume, lost, identities):
+            # A recovery does not overwrite data, so the copy has to make room for its snapshot.
+            return volume.restore.is_automatic and bool(volume.restore.snapshot_at_ms)
         if owner_id(volume) == lost.id:
             return bool(volume.backup.snapshot_id or volume.standby.snapshot.id)
         if volume.missing:
@@ -122,6 +161,7 @@ class Replacement:
         """Whether the host still has the state of the node, which the swarm has removed."""
         self._is_same_host = host_id == self.lost.id or self._has_name_or_address()
         self._identities: dict[str, str] = {}
+        self._moved: set[str] = set()
 
     def prepare_data(self, node_id: str = "") -> None:
         """Find the host's copies, and set the outdated ones aside. `node_id` is its new node.
@@ -131,8 +171,9 @@ class Replacement:
         """
         volumes = _volumes(self._client)
         self._identities = json.loads(self._on_host("find", volumes) or "{}")
+        self._moved = {volume.id for volume in volumes if self._has_moved_away(volume)}
         for volume in volumes:
-            is_there = has_current_copy(volume, self.lost, self._identities)
+            is_there = self._has_current_copy(volume)
             if is_there and data_kind(volume).is_host_path and not self._is_same_host:
                 path = volume.host_path.path
                 raise WrongState(
@@ -144,11 +185,23 @@ class Replacement:
         own = [row for row in volumes if owner_id(row) == node_id]
         outdated = [
             row
-            for row in outdated_copies(volumes, self.lost, self._identities)
+            for row in outdated_copies(volumes, self.lost, self._identities, self._moved)
             if row not in own and may_set_aside(row, own)
             if all(copy.node_id != node_id for copy in row.copies)  # a move manages those
         ]
         self._on_host("set-aside", outdated)
+
+    def _has_current_copy(self, volume: Volume) -> bool:
+        return has_current_copy(volume, self.lost, self._identities, self._moved)
+
+    def _has_moved_away(self, volume: Volume) -> bool:
+        """Raises SwarmPyError if that needs the volume's backups, and they cannot be listed."""
+        if volume.restore.snapshot_at_ms <= volume.backup.snapshot_at_ms:
+            return False
+        if volume.id not in self._identities:
+            return False
+        listing = self._client.volume_snapshots(volume.id, volume.restore.repository)
+        return has_moved_away(volume, self.lost, listing.snapshots)
 
     def take_place(self, node_id: str, role: NodeRole.ValueType | None) -> NodeRole.ValueType:
         """Give the new node the role, labels and taints of the lost one, and remove that."""
@@ -191,7 +244,7 @@ class Replacement:
 
     def _order(self, volume: Volume) -> int:
         """A restore follows the data that is back. A failover needs its tasks' other data back."""
-        if has_current_copy(volume, self.lost, self._identities):
+        if self._has_current_copy(volume):
             return 0
         return 2 if _prefers_standby(volume) else 1
 
@@ -208,11 +261,13 @@ class Replacement:
 
     def _recover(self, volume: Volume, node_id: str) -> str:
         client = self._client
-        if volume.restore.id:
-            raise WrongState(volume.restore.error or "its restore has not finished")
-        if has_current_copy(volume, self.lost, self._identities):
+        if self._has_current_copy(volume):
+            if volume.restore.id:
+                self._end_restore(volume)
             self._reattach(volume, node_id)
             return f"✔ kept the host's data of {describe(volume)}"
+        if volume.restore.id:
+            return self._await_restore(volume)
         if _prefers_standby(volume):
             move = client.failover_volume(volume.id, force=True, wait=False)
             # Its tasks may wait for other data, so they are not awaited.
@@ -227,6 +282,30 @@ class Replacement:
         node = self._restore_node(volume)
         restored = client.restore_snapshot(volume.id, volume.backup.repository, node=node)
         return describe_result(restored)
+
+    def _end_restore(self, volume: Volume) -> None:
+        """Cancel a restore, and wait until its last attempt has released the volume."""
+        client = self._client
+        client.cancel_volume_restore(volume.id)
+        late = TimedOut("its cancelled restore has not ended")
+        inventory.wait_until(
+            lambda: not client.volume(volume.id).volume.HasField("hold"), STEP_TIMEOUT_S, late
+        )
+
+    def _await_restore(self, volume: Volume) -> str:
+        """Wait for a pending restore, which may have lacked only this node."""
+        client = self._client
+        self._host.report(f"Restoring {describe(volume)}")
+        with suppress(TimedOut):
+            inventory.wait_until(
+                lambda: not client.volume(volume.id).volume.restore.id, STEP_TIMEOUT_S, TimedOut("")
+            )
+        row = client.volume(volume.id).volume
+        if row.restore.id:
+            raise WrongState(row.restore.error or "its restore has not finished")
+        if row.last_restore.error:
+            raise WrongState(row.last_restore.error)
+        return describe_result(row)
 
     def _reattach(self, volume: Volume, node_id: str) -> None:
         def is_reported() -> bool:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import shlex
 from collections.abc import Collection, Iterator
 from typing import Final
 
@@ -12,6 +13,7 @@ from swarmpy.core.orchestrator.cron import parse
 from swarmpy.core.status.problem import Problem
 from swarmpy.core.storage.backups.schedule import busy_reason
 from swarmpy.core.storage.backups.transfers import pause_limit_s
+from swarmpy.errors import AlreadyExists, wire_name
 from swarmpy.pb.backups_pb2 import BackupPolicy, BackupStatus, Repository
 from swarmpy.pb.monitoring_pb2 import SEVERITY_CRITICAL, SEVERITY_WARNING
 from swarmpy.pb.objects_pb2 import Stack, Volume
@@ -28,11 +30,23 @@ def volume_backup_problems(volume: Volume, now_ms: int) -> Iterator[Problem]:
     restore = volume.restore
     if restore.error:
         cause = f"its tasks wait for its data from {restore.repository}: {restore.error}"
-        yield Problem(SEVERITY_CRITICAL, "RestoreFailed", cause, restore.remedy)
+        yield Problem(SEVERITY_CRITICAL, "RestoreFailed", cause, _restore_remedy(volume))
     if volume.spec.HasField("backup") and volume.node_ids and not volume.HasField("restore"):
         command = f"swarmpy volume backup {volume.spec.name} --repository NAME"
         yield from backup_problems(volume.spec.backup, volume.backup, command, now_ms)
         yield from _pause_problems(volume.spec.backup, volume.backup)
+
+
+def _restore_remedy(volume: Volume) -> str:
+    """The data that a recovery finds on a node may be newer than the backup, so it comes first."""
+    restore = volume.restore
+    if not restore.is_automatic or restore.error_class != wire_name(AlreadyExists):
+        return restore.remedy
+    name, node = shlex.quote(volume.spec.name), shlex.quote(restore.hostname)
+    return (
+        f"to keep the data on {node}: swarmpy volume reattach {name} {node}; to use the backup of "
+        f"{format_utc_time(restore.snapshot_at_ms)} instead, move that data away on {node}"
+    )
 
 
 def _pause_problems(policy: BackupPolicy, status: BackupStatus) -> Iterator[Problem]:

@@ -351,7 +351,7 @@ class _Locator:
                 del row.node_ids[:], row.candidate_node_ids[:]
         if owner is not None and not is_down(owner):
             row.host_path.hostname = node_name(owner, "")
-        elif row.node_ids:
+        elif row.node_ids and not row.HasField("restore"):  # an operator chooses between the two
             same = [
                 node.id
                 for node in self._nodes.values()

@@ -116,32 +116,41 @@ class Site:
         wait_for(lambda: self.nodes()["h1"]["state"] == "down")
 
 
-def set_up(site):
-    """The stack shop runs on h1, and blog on h2. All data has changed since its backup."""
+def create_swarm(site, shop):
+    """The manager h1 runs the stack shop, and h2 is a worker."""
     for host in (site.h1, site.h2):
         host.exec("ln", "-sf", str(SWARMPY), "/usr/bin/swarmpy")
     site.swarmpy("init", "--hostname=h1", f"--advertise-addr={site.h1.address}")
     add = ("repository", "add", "main", site.repository, "--password-file", "-")
     site.key = re.search(r"SWMBAK-\S+", site.swarmpy(*add, stdin="correct horse").stdout).group()
-    site.deploy("shop", SHOP)
+    site.deploy("shop", shop)
     token = site.swarmpy("token", "create", "--quiet").stdout.strip()
     site.swarmpy("join", f"{site.h1.address}:2377", "--token", token, "--hostname=h2", on=site.h2)
     wait_for(lambda: "h2" in site.nodes())
-    site.swarmpy("node", "update", "h2", "--label-add", "disk=large")
-    site.deploy("blog", BLOG)
-    site.write("saved")
-    site.swarmpy("stack", "backup", "shop")
-    site.swarmpy("stack", "backup", "blog")
+
+
+def wait_for_state_backup(site):
     changed_ms = time.time() * 1000
     site.swarmpy("node", "update", "h1", "--label-add", "rack=first")
-    site.write("newer")
-    site.wait_for_standby()
 
     def state_saved_ms():
         [row] = site.json("repository", "ls")
         return int((row.get("state_backup") or {}).get("snapshot_at_ms", 0))
 
     wait_for(lambda: state_saved_ms() > changed_ms)
+
+
+def set_up(site):
+    """The stack shop runs on h1, and blog on h2. All data has changed since its backup."""
+    create_swarm(site, SHOP)
+    site.swarmpy("node", "update", "h2", "--label-add", "disk=large")
+    site.deploy("blog", BLOG)
+    site.write("saved")
+    site.swarmpy("stack", "backup", "shop")
+    site.swarmpy("stack", "backup", "blog")
+    site.write("newer")
+    site.wait_for_standby()
+    wait_for_state_backup(site)
 
 
 def restore_on_the_worker(site):
@@ -230,3 +239,63 @@ def test_a_worker_restores_the_swarm_and_the_lost_host_is_replaced(make_hosts, t
     take_the_old_manager_back(site)
     take_a_removed_node_back(site)
     replace_a_host_that_has_lost_its_data(site)
+
+
+PINNED = """
+x-swarmpy: {backup: {schedule: "@yearly"}}
+services:
+  notes:
+    image: swarmpy/hello:1
+    stop_grace_period: 1s
+    volumes: ["./notes:/a", "index:/b"]
+    deploy: {placement: {constraints: [node.hostname == h1]}}
+volumes: {index: {}}
+"""
+
+
+def recover_without_a_node_for_the_data(site, *, has_time=False):
+    """The restore of shop stays pending, and h1 returns with newer data."""
+    create_swarm(site, PINNED)
+    site.shell("shop_notes", "echo saved >/a/f; echo saved >/b/f")
+    site.swarmpy("stack", "backup", "shop")
+    wait_for_state_backup(site)
+    time.sleep(1)  # --at has whole seconds
+    flags = ["--at", time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())] if has_time else []
+    site.shell("shop_notes", "echo newer >/a/f; echo newer >/b/f")
+    site.h1.unplug()
+    assert "no node can take" in site.restore(*flags, code=1)
+    site.manager = site.h2
+    site.h1.plug()
+
+
+@pytest.mark.parametrize(("has_time", "expected"), [(False, "newer"), (True, "saved")])
+def test_a_returning_host_ends_a_pending_restore_unless_a_time_was_chosen(
+    make_hosts, tmp_path, has_time, expected
+):
+    site = Site(make_hosts(3), tmp_path)
+    recover_without_a_node_for_the_data(site, has_time=has_time)
+    status = site.swarmpy("status", code=None).stdout
+    command = re.search(r"swarmpy (machine add --replace \S+ USER@HOST)", status)[1]
+    argv = command.replace("USER@HOST", "root@h1").split()
+    site.laptop.swarmpy(*argv, "--no-compile", SWARMPY_HOST="ssh://root@h2")
+    site.expect("shop_notes", expected)
+    if has_time:
+        assert outdated_notes(site, "h1") == ["newer", "newer"]
+
+
+def test_status_offers_the_data_that_blocks_a_recovery(make_hosts, tmp_path):
+    site = Site(make_hosts(3), tmp_path)
+    recover_without_a_node_for_the_data(site)
+    site.swarmpy("stop", on=site.h1)
+    site.swarmpy("leave", "--force", on=site.h1)
+    site.add_h1("--hostname=h1")
+
+    def commands():
+        status = site.swarmpy("status", code=None).stdout
+        assert "add --force" not in status
+        return set(re.findall(r"swarmpy (volume reattach \S+ \w+)", status))
+
+    wait_for(lambda: len(commands()) == 2)
+    for command in commands():
+        site.swarmpy(*command.replace("NODE", "h1").split())
+    site.expect("shop_notes", "newer")
