@@ -11,7 +11,7 @@ from swarmpy.daemon.settings import Settings
 _ADDRESSES = {"local_addresses", "address_change_pending", "private_address", "detected_interface"}
 INTERNAL = frozenset({"state_dir", "overridden", "underlay_mtu_bytes", *_ADDRESSES})
 """Fields that are the node's own records rather than settings."""
-_JOIN_AGAIN = "to change it, run swarmpy leave and join again"
+_JOIN_AGAIN = "to change it, delete the node's swarm state with swarmpy leave, and join again"
 FIXED = {
     "advertise_address": "use swarmpy start --advertise-addr",
     "listen_address": "use swarmpy start --listen-addr",

@@ -159,7 +159,7 @@ async def _run_protocol(
         raise Unavailable(
             "the manager at this address belongs to another swarm",
             remedy="check the address; if this node was removed and the CA was rotated since: "
-            "swarmpy leave --force, then join again",
+            "delete its swarm state with swarmpy leave --force, then join again",
         )
     verify_manager(
         root or offer.ca_certificate_pem,

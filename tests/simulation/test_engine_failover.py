@@ -10,6 +10,7 @@ from tests.simulation.test_auto_failover import (
     simulate_auto,
     writing_nodes,
 )
+from tests.simulation.test_health import Scene as ClientScene
 
 pytestmark = pytest.mark.long
 
@@ -49,6 +50,29 @@ def test_the_volume_is_handed_over_only_when_its_containers_are_gone(volumes):
         scene.swarm.engine(source, answers=True)
 
     simulate(scenario, volumes=volumes)
+
+
+def test_every_remedy_begins_with_the_engine_and_a_fresh_copy_is_not_stale():
+    async def check(scene: Scene):
+        health = await ClientScene(scene.swarm).client.health()
+        remedies = {one.reason: one.remedy for one in health.problems}
+        assert "StandbyStale" not in remedies
+        assert not health.lost_node_ids
+        for reason in remedies.keys() - {"TasksNotReady", "TasksPending", "StandbyMissing"}:
+            assert remedies[reason].startswith("start the Docker Engine"), reason
+        return remedies
+
+    async def scenario(scene: Scene):
+        source, standby = scene.source, scene.standby
+        scene.swarm.engine(source, answers=False)
+        await keeps_writing(scene, 3 * DELAY_S)
+        assert {"NodeDown", "VolumeUnreachable", "FailoverUnavailable"} <= set(await check(scene))
+        stop_engine_and_containers(scene)
+        await fails_over(scene, standby, within_s=120)
+        assert "DivergedCopy" in await check(scene)
+        scene.swarm.engine(source, answers=True)
+
+    simulate(scenario)
 
 
 def test_the_volume_stays_until_the_last_copy_succeeds():

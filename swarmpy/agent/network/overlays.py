@@ -238,7 +238,7 @@ class OverlaySync:
         if installed is None and self._overlay.unable and must_be_overlay(network.spec):
             raise TaskRefused(
                 f"cannot create overlay network {name} on this node: {self._overlay.unable}",
-                remedy="run `swarmpy doctor` for details, or set `scope: node` on the network",
+                remedy="run `swarmpy doctor` on that host, or set `scope: node` on the network",
             )
 
     def _log(self, installed: Mapping[str, Bridge | str]) -> None:

@@ -203,7 +203,8 @@ def rm(
             kept = {row.id for row in (listed_volumes(client) if rows else ()) if not row.removing}
             report_removed(client, (row for row in rows if row.id not in kept))
             if names := sorted(row.spec.name for row in rows if row.id in kept):
-                render.note(f"keeping {', '.join(names)}; to delete one: swarmpy volume rm NAME")
+                remedy = "to delete one with its data: swarmpy volume rm NAME"
+                render.note(f"keeping {', '.join(names)}; {remedy}")
         if not flags.detach:
             client.wait_gone(stacks=stacks, timeout_s=flags.timeout)
 

@@ -118,7 +118,7 @@ def deploy(
         while _confirm(command, deployment):  # the stack may have changed during the question
             planned = command.client.run(deployment.plan())
         if planned.needs_restore_point:
-            render.note("making a restore point first; --no-backup skips it")
+            render.note("making a restore point first")
         _execute(command, deployment)
         if command.builder is not None:
             from swarmpy.client._builds import remove_old_tags  # noqa: PLC0415  slow to import

@@ -182,7 +182,7 @@ def _require_flags(plan: RestoreStackResponse, flags: RestoreFlags) -> None:
     if plan.obstacles and not flags.allow_incomplete:
         raise WrongState(
             "nothing was restored, because of the warnings above",
-            remedy="correct them, or accept them with --allow-incomplete --force",
+            remedy="correct them; or accept them and replace the data: --allow-incomplete --force",
         )
     if not flags.force:
         raise WrongState("nothing was restored", remedy="add --force to replace the data")
@@ -222,7 +222,8 @@ def _describe_step(state: StackRestore) -> str:
 def _show_result(stack: str, result: StackRestore) -> None:
     render.echo(f"✔ restored the data of {stack} from {format_utc_time(result.at_ms)}")
     if result.undo_point_id:
-        render.echo(f"to undo it: swarmpy stack restore {stack} {result.undo_point_id} --force")
+        command = f"swarmpy stack restore {stack} {result.undo_point_id}"
+        render.echo(f"to undo it, which loses the writes from now on, see the plan of: {command}")
     else:
         render.warn("the previous data was not saved, so this restore cannot be undone")
 

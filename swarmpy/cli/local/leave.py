@@ -43,7 +43,7 @@ def leave(
             "this node is a manager: leaving can cost the swarm its quorum, and the "
             "swarm's state is lost when the last manager leaves",
             remedy="run swarmpy node demote on another manager first; or save the state with "
-            "swarmpy backup FILE, and use swarmpy leave --force",
+            "swarmpy backup FILE, and delete it with swarmpy leave --force",
         )
     if node is not None:
         demotion.demote(settings, node)

@@ -166,7 +166,8 @@ def _ignore_recovery(settings: Settings, timeout_s: float | None) -> None:
     LocalClient(settings.socket_path).ignore_recovery()
     render.warn(
         "this node starts its tasks again on its own data, which lacks what the recovered swarm "
-        "has written; if that swarm still runs, run swarmpy leave --force on its hosts"
+        "has written; if that swarm still runs, run swarmpy leave --force on its hosts, "
+        "which deletes their swarm state"
     )
     wait_and_report(settings, timeout_s)
 

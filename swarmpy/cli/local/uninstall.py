@@ -27,7 +27,7 @@ def uninstall(state_dir: StateDirOption = None) -> None:
     if prefix is None:
         raise WrongState(
             f"this SwarmPy was not installed by install.sh; it is in {layout.own_environment()}",
-            remedy="run swarmpy leave if this host is in a swarm, then pip uninstall swarmpy",
+            remedy="delete any swarm state with swarmpy leave, then run pip uninstall swarmpy",
         )
     state_dirs = state_dirs_of(state_dir)
     with prefix.locked():

@@ -87,9 +87,12 @@ def _log_in(
         if node is None:
             raise
         if not force:
-            remedy = f"{error.remedy}; if the host is gone, add --force"
+            remedy = f"{error.remedy}; if the host is gone with its data, add --force"
             raise DaemonUnreachable(error.message, remedy=remedy) from error
-        render.warn(f"{error.message}; if the host returns, run swarmpy leave --force on it")
+        render.warn(
+            f"{error.message}; if the host returns, "
+            "delete its swarm state with swarmpy leave --force on it"
+        )
         warn_about_old_hosts(address.host)
         return None
 
@@ -119,7 +122,7 @@ def _is_last_node(node: Node, client: SyncClient, *, force: bool) -> bool:
     if not force:
         raise WrongState(
             f"{name} is the last node: removing it deletes the swarm's services and secrets",
-            remedy="create a backup with swarmpy backup FILE, then add --force",
+            remedy="create a backup with swarmpy backup FILE, then add --force to delete the swarm",
         )
     return True
 

@@ -6,6 +6,7 @@ from swarmpy import SyncClient
 from swarmpy.cli.machine import inventory
 from swarmpy.cli.output.what_if import paths_only_on, report_loss, volumes_on
 from swarmpy.core.findings.catalogue.nodes import MACHINE_KEEPS_PATHS, MACHINE_KEEPS_VOLUMES
+from swarmpy.core.model.events import start_hint
 from swarmpy.core.model.node import is_ready
 from swarmpy.core.model.volumes import (
     follows_tasks,
@@ -33,7 +34,8 @@ def check_volumes(client: SyncClient, node: Node, *, force: bool, will_move: boo
     if replicated and not (force or is_ready(node)):
         raise InUse(
             f"{name} holds volumes, whose data would leave the swarm with it: {names}",
-            remedy=f"first use the standby copy: swarmpy volume failover {min(replicated)}",
+            remedy=f"{start_hint(node, node.id)}; or first use the standby copy and lose the "
+            f"later writes: swarmpy volume failover {min(replicated)}",
         )
     if names and not force:
         is_movable = is_ready(node) and any(
@@ -44,7 +46,7 @@ def check_volumes(client: SyncClient, node: Node, *, force: bool, will_move: boo
             remedy=f"move them first with swarmpy node drain --move-volumes {name}"
             if is_movable
             else "these cannot be moved; save what you need with swarmpy volume backup --node "
-            f"{name}, then add --force",
+            f"{name}, then add --force, and their data leaves the swarm",
         )
     if names:
         warn(MACHINE_KEEPS_VOLUMES(name, volumes=names))
@@ -58,7 +60,7 @@ def _check_bind_sources(client: SyncClient, node: Node, *, force: bool) -> None:
         raise InUse(
             f"only {name} has these sources of bind mounts, which would leave the swarm: {paths}",
             remedy="copy them to another node, constrain their services to it and deploy them; or "
-            "add --force",
+            "add --force, and that data leaves the swarm",
         )
     if paths:
         warn(MACHINE_KEEPS_PATHS(name, paths=paths))

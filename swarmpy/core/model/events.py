@@ -117,6 +117,19 @@ def node_display_name(node: Node) -> str:
     return node_name(node, node.id)
 
 
+def start_hint(node: Node | None, node_id: str) -> str:
+    """Return the remedy that brings back a node that is not ready. Its host may still be up."""
+    name = node_name(node, node_id)
+    if node is not None and node.status.engine_silence:
+        return f"start the Docker Engine of {name}; on that host, run: systemctl restart docker"
+    return f"start {name}"
+
+
+def down_node_hint(node: Node | None, node_id: str) -> str:
+    """Return both remedies for a node that is not ready. The one that loses nothing comes first."""
+    return f"{start_hint(node, node_id)}; {lost_node_hint(node, node_id)}"
+
+
 def lost_node_hint(node: Node | None, node_id: str) -> str:
     """Return the remedy for a node that does not return. Only storage/what_if.py has the steps."""
     command = shlex.join(("swarmpy", "node", "what-if", node_name(node, node_id)))

@@ -16,7 +16,7 @@ from swarmpy.pb.types_pb2 import (
     Resources,
 )
 
-ENGINE_REMEDY = "restart the container engine on that host"
+ENGINE_REMEDY = "start the Docker Engine; on that host, run: systemctl restart docker"
 ADDRESS_REMEDY = "restore the address, or on that node: swarmpy start --advertise-addr NEW_ADDRESS"
 ENGINE_ERROR = "EngineError"
 DUPLICATE_NODE = "DuplicateNode"

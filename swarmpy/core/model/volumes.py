@@ -209,7 +209,8 @@ def missing_reason(spec: VolumeSpec, missing: str, cause: int) -> str:
         return f"volume {name} is missing: {missing}; {remedy}"
     return (
         f"volume {name} is missing: {missing}; restore a backup: swarmpy volume restore {name} "
-        f"FILE; or use the data that a node has: swarmpy volume reattach {name} NODE; or, as the "
+        "FILE; or use the data that a node has, which may lack later writes: "
+        f"swarmpy volume reattach {name} NODE; or, as the "
         f"last resort, give up the data and start empty: swarmpy volume rm --force {name}"
     )
 

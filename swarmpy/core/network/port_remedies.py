@@ -9,13 +9,14 @@ from swarmpy.pb.objects_pb2 import ClosedPort
 
 OTHER_PORT: Final = "publish another port"
 RESOLVED_REMEDY: Final = (
-    "set DNSStubListener=no in the host's /etc/systemd/resolved.conf, link /etc/resolv.conf "
+    "on that host, set DNSStubListener=no in /etc/systemd/resolved.conf, link /etc/resolv.conf "
     "to /run/systemd/resolve/resolv.conf and run systemctl restart systemd-resolved; or publish "
     "the port on one address, as in HOST_ADDRESS:53:53"
 )
 REDIRECT_REMEDY: Final = (
     f"a node leaves port 53 free if it runs as root, nftables is installed and port "
-    f"{reserved.DNS_SERVER_PORT} is free; correct that, then run swarmpy stop and swarmpy start"
+    f"{reserved.DNS_SERVER_PORT} is free; correct that on that host, then run swarmpy stop and "
+    "swarmpy start there"
 )
 _SETTINGS: Final = {
     reserved.RAFT: "cluster_port",
@@ -79,4 +80,4 @@ def published_port_remedy(closed: ClosedPort) -> str:
 
 
 def _change(setting: str) -> str:
-    return f"change {setting} in the node's config.yaml and run swarmpy restart"
+    return f"change {setting} in the node's config.yaml and run swarmpy restart there"

@@ -11,8 +11,9 @@ from dataclasses import dataclass, field
 
 from swarmpy.core.model.events import (
     describe_failing_check,
+    down_node_hint,
     format_ms_as_seconds,
-    lost_node_hint,
+    start_hint,
     task_name,
     termination_reason,
 )
@@ -124,12 +125,11 @@ def _wait_reasons(
             yield f"starts in {wait}, after its restart delay"
     info = nodes.get(task.node_id)
     if info is not None and info.node.status.engine_silence:
-        yield f"on {info.name} {info.node.status.engine_silence}"
+        yield f"on {info.name} {info.node.status.engine_silence}; {start_hint(info.node, info.id)}"
     elif info is not None and info.node.status.state != NODE_STATE_READY:
         yield f"{info.name} is not responding"
         if task.volumes and task.slot and should_run(task) and is_down(info.node):
-            hint = lost_node_hint(info.node, info.id)
-            yield f"it waits for its data there: start {info.name}; {hint}"
+            yield f"it waits for its data there: {down_node_hint(info.node, info.id)}"
 
 
 def _at_most_one_waits(
@@ -146,7 +146,7 @@ def _at_most_one_waits(
         else:
             yield (
                 f"starts when {task.name} on {name}, which is down, is known to have stopped: "
-                f"bring {name} back; {lost_node_hint(info.node, info.id)}"
+                f"{down_node_hint(info.node, info.id)}"
             )
 
 

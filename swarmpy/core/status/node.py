@@ -4,8 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from swarmpy.core.model.events import format_utc_time, lost_node_hint, node_name
-from swarmpy.core.model.node import ENGINE_REMEDY, is_down, is_drained, is_incompatible
+from swarmpy.core.model.events import format_utc_time, lost_node_hint, node_name, start_hint
+from swarmpy.core.model.node import (
+    ENGINE_REMEDY,
+    has_lost_engine,
+    is_down,
+    is_drained,
+    is_incompatible,
+)
 from swarmpy.core.network.connectivity import DNS_UNREACHABLE, VIRTUAL_IP_UNREACHABLE
 from swarmpy.core.network.node_problems import address_problems, closed_port_problems
 from swarmpy.core.status.problem import Problem
@@ -30,8 +36,10 @@ def node_problems(node: Node) -> Iterator[Problem]:
     elif is_down(node) and not is_drained(node):
         cause = f"down since {format_utc_time(status.since_ms)}"
         check = f", and check that {status.address} is reachable" if status.address else ""
-        hint = lost_node_hint(node, node.id)
-        remedy = f"start that host, or run swarmpy status on it{check}; {hint}"
+        first = f"start that host, or run swarmpy status on it{check}"
+        if has_lost_engine(node):
+            first = start_hint(node, node.id)
+        remedy = f"{first}; {lost_node_hint(node, node.id)}"
         detail = f": {status.message}" if status.message else ""
         yield Problem(SEVERITY_CRITICAL, "NodeDown", cause + detail, remedy)
     if not is_down(node):  # otherwise its reports are outdated

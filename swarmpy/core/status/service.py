@@ -253,7 +253,7 @@ def _port_problems(replicas: Replicas, now_ms: int) -> Iterator[Problem]:
         severity = SEVERITY_CRITICAL if len(found) >= replicas.ready else SEVERITY_WARNING
         remedy = "correct the port in the file, or remove it if nothing is meant to listen there"
         if warning_cause(task.status, warning) == CAUSE_NOT_PUBLISHED:
-            remedy = "then restart the engine"
+            remedy = "then restart the engine on the task's host"
         yield Problem(severity, "PortNotListening", f"{task_name(task)}: {warning}", remedy)
 
 

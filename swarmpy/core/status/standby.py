@@ -6,12 +6,13 @@ from collections.abc import Iterator, Mapping
 from typing import Final
 
 from swarmpy.core.model.clock_steps import is_in_future
-from swarmpy.core.model.events import format_utc_time, node_name
+from swarmpy.core.model.events import format_utc_time, node_name, start_hint
+from swarmpy.core.model.node import is_down
 from swarmpy.core.model.standby import fails_over_automatically, interval_s
 from swarmpy.core.status.problem import Problem
 from swarmpy.pb.monitoring_pb2 import SEVERITY_CRITICAL, SEVERITY_WARNING
 from swarmpy.pb.objects_pb2 import Node, Volume
-from swarmpy.pb.standby_pb2 import PoolUsage
+from swarmpy.pb.standby_pb2 import DivergedCopy, PoolUsage
 
 LATE_ROUNDS: Final = 3
 ROUND_GRACE_MS: Final = 60_000
@@ -22,17 +23,9 @@ CRITICAL_SPACE_RATIO: Final = 0.05
 
 
 def standby_problems(volume: Volume, nodes: Mapping[str, Node], now_ms: int) -> Iterator[Problem]:
-    status, name = volume.standby, volume.spec.name
+    status = volume.standby
     for copy in (copy for copy in status.diverged if not copy.obsolete):
-        where = f"{copy.hostname}:{copy.path}" if copy.path else copy.hostname
-        cause = (
-            f"it failed over at {format_utc_time(copy.failed_over_at_ms)}; writes after "
-            f"{format_utc_time(copy.snapshot_at_ms)} are in the diverged copy on {where}"
-        )
-        remedy = f"recover what you need from it, then run: swarmpy volume prune-diverged {name}"
-        if volume.backup.snapshot_at_ms > copy.snapshot_at_ms:
-            remedy += f"; a backup may have some of them too: swarmpy volume snapshots {name}"
-        yield Problem(SEVERITY_WARNING, "DivergedCopy", cause, remedy)
+        yield _diverged_problem(volume, copy, nodes.get(copy.node_id))
     if not volume.node_ids:
         return
     yield from _copy_problems(volume, nodes, now_ms)
@@ -63,6 +56,25 @@ def standby_problems(volume: Volume, nodes: Mapping[str, Node], now_ms: int) -> 
             cause += f", and requests.storage of quota {status.pool_quota} limits its growth"
             remedy = "delete data or other volumes, or have a cluster administrator raise the quota"
         yield Problem(severity, "PoolFull", cause, remedy)
+
+
+def _diverged_problem(volume: Volume, copy: DivergedCopy, node: Node | None) -> Problem:
+    name = volume.spec.name
+    where = f"{copy.hostname}:{copy.path}" if copy.path else copy.hostname
+    cause = (
+        f"it failed over at {format_utc_time(copy.failed_over_at_ms)}; if its containers still ran "
+        f"after {format_utc_time(copy.snapshot_at_ms)}, their later writes are only in the "
+        f"diverged copy on {where}"
+    )
+    remedy = (
+        "recover any writes that you need from it on that host; then delete it with the rest: "
+        f"swarmpy volume prune-diverged {name}"
+    )
+    if is_down(node):
+        remedy = f"{start_hint(node, copy.node_id)}; {remedy}"
+    if volume.backup.snapshot_at_ms > copy.snapshot_at_ms:
+        remedy += f"; a backup may have some of them too: swarmpy volume snapshots {name}"
+    return Problem(SEVERITY_WARNING, "DivergedCopy", cause, remedy)
 
 
 def _copy_problems(volume: Volume, nodes: Mapping[str, Node], now_ms: int) -> Iterator[Problem]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import shlex
 from collections.abc import Iterator, Mapping, Sequence
 
-from swarmpy.core.model.events import format_utc_time, lost_node_hint, node_name, removed_node_hint
+from swarmpy.core.model.events import down_node_hint, format_utc_time, node_name, removed_node_hint
 from swarmpy.core.model.node import has_duplicate, is_down
 from swarmpy.core.model.standby import is_subvolume
 from swarmpy.core.model.volumes import (
@@ -58,8 +58,8 @@ def _left_behind(
             f"{path_of(one.target)}, which is on {where if node_id in nodes else 'a removed node'}"
         )
         remedy = (
-            f"to return to that data, scale {one.workload} to 0 and run: swarmpy volume reattach "
-            f"{name} {where}; or delete it: swarmpy volume rm {name}"
+            f"to return to that data without the writes since, scale {one.workload} to 0 and run: "
+            f"swarmpy volume reattach {name} {where}; or delete it: swarmpy volume rm {name}"
         )
         remedy = DUPLICATE_REMEDY if has_duplicate(nodes.get(node_id)) else remedy
         yield Problem(SEVERITY_WARNING, "DataLeftBehind", cause, remedy)
@@ -73,7 +73,7 @@ def _path_problems(
     where = node_name(owner, owner_id)
     if owner is not None and is_down(owner):
         cause = f"its data is on {where}, which is down"
-        remedy = f"start {where} and wait; {lost_node_hint(owner, owner_id)}"
+        remedy = down_node_hint(owner, owner_id)
     elif owner is None and owner_id:
         cause, remedy = "its node was removed", removed_node_hint(owner_id)
     elif owner is None and volume.candidate_node_ids:
@@ -98,12 +98,19 @@ def _data_problems(
         f"data: swarmpy volume rm --force {name}"
     )
     others = [node_name(nodes[key], key) for key in volume.candidate_node_ids if key in nodes]
-    reattach = f"use a copy on {', '.join(others)}: swarmpy volume reattach {name} NODE; "
-    reattach = reattach if others else ""
+    reattach = ""
+    if others:
+        reattach = (
+            f"use a copy on {', '.join(others)}, which may lack later writes: "
+            f"swarmpy volume reattach {name} NODE; "
+        )
     failover = ""
     if volume.standby.HasField("snapshot"):
         taken = format_utc_time(volume.standby.snapshot.taken_at_ms)
-        failover = f"use its standby copy from {taken}: swarmpy volume failover {name}; or "
+        failover = (
+            f"use its standby copy from {taken} and lose the later writes: "
+            f"swarmpy volume failover {name}; or "
+        )
     if volume.missing and owner is not None and not is_down(owner):
         severity = SEVERITY_CRITICAL if users else SEVERITY_WARNING
         remedy = f"{failover}{reattach}{recover}"
@@ -116,7 +123,7 @@ def _data_problems(
     elif not users:
         return
     elif owner is not None and is_down(owner):
-        remedy = f"start {where} and wait; {lost_node_hint(owner, owner_id)}"
+        remedy = down_node_hint(owner, owner_id)
         cause = f"its data is on {where}, which is down{waiting}"
         yield Problem(SEVERITY_CRITICAL, "VolumeUnreachable", cause, remedy)
     elif owner is None and owner_id:

@@ -99,7 +99,10 @@ class Survivor:
 
     def require_member_of(self, cluster: Cluster) -> None:
         """Raise WrongState unless this node belongs to the swarm in a backup."""
-        remedy = "check the backup; to restore it here anyway, run swarmpy leave first"
+        remedy = (
+            "check the backup; to restore it here anyway, first delete this node's swarm "
+            "state with swarmpy leave"
+        )
         if cluster.id != self._identity.cluster_id:
             raise WrongState(
                 f"this host is already in a swarm ({self._identity.cluster_id}), and the backup is "

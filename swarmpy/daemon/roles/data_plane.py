@@ -32,7 +32,7 @@ log = structlog.get_logger()
 NFTABLES_REMEDY: Final = "install the package nftables on that host, and restart its node as root"
 MODULE_REMEDY: Final = (
     "install the modules of that host's running kernel (on RHEL: kernel-modules-extra), or load "
-    "br_netfilter outside its container; then run swarmpy restart"
+    "br_netfilter outside its container; then run swarmpy restart there"
 )
 
 

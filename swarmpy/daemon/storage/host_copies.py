@@ -143,7 +143,8 @@ async def _require_unused(engine: Engine, volume: Volume) -> None:
     if has_other_users or await is_in_use(engine, volume):
         raise InUse(
             f"a container mounts the outdated copy of {describe(volume)}",
-            remedy=f"remove it, and repeat the command; docker ps -a -f volume={name} lists it",
+            remedy=f"remove it, and repeat the command; docker ps -a -f volume={name} on that "
+            "host lists it",
         )
 
 

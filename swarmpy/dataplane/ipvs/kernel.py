@@ -269,6 +269,6 @@ def _translate_errors() -> Iterator[None]:
     except NetlinkError as error:
         if error.code == errno.ENOENT:
             raise Unavailable(
-                "this kernel does not support IPVS", remedy="modprobe ip_vs"
+                "this kernel does not support IPVS", remedy="on that host, run modprobe ip_vs"
             ) from error
         raise Unavailable(f"the kernel rejected an IPVS service: {error}") from error

@@ -71,7 +71,7 @@ class ListenerManager:
             if listener.protocol not in SUPPORTED_PROTOCOLS:
                 errors[listener.protocol, listener.port] = (
                     f"port {listener.port}/{listener.protocol} requires kernel rules, which this "
-                    "node does not use; run swarmpy doctor for the reason"
+                    "node does not use; run swarmpy doctor on it for the reason"
                 )
                 continue
             try:

@@ -77,7 +77,7 @@ class SctpPorts:
         try:
             socket.socket(socket.AF_INET, socket.SOCK_STREAM, socket.IPPROTO_SCTP).close()
         except OSError:
-            return "this kernel does not support SCTP; run modprobe sctp"
+            return "this kernel does not support SCTP; run modprobe sctp on that host"
         tracks_sctp = (self._conntrack / "nf_conntrack_sctp_timeout_established").exists()
         if not tracks_sctp and (self._conntrack / "nf_conntrack_max").exists():
             return "this kernel has no conntrack support for SCTP (CONFIG_NF_CT_PROTO_SCTP)"

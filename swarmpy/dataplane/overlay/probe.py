@@ -24,6 +24,6 @@ def link_error(kind: str, netns: str | None = None, options: bytes = b"") -> str
             route.delete_link(name)
     except OSError as error:
         if error.errno == errno.EOPNOTSUPP:
-            return f"the kernel does not support {kind}; run modprobe {kind}"
+            return f"the kernel does not support {kind}; on that host, run modprobe {kind}"
         return f"the kernel cannot create a {kind} device: {error}"
     return ""

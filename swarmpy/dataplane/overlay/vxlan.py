@@ -264,8 +264,9 @@ class VxlanOverlay:
             self.tunnel.set_peers(keys, preshared, keep_others=keep_others)
         except (OSError, Unavailable) as error:
             return (
-                f"encryption is not available on this node: {error}; run modprobe wireguard "
-                "or modprobe tun, or create the network with --opt encrypted=false"
+                f"encryption is not available on this node: {error}; on that host, run "
+                "modprobe wireguard or modprobe tun, or create the network with "
+                "--opt encrypted=false"
             )
         return ""
 
@@ -380,7 +381,7 @@ def _describe_error(error: OSError, desired: DesiredOverlay) -> str:
         case errno.EPERM | errno.EACCES:
             return "the daemon is not permitted to create interfaces; grant it CAP_NET_ADMIN"
         case errno.EOPNOTSUPP:
-            return "this kernel does not support VXLAN; run modprobe vxlan"
+            return "this kernel does not support VXLAN; on that host, run modprobe vxlan"
         case errno.EEXIST:
             return (
                 f"VXLAN id {desired.vxlan_id} is in use on this host; "

@@ -196,7 +196,7 @@ class Engine:
             self._info = None
             raise EngineDown(
                 f"cannot connect to the Docker Engine at {self._url}: "
-                f"{error.strerror or 'timed out'}; start it with: systemctl start docker"
+                f"{error.strerror or 'timed out'}; start it on that host: systemctl start docker"
             ) from error
         raise EngineDown(f"cannot pass requests to {self._url}: use a unix:// or tcp:// engine")
 

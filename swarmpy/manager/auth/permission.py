@@ -58,6 +58,7 @@ def require_member(view: View, node_id: str) -> Node:
         raise PermissionDenied(
             f"node {node_id} is no longer a member of this swarm",
             remedy="add its host again with swarmpy machine add --replace NODE USER@HOST; or run "
-            "swarmpy leave --force there, then swarmpy join with a new token",
+            "swarmpy leave --force there, which deletes its swarm state, then swarmpy join with a "
+            "new token",
         )
     return node

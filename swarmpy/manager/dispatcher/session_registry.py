@@ -231,7 +231,7 @@ class SessionRegistry:
                 session.scope.cancel(
                     PermissionDenied(
                         f"node {session.node_id} was removed from this swarm",
-                        remedy="on that node: swarmpy leave --force",
+                        remedy="to delete its swarm state, run on that node: swarmpy leave --force",
                     )
                 )
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from swarmpy.core.findings.catalogue.status import reason_of
-from swarmpy.core.model.node import needs_repair, reboot_phase
+from swarmpy.core.model.node import has_lost_engine, needs_repair, reboot_phase
 from swarmpy.core.model.task import is_live, is_up, occupies_slot
 from swarmpy.manager.health.snapshot import Snapshot
 from swarmpy.pb.monitoring_pb2 import HealthProblem
@@ -27,11 +27,15 @@ def mark_consequences(snapshot: Snapshot, problems: Sequence[HealthProblem]) -> 
 
 
 def lost_nodes(snapshot: Snapshot, problems: Sequence[HealthProblem]) -> list[str]:
-    """Return the ids of the down or removed nodes in the problems, first those with needed data."""
+    """Return the ids of the down or removed nodes in the problems, first those with needed data.
+
+    A node that lacks only its engine is not lost, and starting the engine loses nothing.
+    """
     volumes = (one.id for one in problems if one.reason == "VolumeUnreachable")
     owners = [key for volume_id in volumes for key in snapshot.view.volumes.get(volume_id).node_ids]
     down = [one.id for one in problems if one.reason == "NodeDown"]
-    return list(dict.fromkeys([*owners, *down]))
+    without_engine = {node.id for node in snapshot.view.nodes if has_lost_engine(node)}
+    return [key for key in dict.fromkeys([*owners, *down]) if key not in without_engine]
 
 
 def is_planned(snapshot: Snapshot, problem: HealthProblem) -> bool:

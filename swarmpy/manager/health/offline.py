@@ -40,7 +40,7 @@ def unstored_secrets_note(
             name="swarm",
             cause=f"after a reboot without a leader, {', '.join(names)} would not start, because "
             f"{'nodes' if settings.autolock else 'workers'} do not store secrets and project files",
-            remedy="autolock prevents that; run swarmpy unlock after each reboot of a manager"
+            remedy="autolock prevents that; run swarmpy unlock on each manager after its reboot"
             if settings.autolock
             else "swarmpy cluster update --store-secrets",
         )

@@ -229,7 +229,9 @@ MAX_CONCURRENT_PULLS = 32
 """Including stalled ones; images/pull.py limits the active ones."""
 
 
-REMEDY = "run `docker version` to check that the engine is running and this user can access it"
+REMEDY = (
+    "on that host, check with `docker version` that the engine runs and this user can access it"
+)
 
 
 def engine_tls(url: str) -> ssl.SSLContext | None:
@@ -421,4 +423,8 @@ def translate_error(
         if error.status_code != 503:
             return to_error(f"could not {action}: {message}")
         return EngineUnavailable(f"could not {action}: {message}", remedy=REMEDY)
-    return EngineUnavailable(f"the Docker Engine at {url} did not {action}: {error}", remedy=REMEDY)
+    return EngineUnavailable(
+        f"the Docker Engine at {url} did not {action}: {error}",
+        remedy="start the Docker Engine; on that host, run: systemctl start docker; if it is "
+        "running, check with `docker version` that this user can access it",
+    )

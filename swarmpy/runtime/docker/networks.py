@@ -225,7 +225,8 @@ class Networks:
             if found[_Subnet.NOT_OURS] >= ATTEMPTS or contested >= ATTEMPTS_WHILE_USED:
                 raise TaskRefused(
                     f"could not {action}: another Docker network uses {subnets}",
-                    remedy="remove it (see `docker network ls`), or choose another subnet",
+                    remedy="remove it on that host (see `docker network ls`), "
+                    "or choose another subnet",
                 )
             await self._clock.sleep(RETRY_S)
             outcome = await self._engine.call(action, free)

@@ -86,7 +86,7 @@ def _socket(family: socket.AddressFamily, port: PortConfig) -> socket.socket:
     except OSError as error:
         raise TaskRefused(
             f"port {port.target}/sctp: the kernel does not support SCTP",
-            remedy="run `modprobe sctp`",
+            remedy="run `modprobe sctp` on that host",
         ) from error
 
 

@@ -163,7 +163,8 @@ def waiting_for(row: Task, reason: str) -> Task:
         ),
         (
             task("t", on="silent", state=TASK_STATE_ACCEPTED),
-            "has been accepted on host-silent; on host-silent its engine does not answer",
+            "has been accepted on host-silent; on host-silent its engine does not answer; "
+            "start the Docker Engine of host-silent; on that host, run: systemctl restart docker",
         ),
         (task("t", desired=TASK_STATE_SHUTDOWN), "is being stopped"),
     ],

@@ -44,7 +44,7 @@ async def test_other_ports_work_on_a_kernel_without_sctp(
         task = (stage.endpoint("a", TCP),)
         published = {Listener(SCTP, stage.port): task, Listener(TCP, stage.port): task}
         errors = await stage.plane.install(RoutingTable(published))
-        reason = "this kernel does not support SCTP; run modprobe sctp"
+        reason = "this kernel does not support SCTP; run modprobe sctp on that host"
         assert errors == {(SCTP, stage.port): f"port {stage.port}/sctp: {reason}"}
         assert await stage.ask(TCP) == "a"
 
@@ -52,7 +52,7 @@ async def test_other_ports_work_on_a_kernel_without_sctp(
 def test_sctp_ports_are_omitted_on_a_kernel_without_sctp(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(socket, "IPPROTO_SCTP", UNSUPPORTED_PROTOCOL)
     table, errors = SctpPorts().reserve(TABLE)
-    why = "this kernel does not support SCTP; run modprobe sctp"
+    why = "this kernel does not support SCTP; run modprobe sctp on that host"
     assert errors == {
         (SCTP, 3868): f"port 3868/sctp: {why}",
         (SCTP, 132): f"port 132/sctp: {why}",

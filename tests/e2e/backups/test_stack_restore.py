@@ -48,7 +48,9 @@ def test_an_upgrade_is_undone_with_its_data_and_copied_to_another_stack(make_hos
         assert site.shell(f"{stack}_app", f"{code}; ls /media") == [version, version, *files]
 
     def undo(output):
-        site.swarmpy(*re.search("to undo it: swarmpy (.*)", output)[1].split())
+        command = re.search("to undo it.*: swarmpy (.*)", output)[1].split()
+        assert "will be lost" in site.swarmpy(*command, code=1)
+        site.swarmpy(*command, "--force")
 
     release("shop", "v1", backup={"schedule": "@yearly"})
     site.swarmpy("stack", "backup", "shop")

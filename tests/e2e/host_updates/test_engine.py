@@ -1,6 +1,7 @@
 """The Docker Engine is upgraded, or keeps returning an error, under a running daemon."""
 
 import json
+import re
 import sys
 import time
 
@@ -83,3 +84,22 @@ def test_status_names_an_engine_error_while_it_repeats(tmp_path, image_file):
         box.run("rm", "/run/deny")
         until(lambda: serves(box), WAIT_S, "the site serves again")
         until(lambda: "EngineError" not in problems(box), WAIT_S, "the problem is gone")
+
+
+def test_the_first_remedy_for_a_stopped_engine_starts_it(tmp_path, image_file):
+    with systemd_box(tmp_path) as box:
+        start_engine(box, image_file)
+        box.swarmpy("init")
+        deploy_container(box, volumes=["/data"])
+        box.run("systemctl", "stop", "docker")
+
+        def status():
+            return box.swarmpy("status", code=None).stdout
+
+        until(lambda: "NodeDown" in status(), 3 * WAIT_S, "the node is down")
+        text = status()
+        assert "node rm" not in text
+        remedy = re.search(r"→ [^;]*; on that host, run: ([^;\n]+)", text)
+        assert remedy.start() == text.index("→")
+        box.run(*remedy[1].split())
+        until(lambda: "NodeDown" not in status() and serves(box), 3 * WAIT_S, "the site serves")

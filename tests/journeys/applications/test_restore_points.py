@@ -74,7 +74,7 @@ def deploy(site):
 
 def printed_restore(output):
     """Return the arguments of the restore command that another command has printed."""
-    [command] = re.findall(rf"swarmpy (stack restore {STACK} \w+(?: --force)?)", output)
+    [command] = re.findall(rf"swarmpy (stack restore {STACK} \w+)", output)
     return shlex.split(command)
 
 
@@ -117,7 +117,7 @@ def test_one_command_undoes_an_upgrade_of_synapse_and_a_second_undoes_that(start
     pages = {one.order: one.page for one in site.client.requests if one.order and one.page}
     of_new_release = {order for order, page in pages.items() if page.release == 2}
 
-    run(site, *undo)
+    run(site, *undo, "--force")
     messages = stored(site, release=2).rows.keys()
     assert before_upgrade | of_new_release <= messages
     assert after_restore.isdisjoint(messages)

@@ -136,7 +136,7 @@ class VolumeArchives:
         if await self._runtime.volume_data.has_data(start.volume) and not start.force:
             raise AlreadyExists(
                 f"volume {start.volume.spec.name!r} is not empty",
-                remedy="add --force to replace all of its data, or restore into a new volume",
+                remedy="restore into a new volume, or add --force to replace all of its data",
             )
 
     async def _require_unmounted(self, volume: Volume, alternative: str) -> None:

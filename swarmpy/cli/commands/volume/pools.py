@@ -91,7 +91,7 @@ async def _on_this_host(remove: str | None) -> list[StoredPool]:
     for directory in filter(is_member, state_dirs_of(None)):
         raise WrongState(
             f"this host is in a swarm (state directory {directory}), which may need its pools",
-            remedy="omit --local, or run swarmpy leave first",
+            remedy="omit --local; or first delete this host's swarm state with swarmpy leave",
         )
     with TemporaryDirectory() as scratch:
         runtime = create_runtime(settings_of(Path(scratch)), "", SystemClock())

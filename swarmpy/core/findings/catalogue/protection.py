@@ -16,7 +16,7 @@ STANDBY_NEEDS_NODE = warning(
 STANDBY_NAME_TAKEN = warning(
     "StandbyNameTaken",
     "volume {object} gets no standby copy, because every other node has other data under its name",
-    "if you do not need that data, run on such a node: docker volume rm {engine_name}",
+    "if that data can be lost, run on such a node: docker volume rm {engine_name}",
 )
 FAILOVER_NEEDS_OTHER_DATA = risk(
     "FailoverNeedsOtherData",
@@ -78,17 +78,18 @@ BACKUP_NEEDS_SPACE = note(
 RESTORE_POINT_PLANNED = note(
     "RestorePointPlanned",
     "the deployment of {object} first makes a restore point, and waits up to a minute for it",
-    "--no-backup skips it",
+    "--no-backup skips it, and the current data then cannot be restored",
 )
 RESTORE_POINT_MADE = note(
     "RestorePointMade",
     "made restore point {id} before the deployment",
-    "to return to it: swarmpy stack restore {object} {id}",
+    "returning to it loses later writes; to see the plan: swarmpy stack restore {object} {id}",
 )
 RESTORE_POINT_UPLOADING = warning(
     "RestorePointUploading",
     "restore point {id} has the data from before the deployment, but is still being uploaded",
-    "once stack backup --list shows it, you can return to it: swarmpy stack restore {object} {id}",
+    "returning to it loses later writes; once stack backup --list shows it, see the plan: "
+    "swarmpy stack restore {object} {id}",
 )
 NO_RESTORE_POINT = warning(
     "NoRestorePoint",

@@ -228,7 +228,7 @@ def _port_problem(port: PortProbe, sender: str) -> NetworkProblem:
     return NetworkProblem(f"{name} {port.address}: {port.error}", remedy)
 
 
-_FIREWALL_HINT = "check that node's firewall with swarmpy doctor"
+_FIREWALL_HINT = "check the firewall with swarmpy doctor on that node"
 _LOCAL_CHECKS = {
     NAMES: "DNS query from network {about} to {address}",
     VIRTUAL: "connection from containers to service {about} at virtual IP {host}",

@@ -7,6 +7,7 @@ from collections.abc import Iterable
 
 from swarmpy.core.cluster.capabilities import has_capability
 from swarmpy.core.container.platforms import has_engine, platform_name
+from swarmpy.core.model.events import start_hint
 from swarmpy.core.model.node import (
     is_closed_for_reboot,
     is_drained,
@@ -86,7 +87,7 @@ class Ready(Filter):
 
     def remedy(self, requirements: TaskRequirements, info: NodeInfo) -> str:
         if info.node.status.engine_silence:
-            return f"restart the engine on {info.name}"
+            return start_hint(info.node, info.id)
         if not is_ready(info.node):
             return f"restart {info.name}"
         if obstacle := task_obstacle(info.node):

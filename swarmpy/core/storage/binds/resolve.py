@@ -226,6 +226,6 @@ def require_response(source: Source, eligible: set[str], state: BindState) -> No
         raise WrongState(
             f"cannot tell whether {source.name} already has data on a node: no response from "
             f"{state.names(silent)}",
-            remedy="start the node, exclude it with a placement constraint, or remove it: "
-            "swarmpy node rm",
+            remedy="start the node, or exclude it with a placement constraint; if it is "
+            "permanently lost, follow the steps of: swarmpy node what-if NODE",
         )

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
-from swarmpy.core.model.events import format_utc_time, node_name
+from swarmpy.core.model.events import format_utc_time, node_name, start_hint
 from swarmpy.core.model.node import has_lost_engine, is_ready
 from swarmpy.core.model.standby import is_fenced, max_age_s
 from swarmpy.core.storage.leases.terms import Obstacle, is_held_elsewhere, revoked_by
@@ -60,17 +60,18 @@ def handover_obstacle(
 ) -> Obstacle | None:
     """Return why a volume whose engine is overdue stays. It has had no writer for `unused_s`."""
     source = node_name(nodes.get(owner_id(volume)), owner_id(volume))
+    start = start_hint(nodes.get(owner_id(volume)), owner_id(volume))
     command = f"swarmpy volume failover {volume.spec.name}"
     if not unused_s:
         return Obstacle(
             f"the engine of node {source} does not respond, but its containers may still run",
-            f"start that engine, or have them killed and lose their last writes: {command}",
+            f"{start}; or have them killed and lose their last writes: {command}",
         )
     age_s = (now_ms - volume.standby.snapshot.taken_at_ms) / 1000
     if not 0 <= age_s < unused_s:
         return Obstacle(
             f"the engine of node {source} does not respond, and its last writes are not copied yet",
-            f"start that engine, or lose those writes: {command}",
+            f"{start}; or lose those writes: {command}",
         )
     return None
 
@@ -100,7 +101,7 @@ def failover_obstacle(
     if not is_fenced(volume):
         return Obstacle(
             f"node {source} became unreachable before it had confirmed its fence",
-            f"start {source}, or see what a failover loses: {command}",
+            f"start {source}, or fail over and lose the writes since the last copy: {command}",
         )
     if report is None:
         return Obstacle(
@@ -112,7 +113,8 @@ def failover_obstacle(
     if report.silent_s < status.lease.terms.failover_after_s:
         return Obstacle(
             f"node {source} does not reach the leader, but may still hold a lease from {standby}",
-            f"repair the connection of {source}, or stop its tasks and fail over: {command}",
+            f"repair the connection of {source}; or stop its tasks, fail over and lose the writes "
+            f"since the last copy: {command}",
         )
     silent_since_ms = now_ms - min(silence.leader_s, report.silent_s) * 1000
     limit_s = max_age_s(volume.spec.standby)

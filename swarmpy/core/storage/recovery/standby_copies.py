@@ -99,8 +99,9 @@ def offer(copy: StandbyCopy, volume: Volume, backup_ms: int | None, why: str, no
     directory, name = shlex.quote(copy.directory), shlex.quote(volume.spec.name)
     return (
         f"for volume {volume.spec.name}, this host has a {_ages(copy, backup_ms, now_ms)}. The "
-        f"copy is not used, because {why}. To replace the volume's data with it, run as root "
-        f"before the next reboot: (cd {directory} && tar -cS --numeric-owner --xattrs --acls . | "
+        f"copy is not used, because {why}. To replace all of the volume's data with it, run as "
+        "root on this host before the next reboot: "
+        f"(cd {directory} && tar -cS --numeric-owner --xattrs --acls . | "
         f"swarmpy volume restore --force {name} -)"
     )
 

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field, replace
 from typing import Final
 
 from swarmpy.core.model.clock_steps import is_in_future
-from swarmpy.core.model.events import lost_node_hint
+from swarmpy.core.model.events import lost_node_hint, start_hint
 from swarmpy.core.model.node import has_lost_engine, is_down, is_drained, is_ready, reboot_phase
 from swarmpy.core.model.standby import interval_s, snapshots_error
 from swarmpy.core.model.volumes import data_kind, describe
@@ -82,8 +82,11 @@ def choose(volume: Volume, state: ClusterState, history: NodeHistory) -> Choice:
         return Choice(volumes, problem=_source_problem(volumes, state), is_source_usable=False)
     if has_lost_engine(source):
         standby = state.nodes.get(volume.standby.node_id)
-        is_common = all(receiver_id(row) == volume.standby.node_id for row in volumes)
-        return Choice(volumes, standby if is_common else None, _source_problem(volumes, state))
+        if standby is None or any(receiver_id(row) != standby.id for row in volumes):
+            return Choice(volumes, problem=_source_problem(volumes, state))
+        # The rounds continue, so the copy is not stale.
+        problem = NO_PROBLEM if is_ready(standby) else _source_problem(volumes, state)
+        return Choice(volumes, standby, problem)
     nodes = _Nodes(volumes, placement, state, history)
     node, problem = nodes.choose()
     problem = _group_problem(placement) if problem == NO_PROBLEM else problem
@@ -121,11 +124,13 @@ def _source_problem(volumes: Sequence[Volume], state: ClusterState) -> Problem |
     if not first.standby.HasField("snapshot"):
         return Problem(f"{error}, and there is no standby copy", "see swarmpy status")
     if missing is None:
-        first_step = "start that host" if source else "join its host again"
+        first_step = start_hint(source, source_id) if source else "join its host again"
         return Problem(error, f"{first_step}; {lost_node_hint(source, source_id)}")
     standby = state.name_of(first.standby.node_id)
     return Problem(
-        error, f"to continue with the copy on {standby}: swarmpy volume failover {first.spec.name}"
+        error,
+        f"to continue with the copy on {standby} and lose the later writes: "
+        f"swarmpy volume failover {first.spec.name}",
     )
 
 
@@ -260,7 +265,8 @@ class _Nodes:
     def _check(self, node: Node) -> None:
         name = self.state.name_of(node.id)
         if not is_ready(node):
-            raise Unavailable(f"node {name} is down", remedy="start it, or add a node")
+            remedy = f"{start_hint(node, node.id)}; or add a node"
+            raise Unavailable(f"node {name} is down", remedy=remedy)
         if reason := snapshots_error(node):
             raise WrongState(
                 f"node {name} cannot store snapshots: {reason}",

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
-from swarmpy.core.model.events import lost_node_hint, node_name
+from swarmpy.core.model.events import down_node_hint, lost_node_hint, node_name
 from swarmpy.core.model.node import is_ready, is_schedulable
 from swarmpy.core.model.volumes import (
     backup_obstacle,
@@ -62,8 +62,8 @@ def restore_node(
     if others and not is_chosen:
         raise WrongState(
             f"volume {name!r} has no node, but its data exists on {_names(others)}",
-            remedy=f"use that data (swarmpy volume reattach {name} NODE), or replace it with "
-            "--node NODE --force",
+            remedy=f"use that data (swarmpy volume reattach {name} NODE), or replace all of it: "
+            "add --node NODE --force",
         )
     if requested is not None:
         return _ready(volume, requested)
@@ -120,7 +120,7 @@ def _ready(volume: Volume, node: Node) -> Node:
     if not is_ready(node):
         raise WrongState(
             f"cannot reach volume {volume.spec.name!r}: node {_names([node])} is not ready",
-            remedy=f"start the node; {lost_node_hint(node, node.id)}",
+            remedy=down_node_hint(node, node.id),
         )
     return node
 

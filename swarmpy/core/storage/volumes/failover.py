@@ -15,7 +15,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 
 from swarmpy.core.model.actions import Action
-from swarmpy.core.model.events import lost_node_hint, node_name, removed_node_hint
+from swarmpy.core.model.events import down_node_hint, node_name, removed_node_hint, start_hint
 from swarmpy.core.model.node import is_down, is_ready
 from swarmpy.core.model.standby import has_standby_on, is_fenced
 from swarmpy.core.model.volumes import data_kind, describe, is_before_switch
@@ -94,7 +94,7 @@ def plan_unplanned(volume: Volume, state: ClusterState) -> MovePlan:
         if not row.standby.snapshot.id:
             raise WrongState(
                 f"node {where} has no complete copy of volume {row.spec.name!r} yet",
-                remedy=f"start {state.name_of(owner_id(row))}, or use swarmpy volume restore",
+                remedy=down_node_hint(state.nodes.get(owner_id(row)), owner_id(row)),
             )
         if row.hold.purpose == "restore" or (is_before_switch(row.move) and _goes_on(row.move)):
             check_available(row)
@@ -116,8 +116,9 @@ def check_not_last_copy(node: Node, volumes: Iterable[Volume], nodes: Mapping[st
             raise InUse(
                 f"{where} has the standby copy of volume {name!r}, whose own node is away or has "
                 "lost the data",
-                remedy=f"start {where} and run: swarmpy volume failover {name}; or give up that "
-                f"copy: swarmpy node rm --force {where}",
+                remedy=f"{start_hint(node, node.id)}; then use that copy and lose later writes: "
+                f"swarmpy volume failover {name}; or give up that copy: "
+                f"swarmpy node rm --force {where}",
             )
 
 
@@ -147,7 +148,7 @@ def _standby_node(volume: Volume, state: ClusterState) -> Node:
         where = state.name_of(node.id)
         raise WrongState(
             f"the standby copy of volume {name!r} is on node {where}, which is not ready",
-            remedy=f"start {where}, then repeat the command",
+            remedy=f"{start_hint(node, node.id)}; then repeat the command",
         )
     return node
 
@@ -158,7 +159,7 @@ def _first_copy_remedy(source_id: str, state: ClusterState) -> str:
     if source is None:
         return f"its node was removed; {removed_node_hint(source_id)}"
     if is_down(source):
-        return f"start {state.name_of(source_id)}; {lost_node_hint(source, source_id)}"
+        return down_node_hint(source, source_id)
     return "wait until swarmpy volume ls shows one"
 
 
@@ -174,12 +175,13 @@ def _check_safe(plan: MovePlan, state: ClusterState, *, is_reachable: bool) -> N
         missing = next(row for row in plan.volumes if row.missing)
         raise WrongState(
             f"volume {missing.spec.name!r} is missing: {missing.missing}; {loss}",
-            remedy=f"to use that copy: {command}",
+            remedy=f"to use that copy and lose those writes: {command}",
         )
     if not all(map(is_fenced, plan.volumes)):
+        start = start_hint(state.nodes.get(plan.source_id), plan.source_id)
         raise WrongState(
             f"node {source} is unreachable, and may still be writing to volume {name!r}; {loss}",
-            remedy=f"wait for {source}; or make sure that its host is off, then: {command}",
+            remedy=f"{start}; or make sure that its host is off, then: {command}",
         )
     if len({one.id for one in snapshots}) > 1:
         names = ", ".join(row.spec.name for row in plan.volumes)

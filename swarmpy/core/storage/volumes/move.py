@@ -32,7 +32,7 @@ from swarmpy.core.model.actions import (
     Decision,
     SetVolumeCopies,
 )
-from swarmpy.core.model.events import format_utc_time, task_name
+from swarmpy.core.model.events import format_utc_time, start_hint, task_name
 from swarmpy.core.model.node import is_down, is_ready
 from swarmpy.core.model.standby import (
     failover_after_s,
@@ -253,7 +253,8 @@ def _check_source(volumes: Sequence[Volume], move: VolumeMove, state: ClusterSta
     ):
         raise Unavailable(
             "the source node is unreachable",
-            remedy=f"to use the last standby copy: swarmpy volume failover {move.volume_names[0]}",
+            remedy=f"{start_hint(source, move.source_node_id)}; or use the last standby copy and "
+            f"lose the later writes: swarmpy volume failover {move.volume_names[0]}",
         )
     if source is None and not is_verified(move):
         raise WrongState(

@@ -16,7 +16,7 @@ from typing import TypeAlias
 
 from swarmpy.core.model.actions import AssignTask
 from swarmpy.core.model.binds import all_constraints, bind_mounts
-from swarmpy.core.model.events import lost_node_hint, node_name
+from swarmpy.core.model.events import down_node_hint, node_name, removed_node_hint
 from swarmpy.core.model.node import as_recovered, is_ready, is_schedulable
 from swarmpy.core.model.service import (
     desired_slots,
@@ -128,8 +128,9 @@ def plan_move(
         raise WrongState(
             f"volume {volume.spec.name!r} is on node {state.name_of(owner_id(volume))}, which is "
             + ("no longer in the swarm" if source is None else "not ready"),
-            remedy="start that node; if its host has joined again: swarmpy volume reattach; "
-            + lost_node_hint(source, owner_id(volume)),
+            remedy=removed_node_hint(owner_id(volume))
+            if source is None
+            else down_node_hint(source, source.id),
         )
     group = _group_of(volume, state)
     for member in group.volumes:
@@ -389,7 +390,7 @@ def _check_users(group: _Group, state: ClusterState, *, force: bool) -> None:
             raise WrongState(
                 f"{services} would start with an empty volume {local} after the move of {name!r}: "
                 "a node-scoped volume stays on its node",
-                remedy="to move it anyway, add --force",
+                remedy="to move it anyway and leave that data behind, add --force",
             )
 
 

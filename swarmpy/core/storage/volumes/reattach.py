@@ -196,7 +196,8 @@ def check_reattach(volume: Volume, node: Node, owner: Node | None, tasks: Iterab
         if has_standby_on(volume, node.id):
             raise WrongState(
                 f"node {_names([node])} has only the standby copy of volume {name!r}",
-                remedy=f"to use that: swarmpy volume failover {name}",
+                remedy="to use that, which loses the later writes unless the volume's node is "
+                f"ready: swarmpy volume failover {name}",
             )
         raise WrongState(
             f"node {_names([node])} does not report holding the data of volume {name!r}",
@@ -206,7 +207,7 @@ def check_reattach(volume: Volume, node: Node, owner: Node | None, tasks: Iterab
     if not is_ready(node):
         raise WrongState(
             f"node {_names([node])} is not ready, so it cannot confirm that it holds {name!r}",
-            remedy="start it, then repeat the command",
+            remedy=f"{events.start_hint(node, node.id)}; then repeat the command",
         )
     task = next(_users(volume, tasks), None)
     if owner is None or task is None or (is_down(owner) and replaces(node, owner)):
@@ -214,8 +215,8 @@ def check_reattach(volume: Volume, node: Node, owner: Node | None, tasks: Iterab
     remedy = f"stop it first: swarmpy service scale {task.service_name}=0"
     if is_down(owner):
         remedy = (
-            "start that node; or make sure that nothing runs on it, and give up what was written "
-            f"there: swarmpy node rm {owner.id}"
+            f"{events.start_hint(owner, owner.id)}; or make sure that nothing runs on it, and give "
+            f"up what was written there: swarmpy node rm {owner.id}"
         )
     raise InUse(
         f"volume {name!r} may still be written by {events.task_name(task)} on {_names([owner])}",

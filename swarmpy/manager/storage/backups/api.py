@@ -217,7 +217,8 @@ class Repositories:
                 more = f" and {len(users) - 5} more" if len(users) > 5 else ""
                 raise InUse(
                     f"repository {row.name} is used by {', '.join(users[:5])}{more}",
-                    remedy="give these volumes another repository first, or add --force",
+                    remedy="give these volumes another repository first; or add --force, and "
+                    "their backups then fail",
                 )
             tx.repositories.delete(row.id)
             _forget_backups_in(tx, row)

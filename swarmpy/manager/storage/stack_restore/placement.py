@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from swarmpy.core.model.events import lost_node_hint, node_display_name
+from swarmpy.core.model.events import down_node_hint, node_display_name
 from swarmpy.core.model.node import is_ready
 from swarmpy.core.model.volumes import describe
 from swarmpy.core.storage.recovery.volume_restore import choose_node
@@ -33,7 +33,7 @@ def choose_nodes(view: View, volumes: Iterable[Volume], now_ms: int) -> dict[str
         if not is_ready(node):
             raise Unavailable(
                 f"node {node_display_name(node)}, which has {describe(row)}, is not ready",
-                remedy=f"start the node; {lost_node_hint(node, node.id)}",
+                remedy=down_node_hint(node, node.id),
             )
         chosen[row.id] = node
     return chosen

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from swarmpy.core.model.events import (
+    down_node_hint,
     format_utc_time,
-    lost_node_hint,
     node_display_name,
     stack_event,
     task_name,
@@ -82,7 +82,7 @@ def require_reachable(view: View, tasks: list[Task]) -> None:
             name = node_display_name(node)
             raise Unavailable(
                 f"cannot stop {task_name(task)}: node {name} is down",
-                remedy=f"start the node; {lost_node_hint(node, node.id)}",
+                remedy=down_node_hint(node, node.id),
             )
 
 

@@ -206,7 +206,7 @@ class _Session:
             raise OutcomeUnknown(
                 f"the restore of volume {self._row.spec.name!r} was interrupted at its last step, "
                 f"so the volume has either all old or all new data: {error.message}",
-                remedy="repeat the command with --force",
+                remedy="repeat the command with --force, which replaces all of its data",
             ) from error
 
     def require_same_node(self, before: Volume) -> None:

@@ -16,7 +16,7 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from functools import partial
 
-from swarmpy.core.model.events import node_display_name, task_name
+from swarmpy.core.model.events import node_display_name, start_hint, task_name
 from swarmpy.core.model.node import is_down
 from swarmpy.core.storage.volumes.hold import check_available, writers
 from swarmpy.errors import SwarmPyError, Unavailable, WrongState
@@ -134,7 +134,7 @@ class Hold:
                 raise Unavailable(
                     f"cannot stop {task_name(task)}, which uses volume {row.spec.name!r}: node "
                     f"{node_display_name(node)} is down",
-                    remedy="start the node, then repeat the command",
+                    remedy=f"{start_hint(node, node.id)}; then repeat the command",
                 )
         return not tasks
 

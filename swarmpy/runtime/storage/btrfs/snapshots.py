@@ -167,7 +167,8 @@ class PoolSnapshots:
                 if await is_in_use(volumes.host.engine, volume):
                     raise InUse(
                         f"a running container uses volume {name!r}",
-                        remedy=f"stop it; docker ps --filter volume={engine_name(volume)} lists it",
+                        remedy="stop it on that host; "
+                        f"docker ps --filter volume={engine_name(volume)} lists it",
                     )
                 await in_pool(name, lambda: _rename_within(pool, live, copy))
             if exists := await asyncio.to_thread(copy.exists):

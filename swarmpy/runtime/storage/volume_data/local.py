@@ -173,7 +173,7 @@ class LocalVolumeData:
                 if await self.in_use(volume):
                     raise InUse(
                         f"a running container uses volume {name!r}",
-                        remedy="stop it first; docker ps --filter volume=NAME lists it",
+                        remedy="stop it on that host; docker ps --filter volume=NAME lists it",
                     )
                 destination = await self._directories.create(volume, staging_id)
                 if data_kind(volume).is_host_path:
