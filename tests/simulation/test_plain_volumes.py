@@ -263,7 +263,7 @@ def test_an_outage_neither_replaces_nor_restarts_the_task(scope):
         await scene.swarm.run_for(40)
         problem = scene.problems()["VolumeUnreachable"]
         assert problem.severity == SEVERITY_CRITICAL
-        assert all(text in problem.remedy for text in ("wait", f"node what-if {node}"))
+        assert all(text in problem.remedy for text in (f"start {node}", f"node what-if {node}"))
         scene.swarm.heal()
         await scene.swarm.run_for(20)
         assert ([task.id for task in scene.view.tasks], scene.problems()) == ([task_id], {})

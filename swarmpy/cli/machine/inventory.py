@@ -50,8 +50,8 @@ def address_of(node: Node) -> SshAddress:
     if not node.status.address:
         raise WrongState(
             f"node {node_name(node)} has never connected, so its address is not known",
-            remedy="name its host as USER@HOST; or, leaving the data of its volumes behind: "
-            "swarmpy node rm",
+            remedy="name its host as USER@HOST; or, leaving the data of its volumes behind, "
+            "as swarmpy node what-if NODE shows: swarmpy node rm",
         )
     target = selected_target()
     if isinstance(target, SshManagers):

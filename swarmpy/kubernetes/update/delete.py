@@ -268,7 +268,8 @@ def _check_node(node: Node, name: str) -> None:
         raise WrongState(
             f"{name} is not down",
             remedy="drain it and run swarmpy leave on it; or, leaving its containers and the data "
-            f"of its volumes behind: swarmpy node rm --force {name}",
+            f"of its volumes behind, as swarmpy node what-if {name} shows: "
+            f"swarmpy node rm --force {name}",
         )
 
 

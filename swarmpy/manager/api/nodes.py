@@ -236,7 +236,8 @@ class Nodes:
             raise WrongState(
                 f"{name} is not down, and its tasks would keep running unmanaged",
                 remedy="drain it and run swarmpy leave on it; or, leaving its containers and the "
-                f"data of its volumes behind: swarmpy node rm --force {name}",
+                f"data of its volumes behind, as swarmpy node what-if {name} shows: "
+                f"swarmpy node rm --force {name}",
             )
 
 

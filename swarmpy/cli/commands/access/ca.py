@@ -111,7 +111,8 @@ def _wait(client: SyncClient, timeout_s: float | None, *, quiet: bool) -> Cluste
             raise TimedOut(
                 f"not finished after {timeout_s:g} s; it continues in the background. {line}",
                 remedy="start the nodes that are down; or remove those that are lost, with the "
-                "data of their volumes: swarmpy node rm",
+                "data of their volumes, as swarmpy node what-if NODE shows: "
+                "swarmpy node rm",
             )
         client.run(clock.sleep(POLL_S))
 

@@ -117,7 +117,8 @@ def check_not_last_copy(node: Node, volumes: Iterable[Volume], nodes: Mapping[st
                 f"{where} has the standby copy of volume {name!r}, whose own node is away or has "
                 "lost the data",
                 remedy=f"{start_hint(node, node.id)}; then use that copy and lose later writes: "
-                f"swarmpy volume failover {name}; or give up that copy: "
+                f"swarmpy volume failover {name}; or give up that copy, "
+                f"as swarmpy node what-if {where} shows: "
                 f"swarmpy node rm --force {where}",
             )
 

@@ -216,7 +216,8 @@ def check_reattach(volume: Volume, node: Node, owner: Node | None, tasks: Iterab
     if is_down(owner):
         remedy = (
             f"{events.start_hint(owner, owner.id)}; or make sure that nothing runs on it, and give "
-            f"up what was written there: swarmpy node rm {owner.id}"
+            f"up what was written there, as swarmpy node what-if {owner.id} shows: "
+            f"swarmpy node rm {owner.id}"
         )
     raise InUse(
         f"volume {name!r} may still be written by {events.task_name(task)} on {_names([owner])}",
