@@ -646,6 +646,8 @@ class VolumeSnapshot(_message.Message):
     IS_EMPTY_FIELD_NUMBER: _builtins.int
     OWNER_ID_FIELD_NUMBER: _builtins.int
     IS_MANUAL_FIELD_NUMBER: _builtins.int
+    SEQUENCE_FIELD_NUMBER: _builtins.int
+    RAFT_LOG_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     """restic's id, or a prefix of it"""
     at_ms: _builtins.int
@@ -666,6 +668,12 @@ class VolumeSnapshot(_message.Message):
     """Repository.owner_id at that time"""
     is_manual: _builtins.bool
     """it was not made by the schedule"""
+    sequence: _builtins.int
+    """The leader's Raft index when it was decided. Unlike the time, it only grows within one
+    `raft_log` of a swarm. 0: release 0.6 or earlier has made the snapshot.
+    """
+    @_builtins.property
+    def raft_log(self) -> Global___RaftLog: ...
     def __init__(
         self,
         *,
@@ -680,14 +688,46 @@ class VolumeSnapshot(_message.Message):
         is_empty: _builtins.bool = ...,
         owner_id: _builtins.str = ...,
         is_manual: _builtins.bool = ...,
+        sequence: _builtins.int = ...,
+        raft_log: Global___RaftLog | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["raft_log", b"raft_log"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["at_ms", b"at_ms", "hostname", b"hostname", "id", b"id", "identity", b"identity", "is_empty", b"is_empty", "is_manual", b"is_manual", "is_output", b"is_output", "owner_id", b"owner_id", "repository", b"repository", "swarm_id", b"swarm_id", "volume_id", b"volume_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["at_ms", b"at_ms", "hostname", b"hostname", "id", b"id", "identity", b"identity", "is_empty", b"is_empty", "is_manual", b"is_manual", "is_output", b"is_output", "owner_id", b"owner_id", "raft_log", b"raft_log", "repository", b"repository", "sequence", b"sequence", "swarm_id", b"swarm_id", "volume_id", b"volume_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___VolumeSnapshot: _TypeAlias = VolumeSnapshot  # noqa: Y015
+
+@_typing.final
+class RaftLog(_message.Message):
+    """Identifies a swarm's Raft log. A recovery begins a new one, because it may set the index back."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ID_FIELD_NUMBER: _builtins.int
+    PREVIOUS_ID_FIELD_NUMBER: _builtins.int
+    PREVIOUS_SEQUENCE_FIELD_NUMBER: _builtins.int
+    id: _builtins.str
+    """empty until the first recovery"""
+    previous_id: _builtins.str
+    """of the log that the recovered state came from"""
+    previous_sequence: _builtins.int
+    """that log's backups up to this one were made before the recovery"""
+    def __init__(
+        self,
+        *,
+        id: _builtins.str = ...,
+        previous_id: _builtins.str = ...,
+        previous_sequence: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["id", b"id", "previous_id", b"previous_id", "previous_sequence", b"previous_sequence"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RaftLog: _TypeAlias = RaftLog  # noqa: Y015
 
 @_typing.final
 class AddRepositoryRequest(_message.Message):

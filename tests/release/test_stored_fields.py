@@ -34,6 +34,9 @@ RELEASED = {
 SAFE_TO_IGNORE: dict[str, str] = {
     "Listening.open_ports": "only agents read it; without it, a task is ready on its first port",
     "StackRevision.restores": "it is only shown in the history",
+    "Cluster.raft_log": "it only goes into a tag; without tags, snapshots are ordered by time",
+    "VolumeSnapshot.sequence": "it is read from the snapshot's tags, and never from a row",
+    "VolumeSnapshot.raft_log": "it is read from the snapshot's tags, and never from a row",
 }
 """New fields and enum values that a manager of the latest release may ignore -> why.
 

@@ -373,6 +373,6 @@ def test_a_backup_from_a_clock_that_was_ahead_is_an_event():
         count = len(site.saved())
         await site.swarm.run_for(90)
         assert len(site.saved()) > count
-        assert any("name the snapshot in a restore" in one.message for one in site.view.events)
+        assert any("its schedule continues from now" in one.message for one in site.view.events)
 
     simulate(scenario)

@@ -9,6 +9,7 @@ from functools import cache
 
 import pytest
 
+from swarmpy.core.storage.backups.snapshots import SEQUENCE_TAG
 from swarmpy.core.storage.recovery.standby_copies import StandbyCopy
 from swarmpy.daemon.restore.repository_restore import RepositoryRestore
 from swarmpy.daemon.restore.saved_swarm import RestoreSource, SavedSwarm
@@ -46,7 +47,9 @@ class Saved:
 
     def add(self, like, id_, after_s, **tags):
         at_ms = self.state.at_ms + after_s * 1000
-        self.bucket.snapshots[id_] = replace(like, id=id_, at_ms=at_ms, tags={**like.tags, **tags})
+        sequence = max(1, int(self.state.tags[SEQUENCE_TAG]) + after_s)
+        tags = {**like.tags, SEQUENCE_TAG: str(sequence), **tags}
+        self.bucket.snapshots[id_] = replace(like, id=id_, at_ms=at_ms, tags=tags)
         self.bucket.files[id_] = self.bucket.files[like.id]
 
     def run(self, work, engine=FakeBackupEngine, **fields):

@@ -21,6 +21,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 
 from swarmpy.core.cluster.reboot import forecast_reboot
+from swarmpy.core.model.clock_steps import is_in_future
 from swarmpy.core.model.events import format_utc_time, node_display_name
 from swarmpy.core.model.node import is_down, keeps_quorum
 from swarmpy.core.model.service import is_one_off
@@ -392,7 +393,11 @@ class _Recovery:
                 self._restore_node(row, self._after)
             except SwarmPyError as error:
                 obstacle = error.message
-        return _copy("backup", status.repository, status.snapshot_at_ms, obstacle)
+        taken_at_ms = status.snapshot_at_ms
+        if is_in_future(taken_at_ms, self._after.now_ms):
+            # Its clock was ahead. It must not rank above a later standby copy.
+            taken_at_ms = min(status.finished_at_ms, self._after.now_ms)
+        return _copy("backup", status.repository, taken_at_ms, obstacle)
 
     def _restore_node(self, row: Volume, state: ClusterState) -> Node:
         """If no node can run its tasks, `--node` still returns the data."""

@@ -87,6 +87,7 @@ def _force_new_cluster(manager: OfflineManager) -> list[str]:
         )
     lost = sorted(set(members) - {node_id})
     tx = Transaction(store.view)
+    _begin_raft_log(tx, store.index)
     _remove_nodes(tx, lost)
     if len(members) > COMPLETE_LOG_MEMBERS:
         drop_stack_restores(tx, _now_ms())
@@ -194,6 +195,7 @@ def initial_snapshot(
     Without `is_new_history`, a manager continues from its own local backup, with its containers.
     """
     tx = Transaction(store.view)
+    _begin_raft_log(tx, content.index)
     if lost_hosts is None:
         kept_workers = {node.id for node in store.view.nodes if not has_manager_role(node)}
     else:
@@ -283,6 +285,14 @@ def _keep_volume_copies(tx: Transaction, view: View) -> None:
                     copy.has_volume = False
                     if copy.state == COPY_STATE_KEPT:
                         copy.state = COPY_STATE_OBSOLETE
+
+
+def _begin_raft_log(tx: Transaction, index: int) -> None:
+    """Keep later backups from being compared by index with those of the entries that are lost."""
+    with tx.clusters.edit(tx.view.cluster.id) as cluster:
+        log = cluster.raft_log
+        log.previous_id, log.previous_sequence = log.id, index
+        log.id = IdSource(random.SystemRandom()).new_id()
 
 
 def _disown_snapshots(tx: Transaction, view: View) -> None:

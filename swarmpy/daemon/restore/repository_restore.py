@@ -192,7 +192,7 @@ class RepositoryRestore:
         if saved.source.not_after_ms and backup is not None:
             return False  # --at asks for the data of that time
         row = saved.view.volumes.get(newest.id)
-        return is_current(copy, row, saved.state.at_ms, backup, newest)
+        return is_current(copy, row, saved.state, backup, newest)
 
     async def _backup_of(self, row: Volume) -> Snapshot | None:
         """Raises SwarmPyError if the volume's repository cannot be read."""
@@ -213,9 +213,9 @@ class RepositoryRestore:
                 doubt = f"its backups cannot be listed ({error.message})"
                 self.warnings.append(offer(copy, row, None, doubt, now_ms))
                 continue
-            if backup is not None and backup.at_ms >= copy.taken_at_ms and not is_output(backup):
+            backup_ms = 0 if backup is None else saved.corrected_time_ms(backup)
+            if backup is not None and backup_ms >= copy.taken_at_ms and not is_output(backup):
                 continue
-            backup_ms = 0 if backup is None else backup.at_ms
             doubt = reason_against(
                 copy,
                 row,
@@ -235,6 +235,9 @@ class RepositoryRestore:
     def edit(self, tx: Transaction, view: View, node_id: str) -> None:
         """Mark the volumes for a restore, and make the new node the holder of the images."""
         self._reconnect(tx)
+        with tx.clusters.edit(view.cluster.id) as cluster:
+            log = cluster.raft_log
+            log.previous_sequence = max(log.previous_sequence, self._saved.last_sequence())
         for row in view.volumes:
             with tx.volumes.edit(row.id) as volume:
                 if row.id in self._kept:

@@ -13,6 +13,7 @@ from swarmpy.agent.images.exchange import disk_errors
 from swarmpy.agent.images.layers import LayerDirectory
 from swarmpy.core.container.pushed_images import subject_of
 from swarmpy.core.model.events import format_utc_time
+from swarmpy.core.storage.backups.order import corrected_times_ms, is_newer, newest, position
 from swarmpy.core.storage.backups.repositories import find_repository, shown_location
 from swarmpy.core.storage.backups.snapshots import (
     FORMAT_TAG,
@@ -36,7 +37,7 @@ from swarmpy.core.storage.recovery.volume_restore import (
     NoSnapshot,
     matching_snapshot,
 )
-from swarmpy.core.storage.restore_points.tags import point_selector, restore_points
+from swarmpy.core.storage.restore_points.tags import point_position, point_selector, restore_points
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.daemon.restore.disaster_recovery import (
     open_state,
@@ -90,6 +91,8 @@ class SavedSwarm:
         self._earlier_sources: set[str] = set()
         """The ids of the volumes whose last backup is not in the repository of their policy."""
         self._listings: dict[str, list[Snapshot] | SwarmPyError] = {}
+        self._times_ms: dict[str, int] = {}
+        """The corrected times of the snapshots in those listings, by id."""
 
     async def read_state(self) -> BackupContent:
         """Raises Ambiguous if there are several histories, and no snapshot was named."""
@@ -112,7 +115,8 @@ class SavedSwarm:
                 f"the swarm's state does not list {shown_location(self.access.location)}",
                 remedy="use an earlier one with --at",
             )
-        self.repository, self._listings[row.name] = row, snapshots
+        self.repository = row
+        self._add_listing(row.name, snapshots)
         if earlier := [one for one in found if one != chosen and one.last_ms <= chosen.first_ms]:
             previous = max(earlier, key=lambda one: one.last_ms)
             if await self._has_rivals_elsewhere(chosen):
@@ -129,13 +133,36 @@ class SavedSwarm:
         """The policy's repository is used only if it has a snapshot at least as new as the last."""
         volume, names = self.recovered(row), {one.name for one in self.view.repositories}
         if volume.restore.id and row.backup.repository in names - {volume.restore.repository}:
-            try:
-                found_ms = (await self.volume_snapshot(volume)).at_ms
-            except SwarmPyError:
-                found_ms = 0
             is_in_time = not 0 < self.source.not_after_ms < row.backup.snapshot_at_ms
-            if is_in_time and found_ms < row.backup.snapshot_at_ms:
+            if is_in_time and await self._is_last_backup_newer(volume):
                 self._earlier_sources.add(row.id)
+
+    async def _is_last_backup_newer(self, volume: Volume) -> bool:
+        """Compare the backup that the state records with the one in the policy's repository."""
+        status = volume.backup
+        try:
+            found = await self.volume_snapshot(volume)
+        except SwarmPyError:
+            return bool(status.snapshot_at_ms)
+        with suppress(SwarmPyError):
+            for recorded in await self._listing(status.repository):
+                if recorded.id.startswith(status.snapshot_id):
+                    return is_newer(recorded, found)
+        return found.at_ms < status.snapshot_at_ms
+
+    def corrected_time_ms(self, snapshot: Snapshot) -> int:
+        """Return when a listed snapshot was made at the latest, even if its clock was ahead."""
+        return self._times_ms[snapshot.id]
+
+    def last_sequence(self) -> int:
+        """Return the highest sequence that a listed snapshot has in the state's Raft log."""
+        state = position(self.state)
+        listed = map(position, self._listed())
+        return max(
+            one.sequence
+            for one in listed
+            if (one.swarm_id, one.raft_log.id) == (state.swarm_id, state.raft_log.id)
+        )
 
     def recovered(self, row: Volume) -> Volume:
         """Return a volume of the state as a restore leaves it to the leader."""
@@ -186,13 +213,15 @@ class SavedSwarm:
         snapshots = {
             one.id: one
             for one in _having(await self._listing(repository.name), tags)
-            if one.tags.get("owner") == repository.owner_id or one.at_ms <= self._start_ms
+            if one.tags.get("owner") == repository.owner_id
+            or self.corrected_time_ms(one) <= self._start_ms
             if not 0 < self.source.not_after_ms < one.at_ms
         }
         points = restore_points(snapshots.values(), repository.name)
         if not points:
             raise NoSnapshot(f"repository {repository.name} has no complete set of its snapshots")
-        return points[-1], [snapshots[member.snapshot.id] for member in points[-1].members]
+        point = newest(points, point_position, self.source.not_after_ms)
+        return point, [snapshots[member.snapshot.id] for member in point.members]
 
     async def image_snapshots(self, image: PushedImage) -> list[Snapshot]:
         """Return an image's snapshots, newest first. All have the same content."""
@@ -288,12 +317,20 @@ class SavedSwarm:
             access = self.access_to(name)
             try:
                 await self.engine.open(access)  # it gives up much sooner than a listing
-                self._listings[name] = await self.engine.snapshots(access, FORMAT_TAG)
+                self._add_listing(name, await self.engine.snapshots(access, FORMAT_TAG))
             except SwarmPyError as error:
                 self._listings[name] = error
         if isinstance(listed := self._listings[name], SwarmPyError):
             raise listed
         return listed
+
+    def _add_listing(self, name: str, snapshots: list[Snapshot]) -> None:
+        self._listings[name] = snapshots
+        self._times_ms = corrected_times_ms(self._listed())
+
+    def _listed(self) -> list[Snapshot]:
+        listings = (one for one in self._listings.values() if not isinstance(one, SwarmPyError))
+        return [snapshot for listing in listings for snapshot in listing]
 
 
 @contextmanager

@@ -20,6 +20,7 @@ from typing import Final, Literal, TypeAlias
 from swarmpy.agent.images.layers import LayerDirectory
 from swarmpy.core.model.volumes import describe
 from swarmpy.core.stack.history import restore_stack_spec
+from swarmpy.core.storage.backups.order import is_newer
 from swarmpy.core.storage.backups.repositories import local_path
 from swarmpy.core.storage.backups.snapshots import OUTPUT_FILE, ROOT_TAG, Snapshot
 from swarmpy.core.storage.recovery.lost_hosts import unrecorded_paths, unsaved_reason
@@ -163,7 +164,7 @@ class Drill:
                     raise
                 self._findings.remove(finding)
                 return
-            if point.at_ms < recorded_ms:
+            if point.at_ms < recorded_ms and not is_newer(snapshots[0], saved.state):
                 raise NoSnapshot(f"{stack.backup_status.snapshot_id} has lost a snapshot")
             access = saved.access_to(point.repository)
             measured = {one.snapshot_id: one.size_bytes for one in self._findings}

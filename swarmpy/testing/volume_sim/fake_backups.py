@@ -7,6 +7,7 @@ from collections.abc import AsyncGenerator, Mapping, MutableMapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from swarmpy.core.storage.backups.order import oldest_first, position
 from swarmpy.core.storage.backups.snapshots import EMPTY_TAG, Snapshot
 from swarmpy.errors import NotFound, PermissionDenied, StorageCorrupt, SwarmPyError, WrongState
 from swarmpy.interfaces import Clock
@@ -90,7 +91,7 @@ class FakeBackupEngine:
     async def snapshots(self, access: RepositoryAccess, tags: Mapping[str, str]) -> list[Snapshot]:
         stored = self._open(access).snapshots.values()
         matching = (item for item in stored if tags.items() <= item.tags.items())
-        return sorted(matching, key=lambda item: (item.at_ms, item.id))
+        return oldest_first(matching, position)
 
     async def restore(self, access: RepositoryAccess, snapshot: Snapshot, directory: Path) -> None:
         await self._clock.sleep(self._open(access).transfer_s)

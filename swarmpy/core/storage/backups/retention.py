@@ -8,6 +8,7 @@ from datetime import datetime
 from typing import Final
 from zoneinfo import ZoneInfo
 
+from swarmpy.core.storage.backups.order import oldest_first, position
 from swarmpy.core.storage.backups.snapshots import POINT_TRIGGER_TAG, Snapshot, volume_snapshot
 from swarmpy.pb.backups_pb2 import BackupPolicy, BackupRetention
 from swarmpy.pb.objects_pb2 import Rewind
@@ -28,7 +29,7 @@ def kept_ids(snapshots: Iterable[Snapshot], keep: BackupRetention, time_zone: st
     A rule with the number N keeps the newest snapshot of each of the last N periods that have one.
     Nothing therefore expires while backups fail.
     """
-    newest_first = sorted(snapshots, key=lambda item: (item.at_ms, item.id), reverse=True)
+    newest_first = oldest_first(snapshots, position)[::-1]
     kept = {item.id for item in newest_first[: max(keep.last, 1)]}
     zone = ZoneInfo(time_zone or "UTC")
     for rule, pattern in PERIODS.items():

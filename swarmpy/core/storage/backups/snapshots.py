@@ -15,19 +15,26 @@ The tags are a stored format. restic shows each as KEY=VALUE.
     trigger=schedule  or `manual`
     hostname.v1.SERVICE.SLOT=NAME    optional: one for each entry of Volume.task_hostnames
 
+Snapshots of volumes and of the state also have the tags by which order.py sorts them. Release 0.6
+does not write them.
+
+    sequence.v1=N     the leader's Raft index when the backup was decided; equal within a set
+    log.v1=ID:ID:N    after a recovery of the swarm: the three fields of Cluster.raft_log
+
 The engine adds `root=UID:GID:MODE` for a directory, and `empty=true` if that has no entries.
 A member of a restore point also has the tags of core/storage/restore_points/tags.py.
 """
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Final
 from urllib.parse import quote, unquote
 
 from swarmpy.errors import NotFound
-from swarmpy.pb.backups_pb2 import Repository, VolumeRestore, VolumeSnapshot
+from swarmpy.pb.backups_pb2 import RaftLog, Repository, VolumeRestore, VolumeSnapshot
 from swarmpy.pb.objects_pb2 import Volume
 
 FORMAT_TAG: Final[Mapping[str, str]] = {"swarmpy": "1"}
@@ -35,6 +42,8 @@ NODE_TAG: Final = "node"
 ROOT_TAG: Final = "root"
 EMPTY_TAG: Final = "empty"
 POINT_TRIGGER_TAG: Final = "point-trigger"
+SEQUENCE_TAG: Final = "sequence.v1"
+LOG_TAG: Final = "log.v1"
 OUTPUT_FILE: Final = "output"
 SHORT_ID_LENGTH: Final = 8
 
@@ -50,6 +59,14 @@ class Snapshot:
 def owner_tags(swarm_id: str, repository: Repository) -> dict[str, str]:
     """Return the tags of every snapshot that a swarm writes, and that its retention may remove."""
     return {**FORMAT_TAG, "swarm": swarm_id, "owner": repository.owner_id}
+
+
+def sequence_tags(sequence: int, log: RaftLog) -> dict[str, str]:
+    """Return the tags that order a new snapshot. `sequence` is an index of that log."""
+    tags = {SEQUENCE_TAG: str(sequence)}
+    if log.id:
+        tags[LOG_TAG] = f"{log.id}:{log.previous_id}:{log.previous_sequence}"
+    return tags
 
 
 def volume_selector(name: str) -> dict[str, str]:
@@ -101,7 +118,21 @@ def volume_snapshot(snapshot: Snapshot, repository: str) -> VolumeSnapshot:
         is_empty=EMPTY_TAG in tags,
         owner_id=tags.get("owner", ""),
         is_manual=tags.get("trigger") == "manual",
+        sequence=_sequence(tags.get(SEQUENCE_TAG, "")),
+        raft_log=_raft_log(tags.get(LOG_TAG, "")),
     )
+
+
+def _sequence(text: str) -> int:
+    """Return 0 for an invalid value, which `restic tag` can set."""
+    return int(text) if re.fullmatch(r"[0-9]{1,19}", text) else 0
+
+
+def _raft_log(text: str) -> RaftLog | None:
+    if text.count(":") != 2:
+        return None
+    log_id, previous_id, sequence = text.split(":")
+    return RaftLog(id=log_id, previous_id=previous_id, previous_sequence=_sequence(sequence))
 
 
 def content_error(

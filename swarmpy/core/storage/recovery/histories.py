@@ -7,6 +7,7 @@ overlap come from swarms that ran at the same time, and only the user knows whic
     original  ─────────┤                   original  ──────────────┤
     restored             ├───────┤         trial          ├─────┤
 
+The times are the corrected ones of backups/order.py, so a clock that was ahead causes no overlap.
 A trial that began after the original's last snapshot looks like a real restore.
 """
 
@@ -17,6 +18,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from swarmpy.core.model.events import format_utc_time
+from swarmpy.core.storage.backups.order import corrected_times_ms, newest, position
 from swarmpy.core.storage.backups.snapshots import SHORT_ID_LENGTH, Snapshot
 from swarmpy.errors import Ambiguous
 
@@ -47,14 +49,16 @@ def histories(snapshots: Sequence[Snapshot], key_id: str, not_after_ms: int = 0)
     by_owner: dict[str, list[Snapshot]] = {}
     for item in snapshots:
         by_owner.setdefault(item.tags.get("owner", ""), []).append(item)
+    times_ms = corrected_times_ms(snapshots)
     found = []
     for owner_id, own in by_owner.items():
         in_time = [item for item in own if not 0 < not_after_ms < item.at_ms]
-        states = [item.id[:SHORT_ID_LENGTH] for item in in_time if item.tags.get("key") == key_id]
+        states = [item for item in in_time if item.tags.get("key") == key_id]
         hostnames = tuple(dict.fromkeys(item.hostname for item in own if item.hostname))
         if in_time:
-            state_id = states[-1] if states else ""
-            found.append(History(owner_id, own[0].at_ms, own[-1].at_ms, hostnames, state_id))
+            state_id = newest(states, position, not_after_ms).id[:SHORT_ID_LENGTH] if states else ""
+            first_ms, last_ms = times_ms[own[0].id], times_ms[own[-1].id]
+            found.append(History(owner_id, first_ms, last_ms, hostnames, state_id))
     return found
 
 

@@ -19,6 +19,7 @@ from typing import Final
 
 from swarmpy.core.model.events import format_utc_time
 from swarmpy.core.orchestrator.cron import parse
+from swarmpy.core.storage.backups.order import newest, position
 from swarmpy.core.storage.backups.retention import kept_ids
 from swarmpy.core.storage.backups.snapshots import FORMAT_TAG, SHORT_ID_LENGTH, Snapshot, owner_tags
 from swarmpy.core.validation.errors import ErrorList
@@ -100,7 +101,7 @@ def expired_state_ids(snapshots: Sequence[Snapshot], subjects: Iterable[str]) ->
 def choose_state(
     states: Sequence[Snapshot], recovery_key: bytes, *, snapshot_id: str = "", not_after_ms: int = 0
 ) -> Snapshot:
-    """Return the newest of a repository's states, oldest first, that the key opens.
+    """Return the newest of a repository's states that the key opens. They are given oldest first.
 
     Raises:
         NotFound: none matches.
@@ -131,7 +132,9 @@ def choose_state(
         )
     if snapshot_id and len(found) > 1:
         raise Ambiguous(f"several snapshots match {snapshot_id!r}", remedy="give more of the id")
-    return found[-1]
+    if not_after_ms:
+        return newest(found, position, not_after_ms)
+    return found[-1]  # the snapshots of volumes may have corrected the times in this order
 
 
 def _describe(state: Snapshot) -> str:

@@ -1,7 +1,7 @@
 """Decides which copies on surviving or returning hosts are current, and which workers stay.
 
 A volume may have moved after the swarm's state was saved. A restore therefore has up to three
-records of where the data was, all with the leader's time, and the latest one decides:
+records of where the data was. They are ordered as backups are, and the latest one decides:
 
     the saved state        the volume's node and identity
     the newest backup      the node and identity that it was read from
@@ -25,11 +25,13 @@ from swarmpy.core.model.volumes import (
     is_per_node,
     nonlocal_data_reason,
 )
+from swarmpy.core.storage.backups.order import position, ranks
 from swarmpy.core.storage.backups.snapshots import NODE_TAG, Snapshot
 from swarmpy.core.storage.model import overlaps
 from swarmpy.core.storage.recovery.lost_hosts import forget_other_copies
 from swarmpy.core.storage.volumes.identity import is_known, mismatch
 from swarmpy.core.storage.volumes.reattach import owner_id
+from swarmpy.pb.backups_pb2 import VolumeSnapshot
 from swarmpy.pb.objects_pb2 import Volume
 
 UNKNOWN_NODE: Final = "unknown"
@@ -52,18 +54,31 @@ def has_one_copy(volume: Volume) -> bool:
 def is_current(
     copy: HostCopy,
     saved: Volume,
-    saved_at_ms: int,
+    state: Snapshot,
     backup: Snapshot | None,
     assigned: Volume | None = None,
 ) -> bool:
-    """Return whether the latest record names this copy. At equal times, all must name it."""
-    records = [(saved_at_ms, is_bound_to(saved, copy))]
+    """Return whether the latest record names this copy. At equal ranks, all must name it.
+
+    `saved` is the volume's row in `state`.
+    """
+    records = [(position(state), is_bound_to(saved, copy))]
     if backup is not None:
-        records.append((backup.at_ms, _was_read_from(backup, copy)))
+        records.append((position(backup), _was_read_from(backup, copy)))
     if assigned is not None and assigned.version > saved.version:
-        records.append((assigned.updated_at_ms, is_bound_to(assigned, copy)))
-    latest_ms = max(at_ms for at_ms, _ in records)
-    return all(names_copy for at_ms, names_copy in records if at_ms == latest_ms)
+        records.append((_position_of_row(assigned, state), is_bound_to(assigned, copy)))
+    found = ranks([place for place, _ in records])
+    latest = (record for record, rank in zip(records, found, strict=True) if rank == max(found))
+    return all(names_copy for _, names_copy in latest)
+
+
+def _position_of_row(row: Volume, state: Snapshot) -> VolumeSnapshot:
+    """A row's version is the index of its last change, in the log that the state came from."""
+    place = position(state)
+    place.at_ms = row.updated_at_ms
+    if place.sequence:
+        place.sequence = row.version
+    return place
 
 
 def is_bound_to(volume: Volume, copy: HostCopy) -> bool:

@@ -9,6 +9,7 @@ from swarmpy.core.model.events import format_utc_time
 from swarmpy.core.model.node import is_ready
 from swarmpy.core.model.service import NO_STACK
 from swarmpy.core.model.volumes import is_per_node
+from swarmpy.core.storage.backups.order import corrected_times_ms, newest, position
 from swarmpy.core.storage.backups.snapshots import Snapshot, content_error, visible_snapshots
 from swarmpy.core.storage.volumes.archive_node import restore_node
 from swarmpy.core.storage.volumes.move_plan import (
@@ -81,7 +82,7 @@ def matching_snapshot(snapshots: Sequence[Snapshot], volume: Volume, swarm_id: s
         if restore.is_automatic and any(x.tags.get("volume-id") != volume.id for x in snapshots):
             message += f", but another volume of that name has one (swarmpy volume restore {name})"
         raise NoSnapshot(message, remedy=listing)
-    return found[-1]
+    return newest(found, position, restore.not_after_ms)
 
 
 def _most_trusted(snapshots: Sequence[Snapshot], volume: Volume, swarm_id: str) -> list[Snapshot]:
@@ -94,7 +95,8 @@ def _most_trusted(snapshots: Sequence[Snapshot], volume: Volume, swarm_id: str) 
         if not restore.is_automatic or item.tags.get("volume-id") == volume.id
     ]
     last_id = volume.backup.snapshot_id if restore.is_automatic else ""
-    inherited = [item for item in usable if not 0 < restore.history_start_ms < item.at_ms]
+    times_ms = corrected_times_ms(snapshots)
+    inherited = [item for item in usable if not 0 < restore.history_start_ms < times_ms[item.id]]
     return (
         [item for item in usable if item.tags.get("owner") == restore.owner_id]
         or [item for item in usable if last_id and item.id.startswith(last_id)]

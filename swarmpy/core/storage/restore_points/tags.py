@@ -24,12 +24,14 @@ from contextlib import suppress
 from typing import Final
 from urllib.parse import quote, unquote
 
+from swarmpy.core.storage.backups.order import oldest_first
 from swarmpy.core.storage.backups.snapshots import (
     FORMAT_TAG,
     POINT_TRIGGER_TAG,
     Snapshot,
     volume_snapshot,
 )
+from swarmpy.pb.backups_pb2 import VolumeSnapshot
 from swarmpy.pb.restore_points_pb2 import RestorePoint, RestorePointTrigger, ReturnedWorkloads
 
 _FORMAT: Final = {**FORMAT_TAG, "point-format": "1"}
@@ -103,7 +105,19 @@ def snapshot_sets(
         with suppress(KeyError, ValueError):  # `restic tag` can change the tags
             point = _parse(members, repository)
             found.append((point, len(point.members) == int(members[0].tags["point-size"])))
-    return sorted(found, key=lambda item: (item[0].at_ms, item[0].id))
+    return oldest_first(found, lambda item: point_position(item[0]))
+
+
+def point_position(point: RestorePoint) -> VolumeSnapshot:
+    """Describe a point for backups/order.py. All of its members have the same sequence."""
+    first = point.members[0].snapshot
+    return VolumeSnapshot(
+        id=point.id,
+        at_ms=point.at_ms,
+        swarm_id=first.swarm_id,
+        sequence=first.sequence,
+        raft_log=first.raft_log,
+    )
 
 
 def _parse(members: Sequence[Snapshot], repository: str) -> RestorePoint:

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Collection, Sequence
 from typing import NamedTuple
 
 from swarmpy.core.stack.rollback.release import Release, reported_release
+from swarmpy.core.storage.backups.order import newest, ranks
+from swarmpy.core.storage.restore_points.tags import point_position
 from swarmpy.errors import Ambiguous, NotFound
 from swarmpy.pb.backups_pb2 import VolumeSnapshot
 from swarmpy.pb.objects_pb2 import StackRevision
@@ -48,7 +51,11 @@ def select_point(
             "several other swarms have backups of a stack with this name",
             remedy="choose one by its id; see swarmpy stack backup --list",
         )
-    return max(found, key=lambda x: (owner.trust(x.members[0].snapshot), x.at_ms), default=None)
+    if not found:
+        return None
+    best = max(owner.trust(point.members[0].snapshot) for point in found)
+    trusted = (point for point in found if owner.trust(point.members[0].snapshot) == best)
+    return newest(trusted, point_position, request.not_after_ms)
 
 
 def select_snapshots(
@@ -68,12 +75,17 @@ def select_snapshots(
     last = selected.members[0].snapshot
     # Each of this swarm's repositories has its own owner id.
     owner_ids = owner.owner_ids if last.owner_id in owner.owner_ids else {last.owner_id}
-    newest = {
-        member.key: member
-        for member in sorted(snapshots, key=lambda member: member.snapshot.at_ms)
-        if member.snapshot.owner_id in owner_ids and member.snapshot.at_ms <= last.at_ms
-    }
-    members = [newest[key] for key in sorted(newest)]
+    own = [member for member in snapshots if member.snapshot.owner_id in owner_ids]
+    *own_ranks, last_rank = ranks([*(member.snapshot for member in own), last])
+    by_key = defaultdict[str, list[RestorePointMember]](list)
+    for member, rank in zip(own, own_ranks, strict=True):
+        is_later = member.snapshot.at_ms > last.at_ms if request.not_after_ms else rank > last_rank
+        if not is_later:
+            by_key[member.key].append(member)
+    members = [
+        newest(by_key[key], lambda member: member.snapshot, request.not_after_ms)
+        for key in sorted(by_key)
+    ]
     return RestorePoint(id=last.id, at_ms=last.at_ms, members=members)
 
 

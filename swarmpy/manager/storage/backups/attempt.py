@@ -17,7 +17,13 @@ from swarmpy.core.model.volumes import engine_name
 from swarmpy.core.storage.backups import transfers as kinds
 from swarmpy.core.storage.backups.repositories import is_scheduled_to
 from swarmpy.core.storage.backups.schedule import busy_reason, record_attempt
-from swarmpy.core.storage.backups.snapshots import NODE_TAG, Snapshot, volume_snapshot, volume_tags
+from swarmpy.core.storage.backups.snapshots import (
+    NODE_TAG,
+    Snapshot,
+    sequence_tags,
+    volume_snapshot,
+    volume_tags,
+)
 from swarmpy.core.storage.backups.source import command_container, source_node, without_command
 from swarmpy.core.storage.hostnames import hostname_tags
 from swarmpy.errors import InUse, SwarmPyError, Unavailable
@@ -152,6 +158,7 @@ class BackupAttempts:
             view.cluster.id, repository, namespace, volume, is_manual=options.is_manual
         )
         tags[NODE_TAG] = node.id
+        tags |= sequence_tags(view.index, view.cluster.raft_log)
         tags |= hostname_tags(Hostnames(view).of_volume(volume))
         job = BackupJob(
             volume=volume,

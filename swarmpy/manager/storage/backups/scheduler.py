@@ -167,7 +167,7 @@ class LeaderBackups:
             if not status.ListFields():
                 volume.ClearField("backup")
         if has_future_time(row.backup, self._ctx.now_ms):
-            message = f"backup: {SCHEDULE_CONTINUES}; until then, name the snapshot in a restore"
+            message = f"backup: {SCHEDULE_CONTINUES}"
             event = volume_event(row, CLOCK_STEPPED, message, warning=True)
             apply_actions(tx, [event], self._ctx.ids, self._ctx.now_ms)
         if status.is_blocked and status.error != row.backup.error:

@@ -21,7 +21,7 @@ from swarmpy.core.storage.backups.schedule import (
     has_future_time,
     record_attempt,
 )
-from swarmpy.core.storage.backups.snapshots import owner_tags
+from swarmpy.core.storage.backups.snapshots import owner_tags, sequence_tags
 from swarmpy.core.storage.recovery.state_snapshots import (
     IMAGE_FILE,
     IMAGE_SELECTOR,
@@ -108,6 +108,7 @@ class StateBackups:
         )
         data = encode(content, view.cluster.id, now_ms, BackupKey(row.recovery_key), ctx.rng)
         tags = state_tags(view.cluster.id, row, map(subject_of, view.pushed_images))
+        tags |= sequence_tags(content.index, view.cluster.raft_log)
 
         async def chunks() -> AsyncGenerator[bytes, None]:
             yield data

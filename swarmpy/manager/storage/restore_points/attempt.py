@@ -9,6 +9,7 @@ from typing import Final
 
 from swarmpy.core.stack.rollback.release import current_release
 from swarmpy.core.storage.backups.repositories import find_repository
+from swarmpy.core.storage.backups.snapshots import sequence_tags
 from swarmpy.core.storage.backups.source import source_node, without_command
 from swarmpy.core.storage.backups.transfers import pause_limit_s
 from swarmpy.core.storage.restore_points.tags import member_tags, revision_ids
@@ -59,6 +60,8 @@ class SetAttempt:
             )
         self._members = data.members
         self._is_captured = False
+        self._sequence_tags: dict[str, str] = {}
+        """Those of the capture, which all members get however late their uploads begin."""
         self._point = RestorePoint(
             id=ctx.ids.new_id(), stack=stack.name, repository=self._repository.name, trigger=trigger
         )
@@ -163,6 +166,7 @@ class SetAttempt:
         )
         self._point.at_ms = capture.at_ms
         self._point.paused_s = capture.paused_s
+        self._sequence_tags = sequence_tags(view.index, view.cluster.raft_log)
         self._point.revision = revision.number
         self._point.revision_id = revision.id
 
@@ -188,7 +192,7 @@ class SetAttempt:
             hold_id=self._hold_id,
             capture_id=point.id,
             captured_at_ms=point.at_ms,
-            tags=member_tags(point, member.key),
+            tags=member_tags(point, member.key) | self._sequence_tags,
         )
         try:
             async with lock:

@@ -12,6 +12,7 @@ from typing import Final
 import structlog
 
 from swarmpy.core.model.events import stack_event
+from swarmpy.core.storage.backups.order import oldest_first
 from swarmpy.core.storage.backups.repositories import find_repository
 from swarmpy.core.storage.backups.schedule import (
     busy_reason,
@@ -20,7 +21,12 @@ from swarmpy.core.storage.backups.schedule import (
 )
 from swarmpy.core.storage.backups.transfers import pause_limit_s
 from swarmpy.core.storage.restore_points.decisions import PauseTooLong, predicted_failure
-from swarmpy.core.storage.restore_points.tags import point_selector, restore_points, trigger_name
+from swarmpy.core.storage.restore_points.tags import (
+    point_position,
+    point_selector,
+    restore_points,
+    trigger_name,
+)
 from swarmpy.errors import NotFound, NotLeader, SwarmPyError
 from swarmpy.manager.auth.namespaces import Namespaces
 from swarmpy.manager.brokers.transfer import TransferBroker
@@ -112,7 +118,7 @@ class RestorePoints:
                 warn(f"the restore points in {row.name} are not listed: {error.message}")
             else:
                 points += restore_points(snapshots, row.name)
-        return sorted(points, key=lambda point: (point.at_ms, point.id))
+        return oldest_first(points, point_position)
 
     async def update_schedule(self, stack: Stack) -> bool:
         """Let a stack's status follow its setting. Return whether that has changed it."""

@@ -14,6 +14,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any, BinaryIO, Final, TypeVar
 
+from swarmpy.core.storage.backups.order import oldest_first, position
 from swarmpy.core.storage.backups.repositories import local_path, shown_location
 from swarmpy.core.storage.backups.snapshots import EMPTY_TAG, ROOT_TAG, Snapshot
 from swarmpy.errors import InUse, StorageCorrupt, StorageFull, SwarmPyError, TimedOut, WrongState
@@ -124,7 +125,7 @@ class Restic:
         output = await self._run("list the snapshots in", access, arguments, LIST_S)
         found = (_snapshot(item) for item in _parse(output) or ())
         matching = (item for item in found if tags.items() <= item.tags.items())
-        return sorted(matching, key=lambda item: (item.at_ms, item.id))
+        return oldest_first(matching, position)
 
     async def restore(self, access: RepositoryAccess, snapshot: Snapshot, directory: Path) -> None:
         if EMPTY_TAG not in snapshot.tags:

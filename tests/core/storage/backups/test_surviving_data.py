@@ -15,7 +15,7 @@ from swarmpy.core.storage.recovery.surviving_data import (
 )
 from swarmpy.pb.objects_pb2 import Volume
 
-SAVED_AT_MS = 100
+STATE = Snapshot("state", 100, {})
 UPLOADS = "/var/lib/swarmpy-projects/shop/uploads"
 
 
@@ -46,7 +46,7 @@ CASES = {
 @pytest.mark.parametrize(("saved", "snapshot", "assigned", "expected"), CASES.values(), ids=CASES)
 def test_the_latest_record_decides(saved, snapshot, assigned, expected):
     copy = HostCopy("b", "host-b", "v:b")
-    assert is_current(copy, saved, SAVED_AT_MS, snapshot, assigned) == expected
+    assert is_current(copy, saved, STATE, snapshot, assigned) == expected
 
 
 @pytest.mark.parametrize(
@@ -60,7 +60,7 @@ def test_the_latest_record_decides(saved, snapshot, assigned, expected):
 )
 def test_the_backup_of_a_host_path_names_its_node_or_else_its_host(tags, hostname, expected):
     copy, snapshot = HostCopy("b", "host-b", "any"), Snapshot("s", 110, tags, hostname)
-    assert is_current(copy, on("b", identity=""), SAVED_AT_MS, snapshot) == expected
+    assert is_current(copy, on("b", identity=""), STATE, snapshot) == expected
 
 
 def test_only_the_swarms_own_data_is_set_aside_and_never_with_current_data_inside():
