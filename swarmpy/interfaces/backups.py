@@ -78,8 +78,19 @@ class BackupEngine(Protocol):
         The stream is first read into a temporary file, so a slow upload never delays it.
         """
 
-    async def snapshots(self, access: RepositoryAccess, tags: Mapping[str, str]) -> list[Snapshot]:
-        """Return the snapshots that have all of these tags, oldest first."""
+    async def snapshots(
+        self,
+        access: RepositoryAccess,
+        tags: Mapping[str, str],
+        on_unreadable: Callable[[str], None] | None = None,
+    ) -> list[Snapshot]:
+        """Return the snapshots that have all of these tags, oldest first.
+
+        `on_unreadable` gets the short id of each snapshot that cannot be read, whatever its tags.
+
+        Raises:
+            StorageCorrupt: there is such a snapshot, and no `on_unreadable`.
+        """
 
     async def restore(self, access: RepositoryAccess, snapshot: Snapshot, directory: Path) -> None:
         """Write a snapshot's files to an empty directory, and set that one's owner and mode.

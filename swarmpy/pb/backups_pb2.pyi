@@ -539,6 +539,7 @@ class Repository(_message.Message):
     RECOVERY_KEY_FIELD_NUMBER: _builtins.int
     STATE_DIGEST_FIELD_NUMBER: _builtins.int
     APPEND_ONLY_FIELD_NUMBER: _builtins.int
+    UNREADABLE_SNAPSHOT_IDS_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     version: _builtins.int
     created_at_ms: _builtins.int
@@ -575,6 +576,10 @@ class Repository(_message.Message):
     def state_policy(self) -> Global___BackupPolicy:
         """only the schedule is used; unset: the state is not backed up"""
 
+    @_builtins.property
+    def unreadable_snapshot_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """the short ids that the last listing has found"""
+
     def __init__(
         self,
         *,
@@ -594,10 +599,11 @@ class Repository(_message.Message):
         recovery_key: _builtins.bytes = ...,
         state_digest: _builtins.bytes = ...,
         append_only: _builtins.bool = ...,
+        unreadable_snapshot_ids: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["access", b"access", "check", b"check", "retention", b"retention", "state_backup", b"state_backup", "state_policy", b"state_policy"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["access", b"access", "append_only", b"append_only", "check", b"check", "created_at_ms", b"created_at_ms", "id", b"id", "is_default", b"is_default", "name", b"name", "owner_id", b"owner_id", "pruned_at_ms", b"pruned_at_ms", "recovery_key", b"recovery_key", "retention", b"retention", "state_backup", b"state_backup", "state_digest", b"state_digest", "state_policy", b"state_policy", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["access", b"access", "append_only", b"append_only", "check", b"check", "created_at_ms", b"created_at_ms", "id", b"id", "is_default", b"is_default", "name", b"name", "owner_id", b"owner_id", "pruned_at_ms", b"pruned_at_ms", "recovery_key", b"recovery_key", "retention", b"retention", "state_backup", b"state_backup", "state_digest", b"state_digest", "state_policy", b"state_policy", "unreadable_snapshot_ids", b"unreadable_snapshot_ids", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -1,5 +1,6 @@
 """What restic and the fake backup engine both do. Each restic command costs half a second."""
 
+import shutil
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -7,7 +8,7 @@ import pytest
 
 from swarmpy.core.storage.backups.snapshots import EMPTY_TAG
 from swarmpy.daemon.clock import SystemClock
-from swarmpy.errors import NotFound, PermissionDenied, TaskRefused, WrongState
+from swarmpy.errors import NotFound, PermissionDenied, StorageCorrupt, TaskRefused, WrongState
 from swarmpy.interfaces.backups import BackupEngine
 from swarmpy.pb.backups_pb2 import RepositoryAccess
 from swarmpy.runtime.storage.restic.engine import Restic
@@ -35,6 +36,15 @@ class Subject:
         for file, data in files.items():
             (path / file).write_bytes(data)
         return path
+
+    def truncate(self, snapshot, kept_bytes):
+        if self.in_memory is not None:
+            self.engine.repositories[self.access.location].unreadable_ids.add(snapshot.id)
+            return
+        file = Path(self.access.location, "snapshots", snapshot.id)
+        file.chmod(0o600)
+        file.write_bytes(file.read_bytes()[:kept_bytes])
+        shutil.rmtree(self.root / "cache")
 
     async def restored(self, snapshot):
         path = self.directory(snapshot.id, {})
@@ -87,6 +97,25 @@ async def test_snapshots_are_listed_by_tag_restored_and_forgotten(subject):
     await engine.forget(access, [empty.id, "0" * 64], prune=True)
     assert await engine.snapshots(access, {}) == [full]
     await engine.check(access, read_data=True)
+
+
+@pytest.mark.parametrize("kept_bytes", [-1, 0])
+async def test_an_unreadable_snapshot_is_reported_and_the_others_stay_usable(subject, kept_bytes):
+    engine, access = subject.engine, subject.access
+    directory = subject.directory("data", {"file": b"content"})
+    for number in range(2):
+        await engine.backup(access, directory, {"number": str(number)}, AT_MS + 1000 * number)
+    intact, damaged = await engine.snapshots(access, {})
+    subject.truncate(damaged, kept_bytes)
+
+    with pytest.raises(StorageCorrupt, match=damaged.id[:8]):
+        await engine.snapshots(access, {})
+    unreadable = []
+    assert await engine.snapshots(access, {"number": "0"}, unreadable.append) == [intact]
+    assert unreadable == [damaged.id[:8]]
+    assert await subject.restored(intact) == {"file": b"content"}
+    await engine.backup(access, directory, {}, AT_MS + 2000)
+    assert len(await engine.snapshots(access, {}, unreadable.append)) == 2
 
 
 async def test_only_a_complete_stream_becomes_a_snapshot(subject):

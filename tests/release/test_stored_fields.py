@@ -34,6 +34,7 @@ RELEASED = {
 SAFE_TO_IGNORE: dict[str, str] = {
     "Listening.open_ports": "only agents read it; without it, a task is ready on its first port",
     "StackRevision.restores": "it is only shown in the history",
+    "Repository.unreadable_snapshot_ids": "only status reads it, and each listing replaces it",
     "Cluster.raft_log": "it only goes into a tag; without tags, snapshots are ordered by time",
     "VolumeSnapshot.sequence": "it is read from the snapshot's tags, and never from a row",
     "VolumeSnapshot.raft_log": "it is read from the snapshot's tags, and never from a row",

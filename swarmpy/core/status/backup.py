@@ -13,6 +13,7 @@ from swarmpy.core.orchestrator.cron import parse
 from swarmpy.core.status.problem import Problem
 from swarmpy.core.storage.backups.schedule import busy_reason
 from swarmpy.core.storage.backups.transfers import pause_limit_s
+from swarmpy.core.storage.backups.unreadable import describe_unreadable, repair_remedy
 from swarmpy.errors import AlreadyExists, wire_name
 from swarmpy.pb.backups_pb2 import BackupPolicy, BackupStatus, Repository
 from swarmpy.pb.monitoring_pb2 import SEVERITY_CRITICAL, SEVERITY_WARNING
@@ -91,6 +92,11 @@ def repository_problems(row: Repository) -> Iterator[Problem]:
     if row.check.error:
         remedy = f"{row.check.remedy}; then run swarmpy repository check {row.name}"
         yield Problem(SEVERITY_CRITICAL, "RepositoryCheckFailed", row.check.error, remedy)
+    if ids := row.unreadable_snapshot_ids:
+        effect = "no snapshot expires, and a restore needs the id of a backup"
+        cause = f"{describe_unreadable(ids, row.name)}; {effect}"
+        remedy = f"{repair_remedy(ids)}; then run swarmpy repository check {row.name}"
+        yield Problem(SEVERITY_WARNING, "SnapshotUnreadable", cause, remedy)
     if row.retention.error:
         cause = f"expired snapshots were not removed: {row.retention.error}"
         remedy = row.retention.remedy or f"swarmpy repository check {row.name}"

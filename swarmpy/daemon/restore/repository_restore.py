@@ -93,6 +93,7 @@ class RepositoryRestore:
         """Make this host the swarm's only node. After an error, the host is in no swarm."""
         check_new_host(settings, key_options)
         content = asyncio.run(self._saved.read_state())
+        asyncio.run(self._saved.require_readable())
         copies = standby_copies.find(settings, self._saved.view.volumes, self.warnings.append)
         asyncio.run(self.choose_copies(copies))
         return prepare_restored(settings, content, key_options, self)
@@ -102,6 +103,7 @@ class RepositoryRestore:
         content = asyncio.run(self._saved.read_state())
         view = self._saved.view
         survivor.require_member_of(view.cluster)
+        asyncio.run(self._saved.require_readable())
         asyncio.run(self.choose_surviving_data(survivor))
         lost = (row for row in view.volumes if row.id not in self._kept)
         copies = standby_copies.find(survivor.settings, lost, self.warnings.append)

@@ -21,6 +21,7 @@ from swarmpy.core.storage.backups.snapshots import (
     Snapshot,
     volume_selector,
 )
+from swarmpy.core.storage.backups.unreadable import describe_unreadable, newest_unknown
 from swarmpy.core.storage.recovery.histories import History, ambiguous, histories, rivals
 from swarmpy.core.storage.recovery.lost_hosts import (
     recover,
@@ -87,6 +88,8 @@ class SavedSwarm:
         self.access.MergeFrom(source.access)
         self.has_rivals = False
         """Whether --snapshot has chosen among histories that overlap."""
+        self.unreadable: dict[str, list[str]] = {}
+        """The short ids of the unreadable snapshots, by the location of each listed repository."""
         self._start_ms = 0
         self._earlier_sources: set[str] = set()
         """The ids of the volumes whose last backup is not in the repository of their policy."""
@@ -278,7 +281,30 @@ class SavedSwarm:
                 "add printed for this repository; if it said so, add --password-file"
             )
             raise PermissionDenied(error.message, remedy=remedy) from error
-        return await self.engine.snapshots(self.access, FORMAT_TAG)
+        return await self._list(self.access)
+
+    async def _list(self, access: RepositoryAccess) -> list[Snapshot]:
+        ids: list[str] = []
+        snapshots = await self.engine.snapshots(access, FORMAT_TAG, ids.append)
+        if ids:
+            location = shown_location(access.location)
+            self.unreadable[location] = ids
+            self.report(f"{describe_unreadable(ids, location)}, and may be newer than the others")
+        return snapshots
+
+    async def require_readable(self) -> None:
+        """Raise StorageCorrupt if a restore may miss a newer backup, unless a state was named.
+
+        It follows `read_state`, and lists the repositories of the volumes.
+        """
+        restores = (self.recovered(row).restore for row in self.view.volumes)
+        for name in sorted({restore.repository for restore in restores if restore.id}):
+            with suppress(SwarmPyError):  # the restore of its volumes reports it
+                await self._listing(name)
+        if self.unreadable and not self.source.snapshot_id:
+            location, ids = min(self.unreadable.items())
+            flag = f"--snapshot {self.state.id[:SHORT_ID_LENGTH]}"
+            raise newest_unknown(ids, location, f"to restore the readable backups, add {flag}")
 
     async def _download_state(self) -> BackupContent:
         state, data = self.state, bytearray()
@@ -317,7 +343,7 @@ class SavedSwarm:
             access = self.access_to(name)
             try:
                 await self.engine.open(access)  # it gives up much sooner than a listing
-                self._add_listing(name, await self.engine.snapshots(access, FORMAT_TAG))
+                self._add_listing(name, await self._list(access))
             except SwarmPyError as error:
                 self._listings[name] = error
         if isinstance(listed := self._listings[name], SwarmPyError):

@@ -23,6 +23,7 @@ from swarmpy.core.stack.history import restore_stack_spec
 from swarmpy.core.storage.backups.order import is_newer
 from swarmpy.core.storage.backups.repositories import local_path
 from swarmpy.core.storage.backups.snapshots import OUTPUT_FILE, ROOT_TAG, Snapshot
+from swarmpy.core.storage.backups.unreadable import repair_remedy
 from swarmpy.core.storage.recovery.lost_hosts import unrecorded_paths, unsaved_reason
 from swarmpy.core.storage.recovery.volume_restore import NoSnapshot, is_output
 from swarmpy.core.storage.restore_points.tags import revision_ids
@@ -106,6 +107,10 @@ class Drill:
                 await self._plan_point(stack)
         for name, reason in unrecorded_paths(view.volumes, (*view.services, *view.cron_jobs)):
             self._findings.append(Finding(name, "not_saved", reason))
+        for location, ids in saved.unreadable.items():
+            note = f"it cannot be read; {repair_remedy(ids)}"
+            names = (f"snapshot {one} in {location}" for one in ids)
+            self._findings += (Finding(name, "failed", note) for name in names)
         self._require_room()
         for finding, verify in self._work:
             saved.report(f"verifying {finding.name}")

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import hashlib
-from collections.abc import AsyncGenerator, Mapping, MutableMapping, Sequence
+from collections.abc import AsyncGenerator, Callable, Mapping, MutableMapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
 from swarmpy.core.storage.backups.order import oldest_first, position
-from swarmpy.core.storage.backups.snapshots import EMPTY_TAG, Snapshot
+from swarmpy.core.storage.backups.snapshots import EMPTY_TAG, SHORT_ID_LENGTH, Snapshot
+from swarmpy.core.storage.backups.unreadable import report_unreadable
 from swarmpy.errors import NotFound, PermissionDenied, StorageCorrupt, SwarmPyError, WrongState
 from swarmpy.interfaces import Clock
 from swarmpy.interfaces.backups import Content, Saved
@@ -33,6 +34,7 @@ class FakeRepository:
     prunes: int = 0
     other_passwords: list[str] = field(default_factory=list, repr=False)
     refuses_deletions: bool = False
+    unreadable_ids: set[str] = field(default_factory=set)
 
 
 class FakeBackupEngine:
@@ -88,8 +90,16 @@ class FakeBackupEngine:
             raise WrongState("there is no data to back up")
         return self._save(access, {name: data}, tags, at_ms)
 
-    async def snapshots(self, access: RepositoryAccess, tags: Mapping[str, str]) -> list[Snapshot]:
-        stored = self._open(access).snapshots.values()
+    async def snapshots(
+        self,
+        access: RepositoryAccess,
+        tags: Mapping[str, str],
+        on_unreadable: Callable[[str], None] | None = None,
+    ) -> list[Snapshot]:
+        repository = self._open(access)
+        short_ids = [key[:SHORT_ID_LENGTH] for key in sorted(repository.unreadable_ids)]
+        report_unreadable(short_ids, access.location, on_unreadable)
+        stored = (x for x in repository.snapshots.values() if x.id not in repository.unreadable_ids)
         matching = (item for item in stored if tags.items() <= item.tags.items())
         return oldest_first(matching, position)
 

@@ -7,10 +7,18 @@ import subprocess
 
 import pytest
 
-from swarmpy.errors import NotFound, PermissionDenied, StorageCorrupt, StorageFull, WrongState
+from swarmpy.errors import (
+    InUse,
+    NotFound,
+    PermissionDenied,
+    StorageCorrupt,
+    StorageFull,
+    Unavailable,
+    WrongState,
+)
 from swarmpy.pb.backups_pb2 import RepositoryAccess
 from swarmpy.runtime.storage.restic.engine import CACHED_SNAPSHOT_S, Restic
-from swarmpy.runtime.storage.restic.errors import failure, retried_open_error
+from swarmpy.runtime.storage.restic.errors import failure, retried_open_error, unreadable_ids
 from tests.conformance.test_backup_engine import AT_MS, SystemClock
 
 
@@ -107,6 +115,47 @@ async def test_a_restore_sets_the_mode_of_the_root_and_damage_is_found(engine, a
         pack.write_bytes(bytes(40) + pack.read_bytes()[40:])
     with pytest.raises(StorageCorrupt):
         await engine.check(access, read_data=True)
+
+
+@pytest.mark.long
+async def test_the_lock_of_a_running_restic_is_named(engine, access, tmp_path, monkeypatch):
+    monkeypatch.setattr("swarmpy.runtime.storage.restic.engine.LOCK_WAITS_S", ())
+    environment = {**os.environ, "RESTIC_PASSWORD": access.password}
+    argv = ("restic", "--no-cache", "-r", access.location, "backup", "--stdin")
+    other = await asyncio.create_subprocess_exec(*argv, stdin=subprocess.PIPE, env=environment)
+    try:
+        await until_locked(tmp_path)
+        with pytest.raises(InUse):
+            await engine.check(access)
+    finally:
+        other.kill()
+        await other.communicate()
+
+
+@pytest.mark.long
+async def test_a_full_storage_is_named(engine, access, data, tmp_path):
+    if os.geteuid() != 0:
+        pytest.skip("needs root: run scripts/test --ci as root")
+    (data / "large").write_bytes(os.urandom(4 << 20))
+    packs = tmp_path / "repository/data"
+    mount = ["mount", "-t", "tmpfs", "-o", "size=1m", "tmpfs", packs]
+    await asyncio.to_thread(subprocess.run, mount, check=True)
+    try:
+        with pytest.raises(StorageFull):
+            await engine.backup(access, data, {}, AT_MS)
+    finally:
+        await asyncio.to_thread(subprocess.run, ["umount", packs], check=True)
+
+
+@pytest.mark.parametrize(
+    "start", ["could not load snapshot 1b20b68e: ", f'Ignoring "{"1b20b68e" * 8}": failed: ']
+)
+def test_only_the_snapshot_itself_makes_it_unreadable(start):
+    access = RepositoryAccess(location="/backups")
+    assert unreadable_ids(access, [f"{start}invalid data returned", "other"]) == ["1b20b68e"]
+    assert unreadable_ids(access, [f"{start}open: no such file or directory"]) == []
+    with pytest.raises(Unavailable):
+        unreadable_ids(access, [f"{start}dial tcp: connection refused"])
 
 
 async def test_a_missing_restic_is_named(tmp_path, monkeypatch):

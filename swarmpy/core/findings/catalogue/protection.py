@@ -141,6 +141,12 @@ LAST_BACKUP_REMOVED = risk(
     "{repository} has the last backup of {objects}",
     "to restore that, add it again, or make a new one with swarmpy volume backup",
 )
+SNAPSHOT_NOT_LISTED = warning(
+    "SnapshotNotListed",
+    "{reason_text}, so a newer backup may be missing here",
+    "{remedy_text}",
+    meaning="A list of backups lacks a snapshot that cannot be read.",
+)
 RESTORED_TO_DEFAULT_NAMESPACE = warning(
     "RestoredToDefaultNamespace",
     "volume {object} is created in the namespace {namespace}, whose members can read it",

@@ -138,6 +138,8 @@ REASONS: Final = {one.code: one for one in (
     Reason("StackRestoreBlocked", "critical", "A restore has stopped its stack, and cannot "
         "continue. The leader keeps trying, unless a recovery of the swarm has ended the restore."),
     Reason("RepositoryCheckFailed", "critical", "The last `swarmpy repository check` failed."),
+    Reason("SnapshotUnreadable", "warning", "A snapshot in a repository [cannot be read]"
+        "(../guides/volume-backups.md#an-unreadable-snapshot)."),
     Reason("RetentionFailed", "warning", "Expired snapshots could not be removed from a "
         "repository."),
     Reason("RestoreFailed", "critical", "Tasks wait for a volume that cannot be restored from "
@@ -214,9 +216,10 @@ REASONS: Final = {one.code: one for one in (
         "so its domains get no new certificates. [Delegate the "
         "challenge](../guides/certificates.md#providers)."),
     Reason("CertificateExpired", "critical", "The CA or a route's certificate has expired."),
-    Reason("NoBackup", "note", "Workloads write to this data, and it has neither a backup nor a "
-        "standby. One note lists up to 20 names. A plan prints it too, and so does a deployment "
-        "that adds such data."),
+    Reason("NoBackup", "note", "Workloads write to this data, and it has neither a backup "
+        "schedule nor a standby. The note has the age of a manual backup, and lists up to 20 "
+        "names. Data without any backup is also named by a plan, and by the deployment that adds "
+        "it."),
     Reason("PathsUnobserved", "note", "The paths to these nodes cannot be probed: they advertise "
         "IPv6 or ignore ICMP echo requests."),
     Reason("PoolUnlimited", "note", "No quota or `pool_size` limits a volume, because its pool "

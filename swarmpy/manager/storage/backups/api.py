@@ -24,10 +24,12 @@ from swarmpy.core.storage.backups.repositories import (
     without_credentials,
 )
 from swarmpy.core.storage.backups.snapshots import (
+    FORMAT_TAG,
     visible_snapshots,
     volume_selector,
     volume_snapshot,
 )
+from swarmpy.core.storage.backups.unreadable import describe_unreadable, repair_remedy
 from swarmpy.core.storage.recovery.state_snapshots import (
     needs_recovery_key,
     set_state_backups,
@@ -39,6 +41,7 @@ from swarmpy.errors import (
     NotFound,
     NotLeader,
     PermissionDenied,
+    StorageCorrupt,
     SwarmPyError,
     Unavailable,
     WrongState,
@@ -50,6 +53,7 @@ from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.leader import LeaderState
 from swarmpy.manager.server import Send
 from swarmpy.manager.storage.backups.attempt import BackupOptions
+from swarmpy.manager.storage.backups.listing import list_snapshots
 from swarmpy.pb.backups_pb2 import (
     BACKUP_PHASE_WAITING,
     AddRepositoryRequest,
@@ -182,6 +186,9 @@ class Repositories:
         try:
             async with leader.enter(), leader.backups.locks[row.id].exclusive(CHECK_WAIT_S):
                 with not_retried():
+                    if ids := (await list_snapshots(ctx, row, FORMAT_TAG)).unreadable_ids:
+                        message = describe_unreadable(ids, row.name)
+                        raise StorageCorrupt(message, remedy=repair_remedy(ids))
                     await ctx.backup_engine().check(row.access, read_data=request.read_data)
             if problems := await self._node_problems(row):
                 raise WrongState("; ".join(problems), remedy="repair that, and check again")
@@ -275,9 +282,10 @@ class VolumeSnapshots:
         )
         async with self._listings:
             with not_retried():
-                found = await self._ctx.backup_engine().snapshots(repository.access, selector)
-        found = visible_snapshots(found, namespace, volume.id)
-        if not found and not volume.id:
+                listing = await list_snapshots(self._ctx, repository, selector)
+        listing.warn_if_incomplete()
+        found = visible_snapshots(listing.snapshots, namespace, volume.id)
+        if not (found or volume.id or listing.unreadable_ids):
             raise NotFound(
                 f"no volume is named {request.volume!r}, and repository {repository.name} has no "
                 "snapshot of one",

@@ -19,6 +19,7 @@ from swarmpy.core.storage.backups.snapshots import FORMAT_TAG, Snapshot, owner_t
 from swarmpy.core.storage.recovery.state_snapshots import expired_state_ids
 from swarmpy.errors import InUse, SwarmPyError
 from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.storage.backups.listing import list_snapshots
 from swarmpy.manager.storage.backups.locks import RepositoryLock
 from swarmpy.pb.backups_pb2 import Repository, RepositoryOutcome
 from swarmpy.pb.objects_pb2 import Volume
@@ -80,8 +81,11 @@ class Retention:
         row, started_at = view.repositories.get(self._id), ctx.clock.monotonic()
         if not _backup_ends_ms(view, row):
             return False
-        listed = await engine.snapshots(row.access, {**FORMAT_TAG, "swarm": view.cluster.id})
+        listing = await list_snapshots(ctx, row, {**FORMAT_TAG, "swarm": view.cluster.id})
         self._listing_s = ctx.clock.monotonic() - started_at
+        if listing.unreadable_ids:
+            return False  # its restore point would look incomplete, and lose the other members
+        listed = listing.snapshots
         await self._release_pins(row, listed)
         own_tags = owner_tags(view.cluster.id, row).items()
         # A snapshot from a clock that was ahead stays, and does not displace later ones.

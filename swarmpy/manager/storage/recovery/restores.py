@@ -33,6 +33,7 @@ from swarmpy.manager.auth.namespaces import Namespaces
 from swarmpy.manager.brokers.transfer import TransferBroker
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.apply_actions import apply_actions
+from swarmpy.manager.storage.backups.listing import list_snapshots
 from swarmpy.manager.storage.recovery.download import Download
 from swarmpy.manager.storage.volumes.controllers import cluster_state
 from swarmpy.manager.storage.volumes.holds import Hold, hold_volume
@@ -211,10 +212,18 @@ class RestoreJob:
 
 
 async def find_snapshot(ctx: ManagerContext, row: Volume, *, is_output: bool = False) -> Snapshot:
-    """Return the snapshot for `row.restore`. Raises as `choose_snapshot`."""
-    access = find_repository(ctx.store.view.repositories, row.restore.repository).access
-    snapshots = await ctx.backup_engine().snapshots(access, volume_selector(row.restore.source))
-    return choose_snapshot(snapshots, row, ctx.store.view.cluster.id, is_output=is_output)
+    """Return the snapshot for `row.restore`.
+
+    Raises as `choose_snapshot`, and StorageCorrupt if an unreadable one may be the right one.
+    """
+    restore = row.restore
+    repository = find_repository(ctx.store.view.repositories, restore.repository)
+    listing = await list_snapshots(ctx, repository, volume_selector(restore.source))
+    # `swarmpy restore` has named the unreadable snapshots before it began an automatic restore.
+    if not (restore.snapshot_id or restore.is_automatic):
+        command = f"swarmpy volume snapshots {restore.source} --repository {repository.name}"
+        listing.require_complete(f"choose one with --snapshot, from {command}")
+    return choose_snapshot(listing.snapshots, row, ctx.store.view.cluster.id, is_output=is_output)
 
 
 def describe_snapshot(restore: VolumeRestore) -> str:

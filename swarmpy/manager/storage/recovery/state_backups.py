@@ -33,6 +33,7 @@ from swarmpy.errors import SwarmPyError, Unavailable
 from swarmpy.manager.brokers.transfer import TransferBroker
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.images.queries import as_source
+from swarmpy.manager.storage.backups.listing import list_snapshots
 from swarmpy.manager.storage.backups.locks import RepositoryLock
 from swarmpy.manager.storage.recovery.image_stream import ImageUnavailable, image_archive
 from swarmpy.pb.backups_pb2 import BackupProgress, Repository, VolumeSnapshot
@@ -125,9 +126,10 @@ class StateBackups:
         view = self._ctx.store.view
         images = {subject_of(image): image for image in view.pushed_images}
         selector = {**IMAGE_SELECTOR, **owner_tags(view.cluster.id, row)}
-        engine = self._ctx.backup_engine()
-        for snapshot in await engine.snapshots(row.access, selector) if images else ():
-            images.pop(snapshot.tags.get("subject", ""), None)
+        # Retention never lists an append-only repository, so this finds its unreadable snapshots.
+        if images or row.append_only:
+            for snapshot in (await list_snapshots(self._ctx, row, selector)).snapshots:
+                images.pop(snapshot.tags.get("subject", ""), None)
         errors = [await self._save_image(row, image) for image in images.values()]
         return [error for error in errors if error is not None]
 

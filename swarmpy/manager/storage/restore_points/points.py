@@ -33,6 +33,7 @@ from swarmpy.manager.brokers.transfer import TransferBroker
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.apply_actions import apply_actions
 from swarmpy.manager.storage.backups.attempt import BackupAttempts
+from swarmpy.manager.storage.backups.listing import list_snapshots
 from swarmpy.manager.storage.restore_points.attempt import SetAttempt
 from swarmpy.manager.storage.restore_points.members import stack_data
 from swarmpy.pb.backups_pb2 import BackupProgress, BackupStatus, Repository, VolumeSnapshot
@@ -100,24 +101,29 @@ class RestorePoints:
         await self._ctx.write(partial(self._record_success, stack.id, point))
         return point
 
-    async def list(self, stack_name: str) -> list[RestorePoint]:
+    async def list(self, stack_name: str, *, needs_newest: bool = False) -> list[RestorePoint]:
         """Return the points of all stacks that have had this name, oldest first.
 
         They include those of other swarms. If an earlier repository of the stack cannot be read,
-        the caller gets a warning.
+        the caller gets a warning. An unreadable snapshot causes one too, or with `needs_newest`,
+        StorageCorrupt.
         """
         points = []
         selector = point_selector(stack_name)
         for index, row in enumerate(_repositories_of(self._ctx.store.view, stack_name)):
             try:
                 async with self._listings:
-                    snapshots = await self._ctx.backup_engine().snapshots(row.access, selector)
+                    listing = await list_snapshots(self._ctx, row, selector)
             except SwarmPyError as error:
                 if index == 0:
                     raise
                 warn(f"the restore points in {row.name} are not listed: {error.message}")
             else:
-                points += restore_points(snapshots, row.name)
+                if needs_newest:
+                    command = f"swarmpy stack backup {stack_name} --list"
+                    listing.require_complete(f"name a restore point from {command}")
+                listing.warn_if_incomplete()
+                points += restore_points(listing.snapshots, row.name)
         return oldest_first(points, point_position)
 
     async def update_schedule(self, stack: Stack) -> bool:

@@ -17,13 +17,26 @@ from typing import Any, BinaryIO, Final, TypeVar
 from swarmpy.core.storage.backups.order import oldest_first, position
 from swarmpy.core.storage.backups.repositories import local_path, shown_location
 from swarmpy.core.storage.backups.snapshots import EMPTY_TAG, ROOT_TAG, Snapshot
-from swarmpy.errors import InUse, StorageCorrupt, StorageFull, SwarmPyError, TimedOut, WrongState
+from swarmpy.core.storage.backups.unreadable import report_unreadable
+from swarmpy.errors import (
+    InUse,
+    StorageCorrupt,
+    StorageFull,
+    SwarmPyError,
+    TimedOut,
+    WrongState,
+)
 from swarmpy.interfaces import Clock
 from swarmpy.interfaces.backups import Content, Saved
 from swarmpy.pb.backups_pb2 import RepositoryAccess
 from swarmpy.runtime.disk_space import disk_space
 from swarmpy.runtime.storage.btrfs.support import is_btrfs
-from swarmpy.runtime.storage.restic.errors import detail, failure
+from swarmpy.runtime.storage.restic.errors import (
+    detail,
+    failure,
+    unreadable_ids,
+    unreadable_snapshot,
+)
 from swarmpy.runtime.storage.restic.process import READ_BYTES, Command, running
 from swarmpy.runtime.storage.restic.spool import spooled
 from swarmpy.runtime.storage.volume_data.tree_writer import reserve_bytes
@@ -119,10 +132,17 @@ class Restic:
         async with spooled(content, self._cache) as file:
             return await self._locking(access, partial(self._save, access, arguments, None, file))
 
-    async def snapshots(self, access: RepositoryAccess, tags: Mapping[str, str]) -> list[Snapshot]:
+    async def snapshots(
+        self,
+        access: RepositoryAccess,
+        tags: Mapping[str, str],
+        on_unreadable: Callable[[str], None] | None = None,
+    ) -> list[Snapshot]:
         await self._require_same(access)
         arguments = ["snapshots", "--json", "--no-lock", *_tag_arguments(tags)]
-        output = await self._run("list the snapshots in", access, arguments, LIST_S)
+        output, lines = await self._execute("list the snapshots in", access, arguments, LIST_S)
+        unreadable = unreadable_ids(access, lines)
+        report_unreadable(unreadable, shown_location(access.location), on_unreadable)
         found = (_snapshot(item) for item in _parse(output) or ())
         matching = (item for item in found if tags.items() <= item.tags.items())
         return oldest_first(matching, position)
@@ -246,6 +266,15 @@ class Restic:
         self, action: str, access: RepositoryAccess, arguments: Sequence[str], limit_s: float | None
     ) -> bytes:
         """Run a command to its end, and return its output."""
+        output, lines = await self._execute(action, access, arguments, limit_s)
+        if any(line.startswith(_IGNORED) for line in lines):
+            raise failure(action, access, lines)
+        return output
+
+    async def _execute(
+        self, action: str, access: RepositoryAccess, arguments: Sequence[str], limit_s: float | None
+    ) -> tuple[bytes, Sequence[str]]:
+        """Return the output and the last lines of stderr, if the exit code is 0."""
         async with running(access, arguments, self._cache) as command:
             try:
                 async with asyncio.timeout(limit_s):
@@ -253,9 +282,9 @@ class Restic:
                     code = await command.wait()
             except TimeoutError:
                 raise _timed_out(action, access, command, limit_s or 0) from None
-        if code or any(line.startswith(_IGNORED) for line in command.stderr_lines):
+        if code:
             raise failure(action, access, command.stderr_lines)
-        return output
+        return output, command.stderr_lines
 
     async def _save(
         self,
@@ -275,6 +304,8 @@ class Restic:
         snapshot_id = summary.get("snapshot_id", "")
         if snapshot_id and not code and not command.item_error:
             return Saved(snapshot_id, summary["total_bytes_processed"], summary["data_added"])
+        if _NO_PARENT not in arguments and any(map(unreadable_snapshot, command.stderr_lines)):
+            return await self._save(access, [*arguments, _NO_PARENT], directory, stdin)
         error = failure("back up to", access, command.stderr_lines)
         if command.item_error:
             error = WrongState(
@@ -299,13 +330,10 @@ class Restic:
 
 _INCOMPLETE: Final = 3
 """The exit code of a backup that has saved a snapshot without some files."""
-_IGNORED: Final = (
-    "ignoring error",
-    "Ignoring error",
-    "could not load snapshot",
-    "unable to remove",
-)
-"""Some versions exit with 0 after leaving out a file or a snapshot, or failing to delete one."""
+_IGNORED: Final = ("ignoring error", "Ignoring error", "unable to remove")
+"""Some versions exit with 0 after leaving out a file, or failing to delete a snapshot."""
+_NO_PARENT: Final = "--force"
+"""Lets a backup read every file. Its search for an earlier snapshot fails if one is unreadable."""
 
 
 async def _summary(access: RepositoryAccess, command: Command) -> Mapping[str, Any]:

@@ -26,6 +26,11 @@ from swarmpy.pb.backups_pb2 import RepositoryAccess
 DETAIL_MAX_LENGTH: Final = 400
 UPDATE_CREDENTIALS: Final = "give the right ones to swarmpy repository add"
 
+_UNREADABLE: Final = re.compile(
+    r'(?:could not load snapshot |Ignoring "|Error loading snapshot )([0-9a-f]{8})'
+)
+"""What a listing prints in 0.14 and in later versions, and what a backup prints in all."""
+
 _CAUSES: Final[Sequence[tuple[str, type[SwarmPyError], str, str]]] = (
     (
         "wrong password or no key found",
@@ -104,6 +109,24 @@ def detail(line: str, access: RepositoryAccess) -> str:
 def is_item_error(line: str) -> bool:
     """Return whether a line of `restic backup --json` says that a file is left out."""
     return line.startswith('{"message_type":"error"')
+
+
+def unreadable_snapshot(line: str) -> str:
+    """Return the short id of the snapshot that this line says restic cannot load, or ""."""
+    found = _UNREADABLE.match(_text_of(line))
+    return found[1] if found else ""
+
+
+def unreadable_ids(access: RepositoryAccess, lines: Sequence[str]) -> list[str]:
+    """Return the short ids that a listing has left out. Raises if the storage is the cause."""
+    ids = []
+    for line in filter(unreadable_snapshot, lines):
+        if re.search("no such file|does not exist", line):
+            continue  # a listing takes no lock, so retention may have removed it meanwhile
+        if isinstance(error := failure("list the snapshots in", access, [line]), Unavailable):
+            raise error
+        ids.append(unreadable_snapshot(line))
+    return ids
 
 
 def retried_open_error(line: str) -> str:
