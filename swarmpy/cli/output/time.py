@@ -9,23 +9,13 @@ from datetime import UTC, datetime
 import typer
 
 from swarmpy.cli.flags.parse import duration_s
+from swarmpy.core.model.durations import format_duration as format_duration  # noqa: PLC0414
 from swarmpy.daemon.clock import SystemClock
-
-_UNITS = ((86400, "d"), (3600, "h"), (60, "m"), (1, "s"))
 
 
 def now_ms() -> int:
     """Return milliseconds since the Unix epoch."""
     return int(SystemClock().now() * 1000)
-
-
-def format_duration(seconds: float) -> str:
-    """Format a duration in its largest unit: 3m, 2h, 5d. Negative durations become 0s."""
-    whole = max(0, int(seconds))
-    for unit_s, name in _UNITS:
-        if whole >= unit_s:
-            return f"{whole // unit_s}{name}"
-    return "0s"
 
 
 def age(at_ms: int) -> str:

@@ -1,4 +1,4 @@
-"""Parses durations in the syntax of Go, with days and weeks."""
+"""Parses and formats durations in the syntax of Go, with days and weeks."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ _SECONDS = {
     "ns": 1e-9, "us": 1e-6, "µs": 1e-6, "μs": 1e-6, "ms": 1e-3,
     "s": 1.0, "m": 60.0, "h": 3600.0, "d": 86400.0, "w": 604800.0,
 }  # fmt: skip
+_SHOWN_UNITS = ((86400, "d"), (3600, "h"), (60, "m"), (1, "s"))
 
 
 def duration_s(text: str) -> float | None:
@@ -22,3 +23,12 @@ def duration_s(text: str) -> float | None:
         total += float(part[1]) * _SECONDS[part[2]]
         end = part.end()
     return total if 0 < end == len(text) and total < inf else None
+
+
+def format_duration(seconds: float) -> str:
+    """Format a duration in its largest unit: 3m, 2h, 5d. Negative durations become 0s."""
+    whole = max(0, int(seconds))
+    for unit_s, name in _SHOWN_UNITS:
+        if whole >= unit_s:
+            return f"{whole // unit_s}{name}"
+    return "0s"

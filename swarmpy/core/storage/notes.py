@@ -379,7 +379,7 @@ def constrained_standby(
 
 
 def no_backup_notes(before: Collection[str], after: Collection[str]) -> Iterator[Finding]:
-    """Yield one line for the data without a copy. The arguments are results of `unprotected`."""
+    """Yield one line for the data without a copy. Both are results of `without_backup`."""
     if after:
         is_news = any(name not in before for name in after)
         yield demoted(protection.DATA_UNPROTECTED(*sorted(after)), unless=is_news)

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from typing import Final, NamedTuple
 
 from swarmpy.core.model.binds import is_within, sources_only_on
+from swarmpy.core.model.durations import format_duration
 from swarmpy.core.model.events import node_display_name
 from swarmpy.core.model.node import keeps_quorum
 from swarmpy.core.model.pod import mount_path
@@ -115,7 +116,7 @@ def data_on(
         kinds.update(dict.fromkeys(sources_only_on(node_id, [workload.spec.task]), HOST_PATH))
         for path in kinds.keys() - recorded:
             row = find(path_key(user, path))
-            if row is not None and is_protected(row) and is_within(path, name_of(row)):
+            if row is not None and has_copy(row) and is_within(path, name_of(row)):
                 continue
             if row is None or kind_of(row) == PER_NODE or kinds[path] == HOST_PATH:
                 known = others.get(path, NodeData(path, kinds[path], None))
@@ -125,29 +126,61 @@ def data_on(
 
 
 def is_protected(row: Volume | None) -> bool:
-    """Return whether data has a copy, or settings that make one. Their failures are problems."""
-    if row is None or (row.binding and is_per_node(row)) or backup_obstacle(row):
+    """Return whether data has settings that keep a copy current. Their failures are problems."""
+    if row is None or not _can_be_copied(row):
         return False
-    return (
-        row.spec.HasField("backup") or row.spec.HasField("standby") or bool(row.backup.snapshot_id)
-    )
+    return row.spec.HasField("backup") or row.spec.HasField("standby")
+
+
+def last_backup_ms(row: Volume | None) -> int:
+    """Return the time of the data's last backup, which may be a manual one, or 0."""
+    if row is None or not _can_be_copied(row):
+        return 0
+    return row.backup.snapshot_at_ms
+
+
+def has_copy(row: Volume | None) -> bool:
+    """Return whether data has a backup of any age, or settings that make a copy."""
+    return is_protected(row) or bool(last_backup_ms(row))
+
+
+def _can_be_copied(row: Volume) -> bool:
+    return not ((row.binding and is_per_node(row)) or backup_obstacle(row))
 
 
 def unprotected(
     workloads: Iterable[Service],
     find: VolumeLookup,
     has_stack_backup: Callable[[Service], bool] = lambda _workload: False,
-) -> set[str]:
-    """Return the names of the data without a copy that these workloads write to."""
-    return {
-        data.key or anonymous_name(workload.spec.name, data.mount.target)
-        for workload in workloads
-        for data, row in local_writes(workload, find)
-        if data.key or not has_stack_backup(workload)
-        if row is None
-        or not all(map(is_protected, _replica_volumes(workload, row, find) or [row]))
-        or (data.path and not is_within(data.path, name_of(row)))
-    }
+) -> dict[str, int]:
+    """Return the data that these workloads write to, and of which no settings keep a copy.
+
+    Each name has the time of its last backup, or 0. Of several replicas, the oldest counts.
+    """
+    found: dict[str, int] = {}
+    for workload in workloads:
+        for data, row in local_writes(workload, find):
+            if not data.key and has_stack_backup(workload):
+                continue
+            name = data.key or anonymous_name(workload.spec.name, data.mount.target)
+            if row is None or (data.path and not is_within(data.path, name_of(row))):
+                found[name] = 0
+                continue
+            for replica in _replica_volumes(workload, row, find) or [row]:
+                if not is_protected(replica):
+                    add_unprotected(found, name, replica)
+    return found
+
+
+def add_unprotected(found: dict[str, int], name: str, row: Volume) -> None:
+    """Add a row to a result of `unprotected`."""
+    backup_ms = last_backup_ms(row)
+    found[name] = min(backup_ms, found.get(name, backup_ms))
+
+
+def without_backup(found: Mapping[str, int]) -> set[str]:
+    """Return the names in a result of `unprotected` that do not even have a manual backup."""
+    return {name for name, backup_ms in found.items() if not backup_ms}
 
 
 def _replica_volumes(workload: Service, row: Volume, find: VolumeLookup) -> list[Volume]:
@@ -175,8 +208,21 @@ def name_list(names: Iterable[str]) -> str:
     return ", ".join(ordered[:NAMES_MAX]) + more
 
 
-def no_backup_text(names: Iterable[str]) -> str:
-    return f"no backup of {name_list(names)}: a failed disk loses this data"
+def no_backup_text(found: Mapping[str, int], now_ms: int) -> str:
+    """Describe a result of `unprotected`."""
+    parts = []
+    if names := without_backup(found):
+        parts.append(f"no backup of {name_list(names)}: a failed disk loses this data")
+    if unscheduled := found.keys() - names:
+        aged = (f"{name} (last backup {_age(found[name], now_ms)} ago)" for name in unscheduled)
+        parts.append(
+            f"no backup schedule for {name_list(aged)}: a failed disk loses the writes since then"
+        )
+    return "; ".join(parts)
+
+
+def _age(at_ms: int, now_ms: int) -> str:
+    return format_duration((now_ms - at_ms) / 1000)
 
 
 def quorum_obstacle(sources: Iterable[Node], nodes: Collection[Node]) -> tuple[str, str] | None:

@@ -36,6 +36,7 @@ from swarmpy.core.storage.anonymous import has_files, path_of
 from swarmpy.core.storage.protection import (
     ANONYMOUS,
     BACKUP_REMEDY,
+    add_unprotected,
     anonymous_name,
     is_protected,
     kind_of,
@@ -316,7 +317,8 @@ class _Summary:
             if not ((is_anonymous or obstacle) and self._may_read("persistentvolumeclaims", row)):
                 continue
             if is_anonymous and has_files(row) and not is_protected(row):
-                names.add(anonymous_name(row.anonymous.workload, path_of(row.anonymous.target)))
+                name = anonymous_name(row.anonymous.workload, path_of(row.anonymous.target))
+                add_unprotected(names, name, row)
             if obstacle:
                 name, namespace = row.spec.name, namespace_of(view, row)
                 yield HealthProblem(
@@ -331,7 +333,7 @@ class _Summary:
                 reason="PathsUnobserved", kind="cluster", name="swarm", cause=cause, remedy=remedy
             )
         if names:
-            cause = no_backup_text(names)
+            cause = no_backup_text(names, self._snapshot.now_ms)
             yield HealthProblem(
                 reason="NoBackup", kind="cluster", name="swarm", cause=cause, remedy=BACKUP_REMEDY
             )

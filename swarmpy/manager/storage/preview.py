@@ -33,7 +33,7 @@ from swarmpy.core.storage.host_paths import Workload, locate_paths, path_uses
 from swarmpy.core.storage.model import data_of, written_keys
 from swarmpy.core.storage.other_stacks import shared_paths, shared_volume_errors
 from swarmpy.core.storage.passwords import Version, changed_passwords
-from swarmpy.core.storage.protection import is_protected, unprotected
+from swarmpy.core.storage.protection import has_copy, unprotected, without_backup
 from swarmpy.core.storage.survey import Survey
 from swarmpy.core.storage.volumes import binding
 from swarmpy.core.storage.volumes.binding import VolumeUsers
@@ -242,12 +242,12 @@ class Preview:
             yield demoted(one, unless=not is_lasting)
         before = unprotected(self._before.values(), self._stored)
         after = unprotected(self._after.values(), self.find, lambda _: self._has_backup)
-        yield from notes.no_backup_notes(before, after)
+        yield from notes.no_backup_notes(without_backup(before), without_backup(after))
         for row in (x for x in self._paths or () if self._after.keys() & workloads_using(x)):
             stored = self._stored(row.spec.name) or Volume()
             for one in notes.policy_notes(row, (), self._view.repositories):
                 is_new = stored.spec.backup != row.spec.backup
-                yield demoted(one, unless=is_new and (is_protected(stored) or not is_risk(one)))
+                yield demoted(one, unless=is_new and (has_copy(stored) or not is_risk(one)))
 
     def _changed(self) -> tuple[set[str], set[str]]:
         """Return the workloads, volumes and paths that change, and those that may have data."""
@@ -279,7 +279,7 @@ class Preview:
             policies = notes.policy_notes(
                 one.after, nodes.values(), view.repositories, group, users, will_move=will_move
             )
-            was_protected = is_protected(self._stored(one.after.spec.name))
+            was_protected = has_copy(self._stored(one.after.spec.name))
             for found in (*policies, *notes.command_notes(one.after, self._after.values())):
                 yield demoted(found, unless=was_protected or not is_risk(found))
         if self._paths is not None:
