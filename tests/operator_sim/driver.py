@@ -34,6 +34,7 @@ FAULTS = {
     "engine": "kill the dockerd of {node}, and start it after {number} s",
     "firewall": "drop the packets between {node} and other nodes' tasks for {number} s",
     "flush": "flush the firewall of {node}, and restart its dockerd after {number} s",
+    "clock": "set the clock of {node} a day ahead, and correct it after {number} s",
     "lose": "switch {node} off permanently",
     "kill": "kill the container of {name}",
     "hang": f"run sh -c '{HANG}' in {{number}} of the containers of {{name}}",

@@ -334,6 +334,8 @@ class SimulatedSwarm:
             self._behind_firewall.add(node)
         elif fault == "flush":
             self._hosts[node].faults.append(OUTBOUND_NAT_LOST)
+        elif fault == "clock":
+            cluster.skew(node, 86_400)
         else:
             self._unplugged.add(node)
             for other in (*self._hosts, simulation.PEOPLE):
@@ -347,6 +349,8 @@ class SimulatedSwarm:
             self._behind_firewall.remove(node)
         elif fault == "flush":
             self._hosts[node].faults.clear()
+        elif fault == "clock":
+            self.cluster.skew(node, 0)
         elif fault == "unplug":
             self._unplugged.remove(node)
             for other in (*self._hosts, simulation.PEOPLE):
