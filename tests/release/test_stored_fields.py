@@ -33,6 +33,9 @@ RELEASED = {
 }
 SAFE_TO_IGNORE: dict[str, str] = {
     "Listening.open_ports": "only agents read it; without it, a task is ready on its first port",
+    "BindSource.create_if_new": "without it, tasks wait for an absent source, with a warning",
+    "BindSource.is_directory": "without it, tasks wait for an absent source, with a warning",
+    "BindSource.has_writer": "a leader without it uses no placeholders",
     "StackRevision.restores": "it is only shown in the history",
     "Repository.unreadable_snapshot_ids": "only status reads it, and each listing replaces it",
     "Cluster.raft_log": "it only goes into a tag; without tags, snapshots are ordered by time",

@@ -391,7 +391,7 @@ def _inline_files(service: Service, project: Project) -> Iterator[Finding]:
         return
     for kind, reference in _files_of(service.container):
         declared = project.files.get((kind, reference.name))
-        if declared and declared.is_inline:
+        if kind == "configs" and declared and declared.is_inline:
             yield service.finding(kind, codes.INLINE_FILE_READ_ONLY, target=reference.target)
 
 

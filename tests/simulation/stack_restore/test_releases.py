@@ -119,6 +119,7 @@ def test_a_version_that_has_started_no_task_does_not_count(tmp_path):
         point = await site.call("BackupStack", BackupStackRequest(stack="shop"))
         assert "shop_web" in point.returned.revision_ids
         await site.restore()
+        assert "shop_web" in {task.service_name for _, task in site.running()}
         assert web(site) == ("new", "new", "new")
 
     simulate(scenario, tmp_path, old="")
