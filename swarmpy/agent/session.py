@@ -193,7 +193,7 @@ class Session:
         failures: list[SwarmPyError] = []
         try:
             heartbeat_s = await self._open(hello)
-            self._components.routes.http.set_connected(has_leader=True)
+            self._components.routes.set_connected(has_leader=True)
             async with TaskGroup() as group:
                 group.create_task(self._receive(group))
                 group.create_task(self._send_heartbeats(heartbeat_s))
@@ -215,7 +215,7 @@ class Session:
             failures = _flatten_errors(group_of_errors)
         finally:
             self._call.cancel()
-        self._components.routes.http.set_connected(has_leader=False)
+        self._components.routes.set_connected(has_leader=False)
         raise next((error for error in failures if isinstance(error, NotLeader)), failures[0])
 
     async def _open(self, hello: Hello) -> float:

@@ -34,6 +34,7 @@ class EndpointMerger:
         """Node addresses by node id."""
         self._down: Collection[str] = frozenset()
         self._presumed_down: set[str] = set()
+        self._has_leader = False
         self._endpoints: Mapping[Key, GossipEndpoint] = {}
         self._assigned: Mapping[str, ServiceEndpoints] = {}
         self._tasks: dict[str, _TaskState] = {}
@@ -61,6 +62,12 @@ class EndpointMerger:
         """Count these nodes as down unless gossip knows them. A new process knows no dead node."""
         if node_ids != self._presumed_down:
             self._presumed_down = node_ids
+            self._dirty.update(self._assigned)
+
+    def set_connected(self, *, has_leader: bool) -> None:
+        """With a leader, gossip adds no task: it may belong to a copy of the swarm."""
+        if has_leader != self._has_leader:
+            self._has_leader = has_leader
             self._dirty.update(self._assigned)
 
     def gossiped(self) -> Collection[GossipEndpoint]:
@@ -106,7 +113,9 @@ class EndpointMerger:
             state.endpoints[network_id], state.was_gossiped = endpoint, True
 
     def _correct(self, balancer: ServiceEndpoints) -> ServiceEndpoints:
-        ids = tasks_of(balancer).union(task_id for _, task_id in self._ready.get(balancer.id, ()))
+        ids = tasks_of(balancer)
+        if not self._has_leader:
+            ids.update(task_id for _, task_id in self._ready.get(balancer.id, ()))
         tasks = [(task_id, self._tasks[task_id]) for task_id in ids]
         gossiped = GossipedEndpoints(
             endpoints={key: entry.endpoints.values() for key, entry in tasks if entry.endpoints},

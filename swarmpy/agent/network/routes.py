@@ -131,6 +131,12 @@ class RouteSync:
         self.is_synced = True
         self.refresh()
 
+    def set_connected(self, *, has_leader: bool) -> None:
+        """Record that a session has begun or ended."""
+        self.http.set_connected(has_leader=has_leader)
+        self.merger.set_connected(has_leader=has_leader)
+        self.refresh()
+
     def set_tasks(self, tasks: Sequence[Task]) -> None:
         """Set the tasks of this node."""
         self.http.set_tasks(tasks)

@@ -2,6 +2,7 @@
 
 Managers know the desired state, and peers know the actual state. While a manager is reachable, the
 two converge quickly. Otherwise, only gossip reports that a task has exited or that a node is down.
+A node with a leader passes only the tasks that the leader lists (agent/network/endpoint_merger.py).
 """
 
 from __future__ import annotations

@@ -135,3 +135,11 @@ def test_gossip_does_not_add_a_task_whose_volume_has_failed_over() -> None:
     merger.merge({"b": assigned})
     merger.apply_gossip({("net", f"t{task}"): endpoint(task, True) for task in (1, 3)}, {}, ())
     assert tasks_of(merger.merge({"b": assigned})["b"]) == {"t3"}
+
+
+def test_gossip_adds_a_task_only_without_a_leader() -> None:
+    assigned, merger = {"b": balancer("b", 1, {1})}, EndpointMerger()
+    merger.apply_gossip({("net", f"t{task}"): endpoint(task, True) for task in (1, 3)}, {}, ())
+    for has_leader, expected in ((True, {"t1"}), (False, {"t1", "t3"}), (True, {"t1"})):
+        merger.set_connected(has_leader=has_leader)
+        assert tasks_of(merger.merge(assigned)["b"]) == expected
