@@ -96,4 +96,5 @@ class MembershipCache:
             malformed=self._pulse.malformed,
             dropped=dict(self._pulse.dropped),
             sources=dict(self._pulse.sources),
+            clone=self._pulse.clone if self._pulse.HasField("clone") else None,
         )

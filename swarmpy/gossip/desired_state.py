@@ -12,6 +12,7 @@ from typing import Final, TypeAlias
 from swarmpy.gossip.pipe import ENTRIES_PER_MESSAGE
 from swarmpy.pb.gossip_local_pb2 import (
     GossipChanges,
+    GossipClones,
     GossipDescription,
     GossipEndpointKey,
     GossipJoin,
@@ -37,6 +38,7 @@ class DesiredState:
         self._description = GossipDescription()
         self._join: dict[str, None] = {}
         self._forgotten: deque[str] = deque(maxlen=FORGOTTEN_MAX)
+        self._clones = GossipClones()
 
     def set_keys(self, ring: GossipKeyRing) -> Iterator[GossipOrder]:
         if ring != self.keys:
@@ -63,6 +65,17 @@ class DesiredState:
             self._forgotten.append(node_id)
             yield GossipOrder(forget=node_id)
 
+    def readmit(self, node_id: str) -> Iterator[GossipOrder]:
+        if node_id in self._forgotten:
+            self._forgotten.remove(node_id)
+            yield GossipOrder(readmit=node_id)
+
+    def ignore_clones(self, members: Iterable[GossipMember]) -> Iterator[GossipOrder]:
+        clones = GossipClones(members=members)
+        if clones != self._clones:
+            self._clones = clones
+            yield GossipOrder(clones=clones)
+
     def put_all(self, endpoints: Iterable[GossipEndpoint]) -> Iterator[GossipOrder]:
         before = self._endpoints
         desired = {
@@ -86,6 +99,8 @@ class DesiredState:
             yield GossipOrder(description=self._description)
         for node_id in self._forgotten:
             yield GossipOrder(forget=node_id)
+        if self._clones.members:
+            yield GossipOrder(clones=self._clones)
         if addresses:
             yield _join(addresses)
         if self._endpoints is not None:

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import asyncio
 import itertools
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from typing import Final
 
 from google.protobuf.message import DecodeError
@@ -21,7 +21,7 @@ from swarmpy.gossip.streams import StreamResult, StreamTransport
 from swarmpy.gossip.swim import fingerprint
 from swarmpy.gossip.swim.events import Event
 from swarmpy.gossip.swim.gossip import Gossip
-from swarmpy.gossip.udp import UdpSocket
+from swarmpy.gossip.udp import UdpSocket, sockaddr
 from swarmpy.gossip.wire import DropReason, PacketCodec
 from swarmpy.pb.gossip_pb2 import GossipFrame, GossipMember, GossipPacket, GossipPing
 from swarmpy.security.tls_context import TlsCredentials
@@ -68,6 +68,8 @@ class GossipNode:
         self.sources: dict[str, str] = {}
         """As in `GossipSnapshot`."""
         self.streams.on_request = self._record_source
+        self._clones: dict[str, set[str]] = {}
+        """The node ids that each host must not use."""
         self._greeted: set[str] = set()
         self._greet_again_at = 0.0
         self._timer: asyncio.TimerHandle | None = None
@@ -105,6 +107,19 @@ class GossipNode:
         self._udp.close()
         self._listener.close()
 
+    def ignore_clones(self, clones: Iterable[GossipMember]) -> None:
+        """Drop the messages of these members, and open no stream to their hosts.
+
+        The original of each then refutes what its clone has written in its name.
+        """
+        self._clones = {}
+        for clone in clones:
+            if host := _host_of(clone.address):
+                self._clones.setdefault(host, set()).add(clone.node_id)
+
+    def _is_clone(self, node_id: str, host: str) -> bool:
+        return node_id in self._clones.get(host, ())
+
     # --- incoming messages
 
     def _on_datagram(self, data: bytes, source: tuple[str, int]) -> int:
@@ -117,6 +132,9 @@ class GossipNode:
         except DecodeError:
             self.codec.count_drop(DropReason.MEANINGLESS)
             return 1
+        if self._is_clone(packet.sender_id, source[0]):
+            self.codec.count_drop(DropReason.FOREIGN)
+            return 1
         if not (self._probes and self._handle_diagnostic_ack(packet)):
             self.core.receive(packet, now)
             self._record_source(packet.sender_id, source[0])
@@ -124,11 +142,15 @@ class GossipNode:
         return 1 + len(packet.rumours) + len(packet.endpoints)
 
     def _record_source(self, node_id: str, host: str) -> None:
+        if self._is_clone(node_id, host):
+            return
         sender = self.core.member(node_id, self.now())
         if sender and not sender.member.address.startswith((f"{host}:", f"[{host}]")):
             self.sources[node_id] = host
 
     def _receive_stream(self, frame: GossipFrame) -> Iterator[GossipFrame]:
+        if self._is_clone(frame.sender.node_id, _host_of(frame.sender.address)):
+            return
         responses = self.core.receive_stream(frame, self.now())
         first = next(responses, None)
         self.flush()
@@ -178,6 +200,7 @@ class GossipNode:
         if (
             self._tasks is None
             or not self.codec.has_key
+            or _host_of(address) in self._clones
             or len(self._outgoing) >= MAX_OUTGOING_STREAMS
         ):
             self.codec.count_drop(DropReason.UNSENT)
@@ -245,3 +268,9 @@ class GossipNode:
         if not acked.done():
             acked.set_result(None)
         return True
+
+
+def _host_of(address: str) -> str:
+    """Return the IP address in "host:port", or "" if there is none."""
+    target = sockaddr(address)
+    return "" if target is None else target[0]

@@ -122,7 +122,7 @@ class GossipProcess:
             for worker in workers:
                 worker.cancel()
 
-    def _execute(self, order: GossipOrder, tasks: TaskGroup) -> None:
+    def _execute(self, order: GossipOrder, tasks: TaskGroup) -> None:  # noqa: C901  # a case each
         node = self._node
         core, now = node.core, node.now()
         which = order.WhichOneof("order")
@@ -149,6 +149,10 @@ class GossipProcess:
             case "forget":
                 core.forget(order.forget, now)
                 self._reporter.mark_dirty(order.forget)
+            case "readmit":
+                core.readmit(order.readmit)
+            case "clones":
+                node.ignore_clones(order.clones.members)
             case "leave":
                 self._leaving = True
                 core.leave(now)

@@ -87,6 +87,7 @@ class Reporter:
             malformed=self._core.malformed,
             dropped=dropped,
             sources=sources,
+            clone=self._core.clone,
         )
         if has_changes or pulse != self._pulse:
             self._pulse = pulse

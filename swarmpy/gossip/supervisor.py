@@ -141,6 +141,14 @@ class GossipSupervisor:
     def forget(self, node_id: str) -> None:
         self._send(self._desired.forget(node_id))
 
+    def readmit(self, node_id: str) -> None:
+        """Undo `forget`."""
+        self._send(self._desired.readmit(node_id))
+
+    def ignore_clones(self, clones: Iterable[GossipMember]) -> None:
+        """Drop the messages that these hosts send with these ids. Replaces the previous list."""
+        self._send(self._desired.ignore_clones(clones))
+
     def reload_credentials(self) -> None:
         """Use the current certificate for new streams."""
         self._send([GossipOrder(papers=_credentials_message(self._credentials()))])

@@ -58,7 +58,7 @@ class DropReason(StrEnum):
     SIZE = "size"
     """The packet is too short or too long."""
     FOREIGN = "foreign"
-    """The version is unsupported or the key is unknown."""
+    """The version is unsupported, the key is unknown, or the sender is a clone."""
     FORGED = "forged"
     """Authentication failed: a wrong key, another swarm, or a corrupted packet."""
     REPLAYED = "replayed"

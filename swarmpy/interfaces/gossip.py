@@ -40,6 +40,8 @@ class GossipSnapshot:
     """The number of dropped packets by reason: "foreign", "replayed", "rate", ..."""
     sources: Mapping[str, str] = field(default_factory=dict)
     """By node id: where its authenticated packets come from, if NAT or routing changes that."""
+    clone: GossipMember | None = None
+    """The last record that another host has published with this node's id."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -33,6 +33,7 @@ from swarmpy.manager.controllers.quorum import QuorumReconciler
 from swarmpy.manager.controllers.registry import ORCHESTRATION_CONTROLLERS, PLACEMENT_CONTROLLERS
 from swarmpy.manager.controllers.stack_outcomes import StackOutcomeController
 from swarmpy.manager.dispatcher.clock_skew import ClockSkewMonitor
+from swarmpy.manager.dispatcher.foreign_members import ForeignMemberRecorder
 from swarmpy.manager.dispatcher.liveness import LivenessMonitor
 from swarmpy.manager.dispatcher.session_registry import SessionRegistry
 from swarmpy.manager.dispatcher.statuses import StatusBatcher
@@ -119,6 +120,7 @@ class LeaderState:
             "one-off tasks": self.one_offs.run,
             "quorum": QuorumReconciler(ctx).run,
             "gossip keys": GossipKeyRotator(ctx).run,
+            "foreign members": ForeignMemberRecorder(ctx, self.sessions.duplicates).run,
             "ca rotation": CaRotator(ctx).run,
             "autoscaler": self.autoscaler.run,
             "canaries": CanarySampler(ctx, self.ingress).run,

@@ -26,6 +26,49 @@ else:
 DESCRIPTOR: _descriptor.FileDescriptor
 
 @_typing.final
+class PingNodeRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NODE_ID_FIELD_NUMBER: _builtins.int
+    HISTORY_ID_FIELD_NUMBER: _builtins.int
+    node_id: _builtins.str
+    history_id: _builtins.str
+    """the caller's, as in Recovery.previous_id"""
+    def __init__(
+        self,
+        *,
+        node_id: _builtins.str = ...,
+        history_id: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["history_id", b"history_id", "node_id", b"node_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___PingNodeRequest: _TypeAlias = PingNodeRequest  # noqa: Y015
+
+@_typing.final
+class PingNodeResponse(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    IS_LIVE_FIELD_NUMBER: _builtins.int
+    is_live: _builtins.bool
+    """false also if the leader follows another history"""
+    def __init__(
+        self,
+        *,
+        is_live: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["is_live", b"is_live"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___PingNodeResponse: _TypeAlias = PingNodeResponse  # noqa: Y015
+
+@_typing.final
 class ServiceSlot(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -709,6 +752,7 @@ class GossipAccess(_message.Message):
     ADDRESSES_FIELD_NUMBER: _builtins.int
     REMOVED_NODE_IDS_FIELD_NUMBER: _builtins.int
     PROFILE_FIELD_NUMBER: _builtins.int
+    FOREIGN_MEMBERS_FIELD_NUMBER: _builtins.int
     profile: _builtins.str
     """as in ClusterSpec"""
     @_builtins.property
@@ -721,6 +765,10 @@ class GossipAccess(_message.Message):
     def removed_node_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """nodes to ignore and not to gossip about"""
 
+    @_builtins.property
+    def foreign_members(self) -> _containers.RepeatedCompositeFieldContainer[_recovery_pb2.ForeignMember]:
+        """Those that are not clones are also in `removed_node_ids`, which nodes of 0.6 know."""
+
     def __init__(
         self,
         *,
@@ -728,10 +776,11 @@ class GossipAccess(_message.Message):
         addresses: _abc.Iterable[_builtins.str] | None = ...,
         removed_node_ids: _abc.Iterable[_builtins.str] | None = ...,
         profile: _builtins.str = ...,
+        foreign_members: _abc.Iterable[_recovery_pb2.ForeignMember] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["keys", b"keys"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["addresses", b"addresses", "keys", b"keys", "profile", b"profile", "removed_node_ids", b"removed_node_ids"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["addresses", b"addresses", "foreign_members", b"foreign_members", "keys", b"keys", "profile", b"profile", "removed_node_ids", b"removed_node_ids"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -113,6 +113,11 @@ class DispatcherStub:
                 request_serializer=swarmpy_dot_pb_dot_leases__pb2.SyncLeasesRequest.SerializeToString,
                 response_deserializer=swarmpy_dot_pb_dot_leases__pb2.SyncLeasesResponse.FromString,
                 _registered_method=True)
+        self.PingNode = channel.unary_unary(
+                '/swarmpy.v1.Dispatcher/PingNode',
+                request_serializer=swarmpy_dot_pb_dot_dispatcher__pb2.PingNodeRequest.SerializeToString,
+                response_deserializer=swarmpy_dot_pb_dot_dispatcher__pb2.PingNodeResponse.FromString,
+                _registered_method=True)
 
 
 class DispatcherServicer:
@@ -224,6 +229,13 @@ class DispatcherServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def PingNode(self, request, context):
+        """Sends a request over a node's session, and waits for the response. Managers only.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_DispatcherServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -301,6 +313,11 @@ def add_DispatcherServicer_to_server(servicer, server):
                     servicer.SyncLeases,
                     request_deserializer=swarmpy_dot_pb_dot_leases__pb2.SyncLeasesRequest.FromString,
                     response_serializer=swarmpy_dot_pb_dot_leases__pb2.SyncLeasesResponse.SerializeToString,
+            ),
+            'PingNode': grpc.unary_unary_rpc_method_handler(
+                    servicer.PingNode,
+                    request_deserializer=swarmpy_dot_pb_dot_dispatcher__pb2.PingNodeRequest.FromString,
+                    response_serializer=swarmpy_dot_pb_dot_dispatcher__pb2.PingNodeResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -708,6 +725,33 @@ class Dispatcher:
             '/swarmpy.v1.Dispatcher/SyncLeases',
             swarmpy_dot_pb_dot_leases__pb2.SyncLeasesRequest.SerializeToString,
             swarmpy_dot_pb_dot_leases__pb2.SyncLeasesResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def PingNode(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarmpy.v1.Dispatcher/PingNode',
+            swarmpy_dot_pb_dot_dispatcher__pb2.PingNodeRequest.SerializeToString,
+            swarmpy_dot_pb_dot_dispatcher__pb2.PingNodeResponse.FromString,
             options,
             channel_credentials,
             insecure,

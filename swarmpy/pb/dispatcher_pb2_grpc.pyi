@@ -67,6 +67,8 @@ class DispatcherStub:
     """Returns no slots. A node of 0.3 removes the anonymous volumes of those that are returned."""
     SyncLeases: _grpc.UnaryUnaryMultiCallable[_leases_pb2.SyncLeasesRequest, _leases_pb2.SyncLeasesResponse]
     """Renews the calling node's volume leases, and lists those that it renews as a standby."""
+    PingNode: _grpc.UnaryUnaryMultiCallable[_dispatcher_pb2.PingNodeRequest, _dispatcher_pb2.PingNodeResponse]
+    """Sends a request over a node's session, and waits for the response. Managers only."""
 
 @_typing.type_check_only
 class DispatcherAsyncStub(DispatcherStub):
@@ -103,6 +105,8 @@ class DispatcherAsyncStub(DispatcherStub):
     """Returns no slots. A node of 0.3 removes the anonymous volumes of those that are returned."""
     SyncLeases: _aio.UnaryUnaryMultiCallable[_leases_pb2.SyncLeasesRequest, _leases_pb2.SyncLeasesResponse]  # type: ignore[assignment]
     """Renews the calling node's volume leases, and lists those that it renews as a standby."""
+    PingNode: _aio.UnaryUnaryMultiCallable[_dispatcher_pb2.PingNodeRequest, _dispatcher_pb2.PingNodeResponse]  # type: ignore[assignment]
+    """Sends a request over a node's session, and waits for the response. Managers only."""
 
 class DispatcherServicer(metaclass=_abc_1.ABCMeta):
     @_abc_1.abstractmethod
@@ -226,5 +230,13 @@ class DispatcherServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_leases_pb2.SyncLeasesResponse, _abc.Awaitable[_leases_pb2.SyncLeasesResponse]]:
         """Renews the calling node's volume leases, and lists those that it renews as a standby."""
+
+    @_abc_1.abstractmethod
+    def PingNode(
+        self,
+        request: _dispatcher_pb2.PingNodeRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_dispatcher_pb2.PingNodeResponse, _abc.Awaitable[_dispatcher_pb2.PingNodeResponse]]:
+        """Sends a request over a node's session, and waits for the response. Managers only."""
 
 def add_DispatcherServicer_to_server(servicer: DispatcherServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

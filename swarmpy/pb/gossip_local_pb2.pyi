@@ -40,9 +40,13 @@ class GossipOrder(_message.Message):
     FORGET_FIELD_NUMBER: _builtins.int
     LEAVE_FIELD_NUMBER: _builtins.int
     PROBE_FIELD_NUMBER: _builtins.int
+    READMIT_FIELD_NUMBER: _builtins.int
+    CLONES_FIELD_NUMBER: _builtins.int
     HELLO_FIELD_NUMBER: _builtins.int
     forget: _builtins.str
     """node id"""
+    readmit: _builtins.str
+    """node id; undoes `forget`"""
     @_builtins.property
     def start(self) -> Global___GossipStart:
         """first, once"""
@@ -62,6 +66,8 @@ class GossipOrder(_message.Message):
     @_builtins.property
     def probe(self) -> Global___GossipProbe: ...
     @_builtins.property
+    def clones(self) -> Global___GossipClones: ...
+    @_builtins.property
     def hello(self) -> Global___GossipHello:
         """optional, before `start`"""
 
@@ -77,13 +83,15 @@ class GossipOrder(_message.Message):
         forget: _builtins.str = ...,
         leave: Global___GossipLeave | None = ...,
         probe: Global___GossipProbe | None = ...,
+        readmit: _builtins.str = ...,
+        clones: Global___GossipClones | None = ...,
         hello: Global___GossipHello | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["changes", b"changes", "description", b"description", "forget", b"forget", "hello", b"hello", "join", b"join", "keys", b"keys", "leave", b"leave", "order", b"order", "papers", b"papers", "probe", b"probe", "start", b"start"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["changes", b"changes", "clones", b"clones", "description", b"description", "forget", b"forget", "hello", b"hello", "join", b"join", "keys", b"keys", "leave", b"leave", "order", b"order", "papers", b"papers", "probe", b"probe", "readmit", b"readmit", "start", b"start"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["changes", b"changes", "description", b"description", "forget", b"forget", "hello", b"hello", "join", b"join", "keys", b"keys", "leave", b"leave", "order", b"order", "papers", b"papers", "probe", b"probe", "start", b"start"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["changes", b"changes", "clones", b"clones", "description", b"description", "forget", b"forget", "hello", b"hello", "join", b"join", "keys", b"keys", "leave", b"leave", "order", b"order", "papers", b"papers", "probe", b"probe", "readmit", b"readmit", "start", b"start"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_order: _TypeAlias = _typing.Literal["start", "papers", "keys", "join", "changes", "description", "forget", "leave", "probe", "hello"]  # noqa: Y015
+    _WhichOneofReturnType_order: _TypeAlias = _typing.Literal["start", "papers", "keys", "join", "changes", "description", "forget", "leave", "probe", "readmit", "clones", "hello"]  # noqa: Y015
     _WhichOneofArgType_order: _TypeAlias = _typing.Literal["order", b"order"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_order) -> _WhichOneofReturnType_order | None: ...
 
@@ -193,6 +201,30 @@ class GossipJoin(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___GossipJoin: _TypeAlias = GossipJoin  # noqa: Y015
+
+@_typing.final
+class GossipClones(_message.Message):
+    """Hosts that use the id of another member, and whose messages are dropped. Replaces the previous list."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    MEMBERS_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def members(self) -> _containers.RepeatedCompositeFieldContainer[_gossip_pb2.GossipMember]:
+        """only node_id and address"""
+
+    def __init__(
+        self,
+        *,
+        members: _abc.Iterable[_gossip_pb2.GossipMember] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["members", b"members"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___GossipClones: _TypeAlias = GossipClones  # noqa: Y015
 
 @_typing.final
 class GossipEndpointKey(_message.Message):
@@ -500,6 +532,7 @@ class GossipPulse(_message.Message):
     MALFORMED_FIELD_NUMBER: _builtins.int
     DROPPED_FIELD_NUMBER: _builtins.int
     SOURCES_FIELD_NUMBER: _builtins.int
+    CLONE_FIELD_NUMBER: _builtins.int
     table_hash: _builtins.int
     health: _builtins.int
     malformed: _builtins.int
@@ -511,6 +544,10 @@ class GossipPulse(_message.Message):
     def sources(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
         """node id -> its packets' source, if it advertises another"""
 
+    @_builtins.property
+    def clone(self) -> _gossip_pb2.GossipMember:
+        """the last record that another host has published with this node's id"""
+
     def __init__(
         self,
         *,
@@ -519,10 +556,11 @@ class GossipPulse(_message.Message):
         malformed: _builtins.int = ...,
         dropped: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
         sources: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        clone: _gossip_pb2.GossipMember | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["clone", b"clone"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["dropped", b"dropped", "health", b"health", "malformed", b"malformed", "sources", b"sources", "table_hash", b"table_hash"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["clone", b"clone", "dropped", b"dropped", "health", b"health", "malformed", b"malformed", "sources", b"sources", "table_hash", b"table_hash"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -326,6 +326,7 @@ class Cluster(_message.Message):
     RECOVERIES_FIELD_NUMBER: _builtins.int
     FORMER_NODES_FIELD_NUMBER: _builtins.int
     RAFT_LOG_FIELD_NUMBER: _builtins.int
+    FOREIGN_MEMBERS_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     version: _builtins.int
     created_at_ms: _builtins.int
@@ -393,6 +394,10 @@ class Cluster(_message.Message):
     def raft_log(self) -> _backups_pb2.RaftLog:
         """orders the backups"""
 
+    @_builtins.property
+    def foreign_members(self) -> _containers.RepeatedCompositeFieldContainer[_recovery_pb2.ForeignMember]:
+        """gossip ignores them; never returned by the control API"""
+
     def __init__(
         self,
         *,
@@ -420,10 +425,11 @@ class Cluster(_message.Message):
         recoveries: _abc.Iterable[_recovery_pb2.RecoveryProof] | None = ...,
         former_nodes: _abc.Iterable[Global___Node] | None = ...,
         raft_log: _backups_pb2.RaftLog | None = ...,
+        foreign_members: _abc.Iterable[_recovery_pb2.ForeignMember] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["acme_dns", b"acme_dns", "acme_external_account", b"acme_external_account", "ca_rotation", b"ca_rotation", "dashboard_tickets", b"dashboard_tickets", "gossip_keys", b"gossip_keys", "raft_log", b"raft_log", "spec", b"spec", "sso", b"sso"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["acme_dns", b"acme_dns", "acme_external_account", b"acme_external_account", "acme_key_pem", b"acme_key_pem", "ca_certificate_pem", b"ca_certificate_pem", "ca_key_pem", b"ca_key_pem", "ca_rotation", b"ca_rotation", "clock_stepped_at_ms", b"clock_stepped_at_ms", "created_at_ms", b"created_at_ms", "dashboard_tickets", b"dashboard_tickets", "faults", b"faults", "former_nodes", b"former_nodes", "gossip_keys", b"gossip_keys", "id", b"id", "kubernetes_format", b"kubernetes_format", "pushed_images_format", b"pushed_images_format", "raft_log", b"raft_log", "recoveries", b"recoveries", "removed_node_ids", b"removed_node_ids", "required_capabilities", b"required_capabilities", "spec", b"spec", "sso", b"sso", "unlock_key", b"unlock_key", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["acme_dns", b"acme_dns", "acme_external_account", b"acme_external_account", "acme_key_pem", b"acme_key_pem", "ca_certificate_pem", b"ca_certificate_pem", "ca_key_pem", b"ca_key_pem", "ca_rotation", b"ca_rotation", "clock_stepped_at_ms", b"clock_stepped_at_ms", "created_at_ms", b"created_at_ms", "dashboard_tickets", b"dashboard_tickets", "faults", b"faults", "foreign_members", b"foreign_members", "former_nodes", b"former_nodes", "gossip_keys", b"gossip_keys", "id", b"id", "kubernetes_format", b"kubernetes_format", "pushed_images_format", b"pushed_images_format", "raft_log", b"raft_log", "recoveries", b"recoveries", "removed_node_ids", b"removed_node_ids", "required_capabilities", b"required_capabilities", "spec", b"spec", "sso", b"sso", "unlock_key", b"unlock_key", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

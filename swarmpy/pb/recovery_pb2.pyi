@@ -236,6 +236,37 @@ class RecoveryAnswer(_message.Message):
 Global___RecoveryAnswer: _TypeAlias = RecoveryAnswer  # noqa: Y015
 
 @_typing.final
+class ForeignMember(_message.Message):
+    """A gossip member that has the swarm's keys, but is not one of its nodes: part of a copy of the swarm,
+    or a node that joined after the backup from which the swarm was restored.
+    """
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NODE_ID_FIELD_NUMBER: _builtins.int
+    ADDRESS_FIELD_NUMBER: _builtins.int
+    FOUND_AT_MS_FIELD_NUMBER: _builtins.int
+    node_id: _builtins.str
+    """a clone has the id of one of the swarm's nodes"""
+    address: _builtins.str
+    """host:port of its gossip"""
+    found_at_ms: _builtins.int
+    def __init__(
+        self,
+        *,
+        node_id: _builtins.str = ...,
+        address: _builtins.str = ...,
+        found_at_ms: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "found_at_ms", b"found_at_ms", "node_id", b"node_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ForeignMember: _TypeAlias = ForeignMember  # noqa: Y015
+
+@_typing.final
 class StoredRecoveries(_message.Message):
     """The file recoveries.pb."""
 

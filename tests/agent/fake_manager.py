@@ -238,5 +238,8 @@ class FakeManager(DispatcherServicer):
     async def JoinQuorum(self, request: Any, context: Any) -> Any:  # noqa: N802
         raise AssertionError("an agent does not join the quorum")
 
+    async def PingNode(self, request: Any, context: Any) -> Any:  # noqa: N802
+        raise AssertionError("an agent pings no node")
+
     async def Join(self, request: Any, context: Any) -> Any:  # noqa: N802
         raise AssertionError("an agent's node has already joined")

@@ -75,6 +75,10 @@ class FakeCore(Gossip):
     def me(self) -> GossipMember:
         return self.info
 
+    @property
+    def clone(self) -> GossipMember | None:
+        return None
+
     def member(self, node_id: str, now: float) -> MemberView | None:
         return self.views.get(node_id)
 

@@ -5,7 +5,7 @@ from collections.abc import Iterable
 from swarmpy.gossip.desired_state import FORGOTTEN_MAX, JOIN_MAX, DesiredState
 from swarmpy.gossip.pipe import ENTRIES_PER_MESSAGE
 from swarmpy.pb.gossip_local_pb2 import GossipDescription, GossipOrder
-from swarmpy.pb.gossip_pb2 import GossipEndpoint, GossipVersion
+from swarmpy.pb.gossip_pb2 import GossipEndpoint, GossipMember, GossipVersion
 
 
 def endpoint(number: int, address: str = "10.0.0.1") -> GossipEndpoint:
@@ -96,3 +96,10 @@ def test_known_addresses_are_not_joined_again() -> None:
 def test_forget_is_idempotent() -> None:
     desired = DesiredState()
     assert [len(list(desired.forget(name))) for name in ("a", "b", "a")] == [1, 1, 0]
+
+
+def test_a_new_process_gets_the_clones_and_does_not_forget_a_readmitted_node() -> None:
+    desired = DesiredState()
+    clones = list(desired.ignore_clones([GossipMember(node_id="b", address="10.0.0.3:7947")]))
+    assert len([*desired.forget("copy"), *desired.readmit("copy"), *desired.readmit("copy")]) == 2
+    assert list(desired.replay([])) == clones

@@ -197,3 +197,21 @@ async def test_a_greeting_reveals_a_source_that_is_not_advertised(is_translated:
     async with running(a, b):
         await until(lambda: len(core_b.packets) == 2)
     assert b.sources == ({"a": a.address.partition(":")[0]} if is_translated else {})
+
+
+async def test_a_clone_is_not_heard_or_dialed_but_its_original_is() -> None:
+    a, core_a = new_node("a")
+    a.ignore_clones([GossipMember(node_id="b", address="127.0.0.9:7947")])
+    b, _ = new_node("b")
+    for host in ("127.0.0.9", "127.0.0.2"):
+        data = b.codec.encrypt(GossipPacket(sender_id="b").SerializeToString())
+        assert data is not None
+        a._on_datagram(data, (host, 7947))
+        sender = GossipMember(node_id="b", address=f"{host}:7947")
+        list(a._receive_stream(GossipFrame(sender=sender, sums=GossipSums())))
+    async with running(a, b):
+        core_a.requests.append(StreamRequest("127.0.0.9:7947", GossipFrame(sums=GossipSums())))
+        a.flush()
+    assert [frame.sender.address for frame in core_a.frames] == ["127.0.0.2:7947"]
+    assert len(core_a.packets) == 1
+    assert (a.codec.dropped["foreign"], a.codec.dropped["unsent"]) == (1, 1)

@@ -32,6 +32,7 @@ RELEASED = {
     "0.6.0": RELEASE_0_6,
 }
 SAFE_TO_IGNORE: dict[str, str] = {
+    "Cluster.foreign_members": "without it, gossip accepts a copy of the swarm, as it did before",
     "Listening.open_ports": "only agents read it; without it, a task is ready on its first port",
     "BindSource.create_if_new": "without it, tasks wait for an absent source, with a warning",
     "BindSource.is_directory": "without it, tasks wait for an absent source, with a warning",

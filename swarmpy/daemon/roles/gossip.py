@@ -26,7 +26,7 @@ from swarmpy.gossip.supervisor import GossipConfig, GossipSupervisor
 from swarmpy.interfaces import Clock, Consensus, Disk, GossipMembership, GossipSnapshot
 from swarmpy.pb.dispatcher_pb2 import GossipAccess
 from swarmpy.pb.gossip_local_pb2 import GossipHello, GossipOrder
-from swarmpy.pb.gossip_pb2 import GOSSIP_STATE_ALIVE, GOSSIP_STATE_LEFT
+from swarmpy.pb.gossip_pb2 import GOSSIP_STATE_ALIVE, GOSSIP_STATE_LEFT, GossipMember
 from swarmpy.rpc.address import join_address
 from swarmpy.rpc.child_process import detached_process
 from swarmpy.security.node_identity import NodeIdentity
@@ -126,6 +126,9 @@ class GossipComponent:
 
     def configure(self, access: GossipAccess) -> None:
         """Apply and store the gossip configuration received from a manager."""
+        for member in self._stored.access.foreign_members:
+            if member.node_id not in access.removed_node_ids:  # it may be this node's leader now
+                self._neighbours.readmit(member.node_id)
         self._apply(access)
         self._stored.save(access)
 
@@ -184,6 +187,11 @@ class GossipComponent:
         for node_id in access.removed_node_ids:
             if node_id != self._node_id:
                 self._neighbours.forget(node_id)
+        self._neighbours.ignore_clones(
+            GossipMember(node_id=member.node_id, address=member.address)
+            for member in access.foreign_members
+            if member.node_id not in access.removed_node_ids
+        )
         self._neighbours.join(access.addresses)
 
     async def _track_members(self) -> None:

@@ -220,12 +220,21 @@ class Gossip:
         self._member_list.forget(node_id, now)
         self._table.forget(node_id)
 
+    def readmit(self, node_id: str) -> None:
+        """Undo `forget`. The node is added again when it is next heard of."""
+        self._member_list.readmit(node_id)
+
     # --- queries
 
     @property
     def me(self) -> GossipMember:
         """The local member's record. Do not modify it."""
         return self._ctx.me
+
+    @property
+    def clone(self) -> GossipMember | None:
+        """The last record that another host has published with this node's id."""
+        return self._local_member.clone
 
     def members(self, now: float) -> list[MemberView]:
         """Return all members, including this node, sorted by id."""

@@ -154,12 +154,17 @@ class MemberList:
         member.is_up = False
         self._ctx.member_broadcasts.drop(node_id)
 
+    def readmit(self, node_id: str) -> None:
+        self._forgotten.pop(node_id, None)
+
 
 class LocalMember:
     """Broadcasts this node's own state: alive messages, refutations and the leave message."""
 
     def __init__(self, ctx: SwimContext, member_list: MemberList) -> None:
         self.is_leaving = False
+        self.clone: GossipMember | None = None
+        """The last record that another host has published with this node's id."""
         self._ctx = ctx
         self._member_list = member_list
 
@@ -192,6 +197,12 @@ class LocalMember:
         )
         self._member_list.add_to_digest(self._member_list.local, now)
         self._broadcast()
+
+    def notice_clone(self, info: GossipMember) -> None:
+        """Keep a newer record of this node that has another address. An older one is a move."""
+        is_elsewhere = info.address not in {"", self._ctx.me.address}
+        if is_elsewhere and version_of(info) > self._member_list.local.version:
+            self.clone = copy_of(info)
 
     def refute(self, state: GossipState.ValueType, version: Version, now: float) -> None:
         """Refute an update about this node with a higher version, unless the update is stale."""
@@ -264,6 +275,7 @@ class MemberStateMachine:
         info, state = update.member, update.state
         version = version_of(info)
         if info.node_id == self._ctx.me.node_id:
+            self._local_member.notice_clone(info)
             self._local_member.refute(state, version, now)
         elif state == GOSSIP_STATE_ALIVE:
             self.apply_alive(info, now)

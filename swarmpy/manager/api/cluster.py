@@ -161,6 +161,7 @@ def _redacted(cluster: Cluster) -> Cluster:
     copy.ClearField("unlock_key")
     copy.ClearField("gossip_keys")
     copy.ClearField("recoveries")
+    copy.ClearField("foreign_members")
     copy.ClearField("dashboard_tickets")
     copy.ClearField("sso")
     copy.ClearField("acme_key_pem")

@@ -12,12 +12,15 @@ ADDRESSES_MAX = 8
 
 
 def gossip_access_of(view: View) -> GossipAccess | None:
-    """Return the keys, timing profile and recently removed nodes, or None if there are no keys."""
+    """Return the keys, timing profile and members to ignore, or None if there are no keys."""
     for cluster in view.clusters:
         if cluster.gossip_keys.keys:
+            foreign_ids = (member.node_id for member in cluster.foreign_members)
+            unknown_ids = [node_id for node_id in foreign_ids if node_id not in view.nodes]
             return GossipAccess(
                 keys=cluster.gossip_keys,
-                removed_node_ids=cluster.removed_node_ids,
+                removed_node_ids=[*cluster.removed_node_ids, *unknown_ids],
+                foreign_members=cluster.foreign_members,
                 profile=cluster.spec.gossip_profile,
             )
     return None

@@ -255,3 +255,20 @@ def test_an_equal_digest_gets_no_response() -> None:
     digest.endpoints += 1
     two.receive(GossipPacket(sender_id="a", digest=digest), 1.0)
     assert [sent.packet.HasField("recent") for sent in two.outbox().datagrams] == [True]
+
+
+def test_a_readmitted_node_is_added_when_it_is_next_heard_of() -> None:
+    gossip = node("a")
+    gossip.forget("a", 0.0)
+    gossip.readmit("a")
+    gossip.receive(packet(update_for(GOSSIP_STATE_ALIVE, "a")), 1.0)
+    assert gossip.member("a", 1.0) is not None
+
+
+def test_only_a_newer_record_at_another_address_shows_a_clone() -> None:
+    gossip = node("a", epoch=5)
+    for epoch, expected in ((4, None), (6, "elsewhere")):
+        update = update_for(GOSSIP_STATE_ALIVE, "me", epoch)
+        update.member.address = "elsewhere"
+        gossip.receive(packet(update), 1.0)
+        assert (gossip.clone and gossip.clone.address) == expected
