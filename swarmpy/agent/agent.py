@@ -207,6 +207,11 @@ class Agent:
     def __post_init__(self) -> None:
         self.transfers = NodeTransfers(self.transport, self.clock, self.transfer_port)
 
+    @property
+    def leader_address(self) -> str:
+        """The API address at which this node has its session, or "" without one."""
+        return self._reachable(self._manager_address) if self.session_state.is_connected else ""
+
     def tasks(self) -> list[Task]:
         """Return the local tasks, each with its last reported status."""
         return [] if self._worker is None else self._worker.tasks()

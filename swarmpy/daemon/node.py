@@ -47,10 +47,12 @@ from swarmpy.daemon.roles.listeners import node_listeners
 from swarmpy.daemon.roles.runner import RoleRunner
 from swarmpy.daemon.settings import Settings
 from swarmpy.daemon.superseded.check import RecoveryCheck
+from swarmpy.daemon.superseded.peers import ping_node
 from swarmpy.daemon.superseded.record import RecoveryRecord
 from swarmpy.dataplane.connections import server_sockets
 from swarmpy.dataplane.container_prober import ContainerProber
 from swarmpy.dataplane.resets import reset_connections
+from swarmpy.pb.dispatcher_pb2 import GossipAccess, PingNodeRequest
 from swarmpy.pb.local_pb2 import NodeCondition
 from swarmpy.pb.objects_pb2 import ManagerStatus, NodeFault
 from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER, NodeRole
@@ -105,7 +107,9 @@ class Node:
         self._transport = GrpcTransport(lambda: self._identity)
         self._known = KnownManagers(self._disk, settings.state_dir)
         record = RecoveryRecord(self._disk, settings.state_dir)
-        self._recoveries = RecoveryCheck(record, lambda: self._identity, self._clock)
+        self._recoveries = RecoveryCheck(
+            record, lambda: self._identity, self._clock, self._ping_node
+        )
         self._renewal: Renewal
         """Set once the TLS key has been decrypted."""
         self._listeners: NodeListeners
@@ -196,6 +200,11 @@ class Node:
             components.cancel()
         self._agent = None
 
+    async def _ping_node(self, request: PingNodeRequest) -> bool:
+        leader = "" if self._agent is None else self._agent.leader_address
+        managers = [leader] if leader else self._known.api_addresses()
+        return await ping_node(self._transport, managers, request)
+
     async def _run_stopped(self, seal: FileCipher) -> None:
         from swarmpy.daemon.superseded.stopped_node import StoppedNode  # noqa: PLC0415  rare
 
@@ -260,7 +269,7 @@ class Node:
             on_managers=self._on_managers,
             on_role=self._on_role,
             gossip_address=settings.gossip_address,
-            on_gossip=gossip.configure,
+            on_gossip=partial(self._on_gossip, gossip),
             on_ca=self._renewal.on_ca_update,
             on_offline_policy=self._recoveries.apply_policy,
             dns_server=dns_server,
@@ -455,6 +464,10 @@ class Node:
 
     async def _on_managers(self, api_addresses: Sequence[str]) -> None:
         self._known.update_addresses(api_addresses)
+
+    def _on_gossip(self, gossip: GossipComponent, access: GossipAccess) -> None:
+        gossip.configure(access)
+        self._recoveries.foreign_members = list(access.foreign_members)
 
     async def _on_role(self, role: NodeRole.ValueType) -> None:
         """Renew the certificate if the assigned role has changed, which switches the role."""

@@ -19,6 +19,10 @@ from swarmpy.pb.recovery_pb2 import Recovery, RecoveryPeer, RecoveryProof
 
 PEERS_MAX: Final = 50
 """Every node receives the list of peers, and asks all of them while it has no leader."""
+PING_TIMEOUT_S: Final = 5.0
+"""How long the leader waits for the signer of an attestation. Higher: a stale session delays the
+stop of an old manager for longer. Lower: a copy stops a swarm whose node responds slowly.
+"""
 
 
 @dataclass(frozen=True, slots=True)

@@ -21,6 +21,7 @@ ADDRESS_REMEDY = "restore the address, or on that node: swarmpy start --advertis
 ENGINE_ERROR = "EngineError"
 DUPLICATE_NODE = "DuplicateNode"
 """The reason of the problem, and of the refusal, when two hosts have one node's identity."""
+COPY_OF_SWARM = "CopyOfSwarm"
 
 
 def is_ready(node: Node) -> bool:

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 from swarmpy.core.model.events import format_utc_time, lost_node_hint, node_name, start_hint
 from swarmpy.core.model.node import (
+    COPY_OF_SWARM,
     ENGINE_REMEDY,
     has_lost_engine,
     is_down,
@@ -46,11 +47,25 @@ def node_problems(node: Node) -> Iterator[Problem]:
         yield from _reported_problems(node)
 
 
+def copy_problems(nodes: Iterable[Node]) -> list[Problem]:
+    """Return one problem for each copy of the swarm, however many nodes report it."""
+    problems = {
+        Problem(SEVERITY_WARNING, fault.reason, fault.cause, fault.remedy): None
+        for node in nodes
+        if not is_down(node)
+        for fault in node.status.faults
+        if fault.reason == COPY_OF_SWARM
+    }
+    return list(problems)
+
+
 def _reported_problems(node: Node) -> Iterator[Problem]:
     status, name = node.status, node_name(node, node.id)
     if status.engine_silence:
         yield Problem(SEVERITY_CRITICAL, "EngineUnavailable", status.engine_silence, ENGINE_REMEDY)
-    for fault in (one for one in status.faults if not one.peer):
+    for fault in status.faults:
+        if fault.peer or fault.reason == COPY_OF_SWARM:  # not problems of this node alone
+            continue
         is_critical = fault.blocks_tasks or fault.reason in {
             VIRTUAL_IP_UNREACHABLE,
             DNS_UNREACHABLE,

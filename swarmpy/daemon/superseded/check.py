@@ -3,26 +3,39 @@
 A node asks while it has no leader, and a manager also while a node is down. A node listens for
 queries only if it knows of a recovery. It passes on what it has accepted, so the old manager's
 workers learn of a stop, and of an override, even if they cannot reach the recovered swarm.
+
+A recovery on a clone of a node is only a copy of the swarm. A manager recognizes that if the node
+that signed the attestation responds over its session, to a ping sent after the attestation arrived.
+A restore ends a node's daemon before the next one attests, so only a second host can do that.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import closing, suppress
 from typing import Final
 
 import structlog
 
-from swarmpy.core.cluster.recoveries import Action, Attestation, competes, decide, is_accepted
+from swarmpy.core.cluster.recoveries import (
+    Action,
+    Attestation,
+    competes,
+    decide,
+    history_id,
+    is_accepted,
+)
+from swarmpy.core.model.node import COPY_OF_SWARM
 from swarmpy.daemon.superseded import reports
-from swarmpy.daemon.superseded.peers import ANSWER_TIMEOUT_S, ask, running_managers
+from swarmpy.daemon.superseded.peers import ANSWER_TIMEOUT_S, ask, running_managers, runs_as_manager
 from swarmpy.daemon.superseded.record import RecoveryRecord
 from swarmpy.errors import InvalidInput, PermissionDenied, StorageFull
 from swarmpy.interfaces import Clock
-from swarmpy.pb.dispatcher_pb2 import OfflinePolicy
+from swarmpy.pb.dispatcher_pb2 import OfflinePolicy, PingNodeRequest
 from swarmpy.pb.objects_pb2 import NodeFault
 from swarmpy.pb.recovery_pb2 import (
+    ForeignMember,
     Recovery,
     RecoveryAnswer,
     RecoveryAttestation,
@@ -30,6 +43,7 @@ from swarmpy.pb.recovery_pb2 import (
     RecoveryQuery,
 )
 from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER
+from swarmpy.rpc.address import split_address
 from swarmpy.rpc.frames import read_frame, write_frame
 from swarmpy.rpc.peer import Peer
 from swarmpy.rpc.stream_pair import streams_of
@@ -48,15 +62,23 @@ WATCH_REMOVED_S: Final = 30 * 86400
 
 class RecoveryCheck:
     def __init__(
-        self, record: RecoveryRecord, identity: Callable[[], NodeIdentity], clock: Clock
+        self,
+        record: RecoveryRecord,
+        identity: Callable[[], NodeIdentity],
+        clock: Clock,
+        ping_node: Callable[[PingNodeRequest], Awaitable[bool]],
     ) -> None:
+        """`ping_node` returns whether the leader gets a response from a node."""
+        self.foreign_members: Sequence[ForeignMember] = ()
+        """As last sent by the leader. Those that run as managers are reported as copies."""
+        self._ping_node = ping_node
         self._record = record
         self._identity = identity
         self._clock = clock
         self._has_absent_nodes = False
         self._changed = asyncio.Event()
         self._reports: dict[str, tuple[NodeFault, float]] = {}
-        """By the id of the other node: its fault, and when that expires."""
+        """By the id of the other node, or the host of a copy: its fault, and when that expires."""
 
     @property
     def stopped_by(self) -> Recovery | None:
@@ -69,10 +91,11 @@ class RecoveryCheck:
         return [recovery.api_address] if action is Action.RECONNECT else []
 
     def faults(self) -> list[NodeFault]:
-        if not self._is_manager():
-            return []
         now_s = self._clock.monotonic()
-        return [fault for fault, until_s in self._reports.values() if now_s < until_s]
+        faults = [fault for fault, until_s in self._reports.values() if now_s < until_s]
+        if self._is_manager():
+            return faults
+        return [fault for fault in faults if fault.reason == COPY_OF_SWARM]
 
     def apply_policy(self, policy: OfflinePolicy) -> None:
         self._record.follow(policy.history, self._identity())
@@ -112,6 +135,8 @@ class RecoveryCheck:
         if not has_leader or (self._is_manager() and self._has_absent_nodes):
             peers += self._known_peers()
         await self._ask(peers)
+        if has_leader and self.stopped_by is None:
+            await self._report_copies()
 
     async def serve(self, port: TransferPort) -> None:
         """Answer queries until cancelled. The caller runs the port."""
@@ -129,15 +154,47 @@ class RecoveryCheck:
         answers = await asyncio.gather(*(ask(peer, identity, stopped_by_id) for peer in peers))
         for peer, answer in zip(peers, answers, strict=True):
             for signed, attestation in _verified(answer, identity.ca_certificate_pem):
-                if is_accepted(attestation, record.history, record.stored.history.peers):
+                if not is_accepted(attestation, record.history, record.stored.history.peers):
+                    continue
+                if not await self._is_from_clone(attestation):
                     record.add(signed)
                     self._changed.set()
+                elif peer.host == attestation.recovery.manager.host:  # a relay outlasts the copy
+                    self._report(peer.host, reports.running_copy(peer.host))
             # A CA that was replaced stops nothing, but is enough for a report.
             for _, attestation in _verified(answer, self._all_roots()):
                 if competes(attestation, record.history, peer):
                     recovery = attestation.recovery
                     self._report(recovery.manager.id, reports.other_recovery(recovery))
         record.save()
+
+    async def _is_from_clone(self, attestation: Attestation) -> bool:
+        """Return whether the node that signed is known to be in this node's swarm, now."""
+        if attestation.is_override:
+            return False
+        if attestation.node_id == attestation.recovery.manager.id == self._identity().node_id:
+            return True
+        if not self._is_manager():
+            return False
+        if any(known.recovery.id == attestation.recovery.id for known in self._record.attestations):
+            return False  # it is stored, so a ping would change nothing
+        current_id = history_id(self._record.history)
+        return await self._ping_node(
+            PingNodeRequest(node_id=attestation.node_id, history_id=current_id)
+        )
+
+    async def _report_copies(self) -> None:
+        """Workers look too, because a copy may be unreachable for the managers."""
+        identity, members = self._identity(), self.foreign_members
+        hosts = {peer.id: peer.host for peer in self._record.stored.history.peers}
+        if identity.node_id not in hosts:
+            return  # in a large swarm, only the listed peers look
+        results = await asyncio.gather(*(runs_as_manager(one, identity) for one in members))
+        for member, is_running in zip(members, results, strict=True):
+            host, _ = split_address(member.address)
+            has_moved_there = hosts.get(member.node_id) == host  # the leader is about to unlist it
+            if is_running and not has_moved_there:
+                self._report(host, reports.running_copy(host))
 
     async def _answer(self, transport: asyncio.Transport, _peer: Peer | None) -> None:
         reader, writer = streams_of(transport)
@@ -156,8 +213,8 @@ class RecoveryCheck:
                 peer = next(known, RecoveryPeer(hostname=node_id))
                 self._report(node_id, reports.returned_and_stopped(peer))
 
-    def _report(self, node_id: str, fault: NodeFault) -> None:
-        self._reports[node_id] = fault, self._clock.monotonic() + REPORT_S
+    def _report(self, key: str, fault: NodeFault) -> None:
+        self._reports[key] = fault, self._clock.monotonic() + REPORT_S
 
     def _known_peers(self) -> list[RecoveryPeer]:
         """A stopped node also asks the recovered swarm's manager, which then reports it."""

@@ -6,6 +6,7 @@ import shlex
 import socket
 
 from swarmpy.core.model.events import format_utc_time
+from swarmpy.core.model.node import COPY_OF_SWARM
 from swarmpy.daemon.diagnostics.conditions import Reason
 from swarmpy.daemon.settings import Settings, command_for
 from swarmpy.pb.objects_pb2 import NodeFault
@@ -41,6 +42,16 @@ def returned_and_running(peer: RecoveryPeer) -> NodeFault:
 
 def other_recovery(recovery: Recovery) -> NodeFault:
     return _competing(f"another copy of this swarm runs since {_describe(recovery)}")
+
+
+def running_copy(host: str) -> NodeFault:
+    return NodeFault(
+        reason=COPY_OF_SWARM,
+        cause=f"the host at {host} runs a copy of this swarm, as after a restore; this swarm "
+        "ignores it, but the copy runs the same services and jobs",
+        remedy=f"if the copy is only a test, log in to {host} and run swarmpy leave --force there, "
+        "and on no node of this swarm; that stops the copy's tasks and keeps its named volumes",
+    )
 
 
 def _competing(cause: str) -> NodeFault:

@@ -56,6 +56,15 @@ class StatsCollector:
             if usage.task_id in requested[node_id]
         }
 
+    async def responds(self, node_id: str, timeout_s: float) -> bool:
+        """Return whether a node responds to a request that is sent now, and measures nothing."""
+        reports = await self._fan_out.gather(
+            [node_id],
+            lambda round_id, _: ManagerMessage(usage=UsageRequest(id=round_id)),
+            timeout_s,
+        )
+        return node_id in reports
+
     async def hosts(self) -> Mapping[str, HostUsage]:
         """Return the current usage of each host by node id. Those without a report are omitted."""
         async with self._hosts_lock:

@@ -7,6 +7,7 @@ from collections.abc import Callable
 import structlog
 
 from swarmpy.core.auth.ca_rotation import trusted_roots
+from swarmpy.core.cluster.recoveries import PING_TIMEOUT_S, history_id, recoveries_of
 from swarmpy.core.cluster.restart import RESTART_GRACE_S
 from swarmpy.errors import InvalidInput, Unavailable
 from swarmpy.manager.auth.credential_check import require_valid
@@ -22,6 +23,8 @@ from swarmpy.pb.dispatcher_pb2 import (
     AnnounceRestartResponse,
     JoinQuorumRequest,
     JoinQuorumResponse,
+    PingNodeRequest,
+    PingNodeResponse,
     RenewCertificateRequest,
     RenewCertificateResponse,
     ReportCaRequest,
@@ -125,6 +128,19 @@ class Membership:
 
         await self._ctx.write(decide)
         return JoinQuorumResponse()
+
+    async def ping_node(self, peer: Peer, request: PingNodeRequest) -> PingNodeResponse:
+        """Return whether a node responds over its session now.
+
+        An open session is not enough, because the process that opened it may have ended.
+        """
+        leader_state, view = self._leader_state(), self._ctx.store.view
+        require_manager(view, peer)
+        require_valid(view, peer.certificate)
+        if request.history_id != history_id(recoveries_of(view.cluster.recoveries)):
+            return PingNodeResponse(is_live=False)
+        is_live = await leader_state.stats.responds(request.node_id, PING_TIMEOUT_S)
+        return PingNodeResponse(is_live=is_live)
 
     async def join(self, peer: Peer, request: JoinRequest) -> JoinResponse:
         """Admit a node whose join request another manager forwarded."""

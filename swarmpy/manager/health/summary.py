@@ -28,7 +28,7 @@ from swarmpy.core.status.backup import (
 )
 from swarmpy.core.status.cron_job import cron_job_status
 from swarmpy.core.status.migrations import migration_problems
-from swarmpy.core.status.node import node_problems
+from swarmpy.core.status.node import copy_problems, node_problems
 from swarmpy.core.status.problem import Problem
 from swarmpy.core.status.service import STARTUP_GRACE_MS, ServiceStatus, slow_start_problems
 from swarmpy.core.status.volume import volume_problems
@@ -227,6 +227,7 @@ class _Summary:
         self.totals.managers_reachable = len(snapshot.reachable)
         for cluster in self._view.clusters:
             self._add(_quorum_problems(snapshot), "cluster", cluster.id, "swarm")
+            self._add(copy_problems(self._view.nodes), "cluster", cluster.id, "swarm")
             for fault in cluster.faults:
                 problem = Problem(SEVERITY_WARNING, fault.reason, fault.cause, fault.remedy)
                 self._add([problem], "cluster", cluster.id, "swarm")

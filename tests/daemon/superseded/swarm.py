@@ -30,11 +30,11 @@ def identity(node_id, *, is_manager=True, ca=CA, age_s=0):
     return NodeIdentity.read(certificate_pem, key_pem, ca.ca_certificate_pem)
 
 
-def proof(recovery_id, manager_id, *, key_pem=CA.ca_key_pem, **fields):
+def proof(recovery_id, manager_id, *, key_pem=CA.ca_key_pem, host="", **fields):
     recovery = Recovery(
         id=recovery_id,
         at_ms=int(time.time() * 1000),
-        manager=RecoveryPeer(id=manager_id),
+        manager=RecoveryPeer(id=manager_id, host=host),
         trusted_pem=CA.ca_certificate_pem,
         **fields,
     )

@@ -39,11 +39,16 @@ class Host:
         self.peer = RecoveryPeer(id=name, hostname=name, host=host, transfer_port=free_port(host))
         self.directory = directory / name
         self.directory.mkdir()
+        self.live_ids = set()
+        """The nodes that respond to this host's leader."""
         self.reboot()
 
     def reboot(self):
         record = RecoveryRecord(LocalDisk(), self.directory)
-        self.check = RecoveryCheck(record, lambda: self.identity, SystemClock())
+        self.check = RecoveryCheck(record, lambda: self.identity, SystemClock(), self._ping)
+
+    async def _ping(self, request):
+        return request.node_id in self.live_ids
 
     def follow(self, hosts, *proofs, down=()):
         history = SwarmHistory(proofs=proofs, peers=[host.peer for host in hosts])
@@ -195,7 +200,8 @@ async def test_an_older_peer_and_a_hung_one_let_a_manager_start(hosts, monkeypat
 
 def test_the_golden_record_stops_its_node_and_its_signatures_verify():
     record = RecoveryRecord(LocalDisk(), GOLDEN_DIR)
-    assert RecoveryCheck(record, lambda: identity("a"), SystemClock()).stopped_by.id == "r2"
+    check = RecoveryCheck(record, lambda: identity("a"), SystemClock(), ping_node=None)
+    assert check.stopped_by.id == "r2"
     roots_pem = record.history[0].trusted_pem
     signers = [verify_attestation(one, roots_pem).node_id for one in record.stored.attestations]
     assert signers == ["a", "b"]

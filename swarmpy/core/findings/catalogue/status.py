@@ -206,6 +206,8 @@ REASONS: Final = {one.code: one for one in (
         "and [stops its tasks](../operations/outages.md#when-an-old-manager-returns)."),
     Reason("CompetingRecoveries", "critical", "Another recovery of this swarm, or a manager from "
         "before a recovery, [runs too](../operations/outages.md#when-an-old-manager-returns)."),
+    Reason("CopyOfSwarm", "warning", "A host outside the swarm runs a [copy of "
+        "it](../operations/backup-and-restore.md#a-copy-beside-the-original)."),
     Reason("DamagedFile", "warning", "A node reports this "
         "[condition](../operations/recovery.md#check-readiness)."),
     Reason("CertificateExpiring", "warning; critical in the last 3 days", "The CA or a route's "
