@@ -85,7 +85,7 @@ def test_the_files_of_an_inactive_service_are_not_sent(project):
 def test_a_text_from_the_dashboard_reads_nothing(project):
     text = f"services: {{web: {{image: app, volumes: ['{project}/conf/a:/x']}}}}"
     [source] = load_stack_text(text, name="shop", deployed={}).bind_sources
-    assert {field.name for field, _ in source.ListFields()} == {"path", "create"}
+    assert {field.name for field, _ in source.ListFields()} == {"path", "create", "has_writer"}
 
 
 def test_a_git_directory_is_left_out(project):

@@ -86,6 +86,8 @@ MERGE_SHARE = 0.05
 """Of all seeds, those in which a service gets a new name and the volume of another one."""
 IMAGES_SHARE = 0.4
 """Of all seeds, those in which each release has a new image."""
+CLOCK_SHARE = 0.3
+"""Of the seeds with a backup of the stack, those in which a clock jumps before it."""
 FOLLOWING_SHARE = 0.25
 """Of all seeds, those in which the main stack follows a repository."""
 
@@ -93,10 +95,22 @@ FOLLOWING_SHARE = 0.25
 def generate(seed: int) -> Scenario:
     """Commits have their own random stream, so they change nothing else in any seed."""
     scenario, rng = without_commits(seed), random.Random(f"commits {seed}")
+    scenario = _with_clock_jump(random.Random(f"clock {seed}"), scenario)
     if rng.random() >= FOLLOWING_SHARE:
         return scenario
     steps = _with_commits(rng, scenario.steps)
     return replace(scenario, steps=tuple(replace(x, resolves_images=bool(x.file)) for x in steps))
+
+
+def _with_clock_jump(rng: random.Random, scenario: Scenario) -> Scenario:
+    """Before the last backup of the stack, make one while a manager's clock is a day ahead."""
+    steps = list(scenario.steps)
+    backups = [index for index, step in enumerate(steps) if step.action == "stack-backup"]
+    if not backups or rng.random() >= CLOCK_SHARE:
+        return scenario
+    jump = Step("clock", node="m1", number=46, in_background=True, wait_s=5)
+    steps[backups[-1] : backups[-1]] = [jump, Step("stack-backup", wait_s=130)]
+    return replace(scenario, steps=tuple(steps))
 
 
 def _with_commits(rng: random.Random, steps: tuple[Step, ...]):

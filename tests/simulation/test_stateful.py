@@ -94,7 +94,7 @@ def test_a_task_without_data_is_rescheduled_only_after_its_node_is_removed() -> 
         assert waiting.id != victim.id
         explained = await swarm.client().Explain(ExplainRequest(target=victim.name), timeout=15)
         summary = explained.tasks[0].summary
-        assert f"is known to have stopped: bring {victim.node_id} back" in summary
+        assert f"is known to have stopped: start {victim.node_id}" in summary
         await swarm.crash(victim.node_id)
         remove = RemoveNodeRequest(node=victim.node_id, force=True)
         await swarm.client().RemoveNode(remove, timeout=15)

@@ -97,7 +97,7 @@ def test_candidates_that_left_are_forgotten_while_the_owner_works():
     ("target", "owner", "error", "remedy"),
     [
         (MEMBER, None, WrongState, "volume ls"),
-        (node("new", "h2", 200, NODE_STATE_DOWN), None, WrongState, "start it"),
+        (node("new", "h2", 200, NODE_STATE_DOWN), None, WrongState, "start h2"),
         (OTHER, OLD_UP, InUse, "service scale"),
         (OTHER, OLD_DOWN, InUse, "node rm old"),
     ],

@@ -23,7 +23,8 @@ def test_every_table_belongs_to_one_capability():
 
 def test_every_tied_field_is_in_a_row_or_in_a_request_that_is_checked():
     methods = control_pb2.DESCRIPTOR.services_by_name["Control"].methods
-    requests = (method.input_type for method in methods if not method.client_streaming)
+    checked = (one for one in methods if not one.client_streaming or one.name == "Exec")
+    requests = (method.input_type for method in checked)  # the SDK checks Exec's first frame
     known = names_in(Changes.DESCRIPTOR).union(*map(names_in, requests))
     assert {name for one in CAPABILITIES.values() for name in one.fields} <= known
 

@@ -22,7 +22,7 @@ def test_only_a_node_with_attachments_polls() -> None:
     async def main(_rng) -> None:
         tasks, added = [], asyncio.Event()
         clock = VirtualClock(asyncio.get_running_loop())
-        attachments = CountingAttachments(None, lambda _matches: tasks, list, None, clock)
+        attachments = CountingAttachments(None, lambda _matches: tasks, list, list, None, clock)
         running = asyncio.create_task(attachments.run(added))
         await clock.sleep(60)
         assert attachments.passes == 0

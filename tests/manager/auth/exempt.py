@@ -150,7 +150,8 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
     },
     "Becomes a secret or a host path in the stack, which is admitted like a direct write.": {
         "DeployStackRequest": "bind_sources",
-        "BindSource": "path name create content error compose_file repository_path",
+        "BindSource": "path name create content error compose_file repository_path create_if_new "
+        "is_directory has_writer",
         "ProjectFiles": "excluded has_cache",
         "FileTree": "entries kinds",
         "FileTreeEntry": "path directory mode uid gid data",

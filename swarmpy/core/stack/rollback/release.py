@@ -22,10 +22,11 @@ from swarmpy.core.model.task import is_live as is_live_task
 from swarmpy.core.stack.history import file_ids, is_good
 from swarmpy.core.stack.outcome import StackState
 from swarmpy.core.stack.rollback.target import rollback_spec, source_of
+from swarmpy.core.storage.binds.sources import workloads_of
 from swarmpy.core.update.verdict import is_same_version
 from swarmpy.errors import NotFound
 from swarmpy.pb.objects_pb2 import REVISION_OUTCOME_SUCCEEDED, Revision, Service, StackRevision
-from swarmpy.pb.specs_pb2 import ServiceSpec, StackSpec
+from swarmpy.pb.specs_pb2 import ServiceSpec
 
 
 class Release(NamedTuple):
@@ -71,9 +72,9 @@ def as_revision(release: Release, revisions: Sequence[StackRevision]) -> StackRe
     composed.rollback.restored.update(release.returned)
     composed.spec.CopyFrom(rollback_spec(composed, revisions))
     workloads = []
-    for name, spec in _workloads(composed.spec).items():
+    for name, spec in workloads_of(composed.spec).items():
         source = source_of(composed, name, revisions)
-        is_described = name in release.returned and name in _workloads(source.spec)
+        is_described = name in release.returned and name in workloads_of(source.spec)
         workloads.append((spec, source if is_described else release.revision))
     # The workloads of the newest revision come first, so only the others can need a pin.
     workloads.sort(key=lambda item: -item[1].number)
@@ -129,14 +130,14 @@ def _simplified(release: Release, revisions: Sequence[StackRevision]) -> Release
     sources = [row for row in revisions if row.number in numbers]
     if len(numbers) != 1 or not sources:
         return release
-    staying = _workloads(release.revision.spec).keys() - release.returned.keys()
+    staying = workloads_of(release.revision.spec).keys() - release.returned.keys()
     is_whole = all(_version(release.revision, x) == _version(sources[0], x) for x in staying)
     return Release(sources[0], {}) if is_whole else release
 
 
 def _version(revision: StackRevision, name: str) -> tuple[object, ...]:
     """Return all that a revision says about a workload; nothing if it lacks that."""
-    spec = _workloads(revision.spec).get(name)
+    spec = workloads_of(revision.spec).get(name)
     if spec is None:
         return ()
     schedules = [job for job in revision.spec.cron_jobs if job.name == name]
@@ -147,10 +148,6 @@ def _version(revision: StackRevision, name: str) -> tuple[object, ...]:
         for reference in references(spec.task)
     ]
     return spec, schedules, digests, files
-
-
-def _workloads(spec: StackSpec) -> dict[str, ServiceSpec]:
-    return {one.name: one for one in spec.services} | {one.name: one.job for one in spec.cron_jobs}
 
 
 def _add_missing_objects(composed: StackRevision, source: StackRevision) -> None:

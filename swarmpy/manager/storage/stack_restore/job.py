@@ -172,7 +172,7 @@ class StackRestoreJob:
             )
         except SwarmPyError as error:
             error.message = f"the current data cannot be saved: {error.message}"
-            error.remedy = "correct that, or add --no-backup to lose that data for good"
+            error.remedy = "correct that, or add --no-backup to lose that data permanently"
             raise
 
         def record(tx: Transaction, current: Stack) -> None:
