@@ -33,6 +33,7 @@ from swarmpy.rpc.call_warnings import reported_to
 
 app = group_app("")
 
+CLOCK_TOLERANCE_MS = 60_000
 _STEPS = {
     STACK_RESTORE_PHASE_DOWNLOADING: "downloading the data",
     STACK_RESTORE_PHASE_SAVING: "stopping the stack and saving its current data",
@@ -150,7 +151,10 @@ def _show_plan(stack: str, plan: RestoreStackResponse) -> None:
         source = f" from {one.source}" if one.source != one.volume else ""
         taken = f" ({format_utc_time(one.snapshot.at_ms)})" if planned.spread_ms else ""
         render.echo(f"  {one.volume}{source}{taken}")
-    if planned.source == stack:
+    if planned.source == stack and planned.at_ms > time.now_ms() + CLOCK_TOLERANCE_MS:
+        render.echo("all writes to this data since then will be lost")
+        render.warn("that time is in the future, so a clock was wrong and the data is older")
+    elif planned.source == stack:
         age = time.format_duration(max(time.now_ms() - planned.at_ms, 0) / 1000)
         render.echo(f"all writes to this data since {when} ({age} ago) will be lost")
     else:
@@ -163,12 +167,7 @@ def _show_plan(stack: str, plan: RestoreStackResponse) -> None:
         render.echo("the current data is not saved, so this restore cannot be undone")
     if planned.revision:
         render.echo(f"{stack} returns to revision {planned.revision}")
-        for number in sorted(set(planned.returned.values())):
-            names = sorted(name for name in planned.returned if planned.returned[name] == number)
-            if any(names):
-                render.echo(
-                    f"  with {', '.join(filter(None, names))} of revision {number}, as ran then"
-                )
+        _show_returned(planned)
         show_changes(plan.changes, show_values=False)
     else:
         render.echo(f"{stack} keeps its current revision")
@@ -176,6 +175,14 @@ def _show_plan(stack: str, plan: RestoreStackResponse) -> None:
         render.echo(f"secrets that revert to their earlier content: {', '.join(names)}")
     for obstacle in plan.obstacles:
         render.warn(obstacle)
+
+
+def _show_returned(planned: StackRestore) -> None:
+    """Name the workloads that get an earlier revision. The empty name stands for routes."""
+    for number in sorted(set(planned.returned.values())):
+        names = sorted(name for name, one in planned.returned.items() if name and one == number)
+        if names:
+            render.echo(f"  except for {', '.join(names)}, which ran revision {number}")
 
 
 def _require_flags(plan: RestoreStackResponse, flags: RestoreFlags) -> None:

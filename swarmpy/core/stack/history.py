@@ -136,7 +136,7 @@ def mark_rolled_back(revisions: Sequence[StackRevision], number: int) -> None:
 
 
 def describe_outcome(revision: StackRevision) -> str:
-    mark = "rolled back by a user" if revision.rolled_back else ""
+    mark = "undone by a user" if revision.rolled_back else ""
     summary = "" if is_good(revision) else revision.rollback.summary
     return "; ".join(filter(None, (mark, revision.outcome_message, summary)))
 

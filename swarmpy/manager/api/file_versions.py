@@ -22,7 +22,7 @@ from swarmpy.core.model.references import (
     missing_keys,
     resolve_references,
 )
-from swarmpy.core.model.service import is_job, is_one_off, rules_of
+from swarmpy.core.model.service import is_job, is_one_off, phase, rules_of
 from swarmpy.errors import AlreadyExists, InUse, NotFound
 from swarmpy.manager.api.workloads.service_changes import set_spec
 from swarmpy.manager.context import ManagerContext
@@ -118,6 +118,9 @@ def update_followers(
             service = tx.services.find(service_id)  # a deployment may have changed it already
             if service is None or service.removing or is_job(service) or is_one_off(service):
                 continue
+            was_retiring = phase(tx.view.services.find(service_id) or service).is_retiring
+            if phase(service).is_retiring and not was_retiring:
+                continue  # this deployment removes it, and it must serve as it is if that fails
             spec = _with_new_version(tx.view, service.spec, kind, before, row)
             if spec is not None:
                 rotate = partial(follow_newest, kind=kind, older_ids=before, file=row)

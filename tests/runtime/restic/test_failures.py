@@ -184,3 +184,16 @@ def test_a_retried_open_has_the_cause_that_older_versions_end_with(cause, kind):
     line = f"Stat(<config/>) returned error, retrying after 1.404s: Stat: {cause}"
     error = failure("open", RepositoryAccess(location="s3:host/b"), [retried_open_error(line)])
     assert (type(error), cause in error.message) == (kind, True)
+
+
+@pytest.mark.slow
+async def test_a_check_names_a_damaged_snapshot_that_the_cache_still_has(
+    engine, access, data, tmp_path
+):
+    await engine.backup(access, data, {}, AT_MS)
+    [snapshot] = await engine.snapshots(access, {})
+    file = tmp_path / "repository/snapshots" / snapshot.id
+    file.chmod(0o600)
+    file.write_bytes(file.read_bytes()[:-1])
+    with pytest.raises(StorageCorrupt, match=f"snapshot {snapshot.id[:8]} .* cannot be read"):
+        await engine.check(access)

@@ -9,6 +9,7 @@ import pytest
 from swarmpy.core.container.images import digests_for
 from swarmpy.core.stack.history import history_lines, rollback_target
 from swarmpy.manager.history.stack_revisions import revisions_of
+from swarmpy.pb.control_pb2 import RollbackServiceRequest
 from swarmpy.pb.objects_pb2 import REVISION_OUTCOME_SUCCEEDED
 from swarmpy.pb.restore_points_pb2 import BackupStackRequest
 from swarmpy.rpc.call_warnings import reported_to
@@ -36,7 +37,7 @@ def digest(tag):
     return {"app": "sha256:" + tag.encode().hex().ljust(64, "0")}
 
 
-async def fail_a_release(site, failing, text=FILE):
+async def fail_a_release(site, failing, first=FILE):
     """Deploy `old`, and then `new`, whose service `failing` exits with an error."""
     site.migrations = []
 
@@ -52,9 +53,9 @@ async def fail_a_release(site, failing, text=FILE):
 
     for host in site.swarm.hosts.values():
         observe(host.runtime)
-    await site.deploy("old", text, image_digests=digest("old"))
+    await site.deploy("old", first, image_digests=digest("old"))
     await site.swarm.run_for(330)
-    await site.deploy("new", text, image_digests=digest("new"))
+    await site.deploy("new", FILE, image_digests=digest("new"))
     await site.swarm.run_for(120)
 
 
@@ -125,6 +126,31 @@ def test_a_version_that_has_started_no_task_does_not_count(tmp_path):
     simulate(scenario, tmp_path, old="")
 
 
+def test_a_version_that_a_user_has_rolled_back_does_not_return(tmp_path):
+    async def scenario(site):
+        await fail_a_release(site, "")
+        await site.call("RollbackService", RollbackServiceRequest(service="shop_web"))
+        await site.swarm.run_for(30)
+        served = web(site)
+        assert served[:2] == ("old", "old")
+        await site.call("BackupStack", BackupStackRequest(stack="shop"))
+        await site.restore()
+        assert web(site) == served
+
+    simulate(scenario, tmp_path, old="")
+
+
+def test_a_service_that_a_failed_release_drops_keeps_its_config(tmp_path):
+    text = FILE + "  admin: {image: admin, restart: always, configs: [settings]}\n"
+
+    async def scenario(site):
+        await fail_a_release(site, "web", first=text)
+        [task] = (task for _, task in site.running() if task.service_name == "shop_admin")
+        assert site.view.configs.get(task.spec.containers[0].configs[0].id).spec.data == b"old"
+
+    simulate(scenario, tmp_path, old="")
+
+
 def test_the_history_shows_each_restore_and_no_rollback_crosses_one(tmp_path):
     async def scenario(site):
         await site.restore()
@@ -165,5 +191,7 @@ def test_the_plan_does_not_warn_against_the_restore(tmp_path):
         with reported_to(findings.append):
             await site.begin(point_id=point.id, dry_run=True)
         assert not findings
+        later = await site.call("BackupStack", BackupStackRequest(stack="shop"))
+        assert later.revision == 2, "the data is that of the failed version"
 
     simulate(scenario, tmp_path, old="")

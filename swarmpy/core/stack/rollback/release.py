@@ -19,6 +19,7 @@ from swarmpy.core.model.file_versions import REFERENCES, is_live
 from swarmpy.core.model.pod import all_containers
 from swarmpy.core.model.service import is_restored
 from swarmpy.core.model.task import is_live as is_live_task
+from swarmpy.core.model.task import may_have_started
 from swarmpy.core.stack.history import file_ids, is_good
 from swarmpy.core.stack.outcome import StackState
 from swarmpy.core.stack.rollback.target import rollback_spec, source_of
@@ -96,23 +97,27 @@ def _source_of_service(
 ) -> int:
     """Return the number of the newest revision whose version of a service has started."""
     name, started = service.spec.name, list(_started_versions(service, state))
+    newest = revisions[-1]
+    is_settled = False
     for row in reversed(revisions):
-        if name in _reported(row):
+        if name in _reported(row) and not is_settled:
             return row.rollback.restored[name]
         deployed = state.verdicts.get((name, row.spec_versions.get(name, 0)))
         if deployed is not None and any(is_same_version(deployed, one) for one in started):
             return row.number
-        if is_good(row) or row.has_restored_data:
-            # What has started instead is a user's own update, which may have converted the data.
-            is_known = not started and name in revisions[-1].spec_versions
-            return row.number if is_known else revisions[-1].number
-    return revisions[-1].number
+        # Only `service rollback` returns a service to a version from before a settled revision.
+        is_settled |= is_good(row) or row.has_restored_data
+        if is_settled and not started:
+            return row.number if name in newest.spec_versions else newest.number
+        if is_settled and (row.has_restored_data or not is_restored(service)):
+            break
+    return newest.number  # what runs is a user's own update, which may have converted the data
 
 
 def _started_versions(service: Service, state: StackState) -> Iterator[Revision]:
     """Yield the versions that run, or else the one that ran last."""
     name, current = service.spec.name, service.spec_version
-    tasks = [task for task in state.tasks[service.id] if task.status.started_at_ms]
+    tasks = [task for task in state.tasks[service.id] if may_have_started(task)]
     numbers = {x.spec_version for x in tasks if is_live_task(x) or x.spec_version == current}
     verdict = state.verdicts.get((name, current), Revision()).verdict
     # A service without replicas has no task that shows this.

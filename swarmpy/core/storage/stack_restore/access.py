@@ -39,9 +39,10 @@ def with_current_access(
     """
     spec = deepcopy(earlier)
     served = [part for row in routes for part in with_restrictions(row)]
+    limited = [_with_clients(route, served) for route in earlier.routes]
     restricted: list[RouteSpec] = []
-    for route in earlier.routes:
-        parts = restricted_parts(route, earlier.routes, (), served) if route.backends else []
+    for route in limited:
+        parts = restricted_parts(route, limited, [served], served) if route.backends else []
         restricted += with_restrictions(Route(spec=route, restricted_parts=parts))
     spec.ClearField("routes")
     for route in restricted:
@@ -60,6 +61,42 @@ def with_current_access(
 # --- routes
 
 
+def _with_clients(route: RouteSpec, served: Sequence[RouteSpec]) -> RouteSpec:
+    """Return a route that matches only the clients for which its requests are routed today."""
+    own = routes_to({one.service for one in route.backends}, served)
+    matches = distinct_matches(route, (), ())
+    unchanged = deepcopy(matches)
+    for match in matches if route.backends else ():
+        if serving_route(served, match) is not None:
+            continue
+        same_requests = [x for x in served if serving_route([_for_all_clients(x)], match)]
+        current = [one for other in same_requests or own for one in other.matches or [HttpMatch()]]
+        if current and all(one.clients for one in current):
+            match.clients[:] = sorted({client for one in current for client in one.clients})
+    if matches == unchanged:
+        return route
+    limited = deepcopy(route)
+    limited.ClearField("matches")
+    limited.matches.extend(matches)
+    return limited
+
+
+def _for_all_clients(route: RouteSpec) -> RouteSpec:
+    copy = deepcopy(route)
+    for match in copy.matches:
+        match.ClearField("clients")
+    return copy
+
+
+def _current_route(
+    route: RouteSpec, match: HttpMatch, served: Sequence[RouteSpec]
+) -> RouteSpec | None:
+    """Return the route that serves a match today, or else one that guards the same services."""
+    own = routes_to({one.service for one in route.backends}, served)
+    is_guarded_everywhere = bool(own) and all(map(_is_guarded, own))
+    return serving_route(served, match) or (own[0] if is_guarded_everywhere else None)
+
+
 def _with_tls_and_limits(
     route: RouteSpec, stored: Sequence[RouteSpec], served: Sequence[RouteSpec]
 ) -> Iterator[RouteSpec]:
@@ -68,10 +105,13 @@ def _with_tls_and_limits(
     unchanged.ClearField("matches")
     parts: list[tuple[RouteSpec, list[HttpMatch]]] = []
     for match in distinct_matches(route, stored, served) if route.backends else ():
-        current = serving_route(served, match)
+        current = _current_route(route, match, served)
         settings = unchanged if current is None else _hardened(unchanged, current)
         if settings.tls.redirect and match.scheme == "http":
             match.ClearField("scheme")  # or nothing would serve the target of the redirect
+        if current is not None and not match.hosts and settings.tls != unchanged.tls:
+            hosts = (host for one in current.matches for host in one.hosts)
+            match.hosts.extend(dict.fromkeys(hosts))  # the certificate is for these
         matches = next((known for other, known in parts if other == settings), None)
         if matches is None:
             parts.append((settings, [match]))
@@ -83,12 +123,9 @@ def _with_tls_and_limits(
     for index, (settings, matches) in enumerate(parts):
         part = deepcopy(settings)
         part.name += f"-kept-{index}" if index else ""
-        part.matches.extend(matches if len(parts) > 1 or _has_scheme(route) else route.matches)
+        is_whole = len(parts) == 1 and matches == distinct_matches(route, stored, served)
+        part.matches.extend(route.matches if is_whole else matches)
         yield part
-
-
-def _has_scheme(route: RouteSpec) -> bool:
-    return any(match.scheme for match in route.matches)
 
 
 def _hardened(route: RouteSpec, current: RouteSpec) -> RouteSpec:
@@ -121,7 +158,9 @@ def _refuses_plain_http(route: RouteSpec) -> bool:
 def _is_guarded(route: RouteSpec) -> bool:
     """Return whether a direct connection to a route's backend would bypass something."""
     has_rate_limit = any(one.HasField("rate_limit") for one in route.filters)
-    return bool(restrictions(route.filters)) or has_rate_limit or _refuses_plain_http(route)
+    has_clients = bool(route.matches) and all(match.clients for match in route.matches)
+    is_restricted = bool(restrictions(route.filters)) or has_clients
+    return is_restricted or has_rate_limit or _refuses_plain_http(route)
 
 
 # --- ports

@@ -211,7 +211,14 @@ class Restic:
         await self.open(access)
         arguments = ["check", "--quiet", *(["--read-data"] if read_data else [])]
         limit_s = None if read_data else MAINTENANCE_S
-        await self._locking(access, partial(self._run, "verify", access, arguments, limit_s))
+        try:
+            await self._locking(access, partial(self._run, "verify", access, arguments, limit_s))
+        except StorageCorrupt:
+            # The cache hides a damaged snapshot from ordinary listings. It has a simpler remedy.
+            arguments = ["snapshots", "--json", "--no-lock", "--no-cache"]
+            _, lines = await self._execute("list the snapshots in", access, arguments, LIST_S)
+            report_unreadable(unreadable_ids(access, lines), shown_location(access.location), None)
+            raise
 
     async def _require_removed(self, access: RepositoryAccess, snapshot_ids: Sequence[str]) -> None:
         """Restic's exit code does not show that the storage has deleted them."""

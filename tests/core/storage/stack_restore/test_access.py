@@ -91,6 +91,21 @@ def test_a_limit_stays_on_the_path_and_the_host_that_have_it_today(restore):
     }
 
 
+@pytest.mark.parametrize("old", ["host: old.test, port: 80", "path: /x, port: 80"])
+def test_restrictions_stay_if_the_host_has_changed(restore, old):
+    spec, _ = restore(web("", old), web("", route(f"tls: cluster, {LOGIN}, {LIMIT}")))
+    assert spec.routes
+    for one in spec.routes:
+        assert (kinds(one), one.tls.cluster) == (["basic_auth", "rate_limit"], True)
+
+
+@pytest.mark.parametrize("old", [route(), "host: old.test, port: 80"])
+def test_a_route_stays_limited_to_todays_clients(restore, old):
+    spec, _ = restore(web("'8088:80'", old), web("", route("client: 10.0.0.0/8")))
+    assert [list(match.clients) for one in spec.routes for match in one.matches] == [["10.0.0.0/8"]]
+    assert not published(spec)
+
+
 @pytest.mark.parametrize("guard", [LOGIN, LIMIT, "tls: cluster", "allow: [10.0.0.0/8]"])
 @pytest.mark.parametrize("name", ["web", "renamed"])
 def test_only_the_port_that_would_bypass_a_restriction_stays_closed(restore, guard, name):
