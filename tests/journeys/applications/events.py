@@ -170,7 +170,10 @@ def _wait_for_health(site: Site, service: str, health: str) -> None:
     """Inspect the containers, because the engine's list does not change on a full disk."""
 
     def has_health() -> bool:
-        template = "{{if .State.Running}}{{.State.Health.Status}}{{end}}"
+        # A container that has crashed is "running" and "unhealthy" until the engine restarts it.
+        template = (
+            "{{if and .State.Running (not .State.Restarting)}}{{.State.Health.Status}}{{end}}"
+        )
         found = site.host.docker("inspect", "-f", template, *site.containers(service), check=False)
         return health in found.split()
 
