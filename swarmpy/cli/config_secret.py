@@ -4,6 +4,7 @@
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
 from inspect import Signature, signature
 from typing import Annotated, Generic, Protocol, TypeVar
 
@@ -16,6 +17,7 @@ from swarmpy.cli.flags.base import (
     Format,
     InspectFlags,
     ListFlags,
+    YesOption,
     with_flags,
 )
 from swarmpy.cli.flags.files import (
@@ -30,6 +32,7 @@ from swarmpy.cli.flags.files import (
     read_content,
 )
 from swarmpy.cli.flags.parse import labels
+from swarmpy.cli.guard import Guard
 from swarmpy.cli.output import render, time
 from swarmpy.cli.output.serialize import plain
 from swarmpy.cli.output.table import Columns
@@ -143,10 +146,12 @@ def add_commands(app: typer.Typer, resource: FileResource[T]) -> None:
         render.listing(rows, columns, lambda row: row.id, flags)
 
     @app.command("rm", help=f"Remove one or more unused {kind}s with all their versions.")
-    def rm(references: Annotated[list[str], typer.Argument(metavar=f"{kind.upper()}...")]) -> None:
+    def rm(
+        references: Annotated[list[str], typer.Argument(metavar=f"{kind.upper()}...")],
+        yes: YesOption = False,
+    ) -> None:
         with SyncClient.connect() as client:
-            for reference in references:
-                resource.remove(client, reference)
+            for reference, _ in Guard(yes=yes).each(partial(resource.remove, client), references):
                 render.echo(reference)
 
 

@@ -30,6 +30,7 @@ class Questions:
 
     def __init__(self, *, assume_yes: bool) -> None:
         self._assume_yes = assume_yes
+        self._has_expired = False
 
     @property
     def can_ask(self) -> bool:
@@ -38,29 +39,34 @@ class Questions:
         is_terminal = sys.stdin is not None and sys.stdin.isatty() and sys.stderr.isatty()
         return is_terminal and _is_in_foreground()
 
-    def ask(self, question: str, *, default: bool = False) -> bool:
-        """Return the answer: `default` for Enter, and True without an interactive user.
+    def ask(self, question: str, *, on_silence: bool = True) -> bool:
+        """Return the answer. It is False for Enter, and True without an interactive user.
 
-        After one question has expired, no other is asked. Raises typer.Abort for Ctrl-D.
+        After one question has expired, no other waits. Raises typer.Abort for Ctrl-D.
         """
         if not self.can_ask:
             return True
-        prompt = f"{question} [{'Y/n' if default else 'y/N'}] "
+        if self._has_expired:
+            return on_silence
+        prompt = f"{question} [y/N] "
+        silent_answer = "yes" if on_silence else "no"
         with _single_keys():
             typed_ahead = _unread_keys()
-            render.note("With --yes, or after two minutes without input, the answer is yes.")
+            render.note(
+                f"After two minutes without input, the answer is {silent_answer}. --yes skips this."
+            )
             render.write(prompt, sys.stderr)
             if not _wait_for_key(typed_ahead):
-                render.note("yes (no input)")
-                self._assume_yes = True
-                return True
+                render.note(f"{silent_answer} (no input)")
+                self._has_expired = True
+                return on_silence
             for _ in range(typed_ahead):
                 _read_key()
             while answer := _read_line().strip().lower():
                 if answer in _ANSWERS:
                     return _ANSWERS[answer]
                 render.write(prompt, sys.stderr)
-        return default
+        return False
 
 
 def _wait_for_key(typed_ahead: int) -> bool:

@@ -27,7 +27,7 @@ def check_context(*stacks: str) -> None:
         InvalidInput: one of them is this directory's project, which names other contexts.
     """
     context = show_context()
-    if not (paths := default_file()):
+    if not stacks or not (paths := default_file()):
         return
     from swarmpy.client._deployment import require_context  # noqa: PLC0415
     from swarmpy.manifest.load import _declared_contexts, stack_name  # noqa: PLC0415

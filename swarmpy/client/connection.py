@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
 
 import grpc
 
+from swarmpy.client._preview import Previewed, effects_request, is_previewing
 from swarmpy.client.dialing import Dial
 from swarmpy.client.link import Link
 from swarmpy.core.cluster.capabilities import (
@@ -181,6 +182,9 @@ class Connection:
             OutcomeUnknown: the connection broke before the response; the write may be applied.
             TimedOut: no response arrived in time; the write may be applied.
         """
+        if is_previewing():
+            asked = effects_request(request)
+            raise Previewed(await self.read(lambda c: c.ListEffects, asked, extra_s=extra_s))
 
         async def attempt_once() -> A:
             async with self._connected(verified=True) as link:

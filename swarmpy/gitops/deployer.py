@@ -35,7 +35,7 @@ from swarmpy.manifest import DEFAULT_FILES
 from swarmpy.manifest.checkout import CHECKOUT, Checkout
 from swarmpy.manifest.compose.sources import is_file
 from swarmpy.manifest.compose.stored_variables import RecordedLookups, unused_variables
-from swarmpy.manifest.dotenv import load_dotenv, merge_dotenv, variable_names
+from swarmpy.manifest.dotenv import load_dotenv, merge_dotenv, unexpanded_values, variable_names
 from swarmpy.manifest.limits import ExpansionBudget
 from swarmpy.manifest.load import LoadedStack, load_stack
 from swarmpy.manifest.problems import REMEDY, Problems
@@ -81,6 +81,7 @@ class GitDeployer:
     """Implements GitBackend."""
 
     variable_names = staticmethod(variable_names)
+    unexpanded_values = staticmethod(unexpanded_values)
     merge_variables = staticmethod(merge_dotenv)
 
     def __init__(self, repositories: Repositories, executor: Executor) -> None:

@@ -18,6 +18,7 @@ from swarmpy.interfaces import Clock, Consensus, GossipMembership, ImageResolver
 from swarmpy.interfaces.backups import BackupEngineFactory, no_backup_engine
 from swarmpy.interfaces.notifications import NotificationSender
 from swarmpy.manager.auth.admission import admit
+from swarmpy.manager.effects.preview import end_if_preview, is_preview
 from swarmpy.manager.git.interface import GitBackend, no_git_backend
 from swarmpy.manager.ignored_fields import warn_of_ignored_fields
 from swarmpy.manager.kubernetes.interface import KubernetesBackend
@@ -279,6 +280,7 @@ class ManagerContext:
         tx = Transaction(await self.read())
         result = admit(tx, _guarded(decide, guard), self.kubernetes)
         self.store.check(tx)
+        end_if_preview(tx)
         warn_of_ignored_fields(tx, self.store.view.nodes)
         warn_of_service_changes(tx)
         check_write_size(tx.view, tx, len(tx.entry("dry run", self.now_ms)))
@@ -304,8 +306,9 @@ class ManagerContext:
             NotLeader, OutcomeUnknown, StorageFull: as `Consensus.propose`.
             Conflict: the data that `decide` read changed during each of ten attempts.
         """
+        if is_preview():
+            return await self.dry_run(decide, guard)
         review = None if self.kubernetes is None else NativeReview(self.kubernetes)
-
         guarded = _guarded(decide, guard)
 
         def decide_as_leader(tx: Transaction) -> T:

@@ -1,16 +1,28 @@
-"""Records events about nodes."""
+"""Records the events that handlers cause: those of nodes, and who stopped or removed what."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Literal
 
 from swarmpy.core.model.events import RecordEvent, node_display_name
+from swarmpy.manager.auth.admission import ACTOR
 from swarmpy.manager.controllers.apply_actions import apply_actions
-from swarmpy.pb.objects_pb2 import EVENT_LEVEL_NORMAL, EVENT_LEVEL_WARNING, Event, Node
+from swarmpy.pb.objects_pb2 import (
+    EVENT_LEVEL_NORMAL,
+    EVENT_LEVEL_WARNING,
+    CronJob,
+    Event,
+    Node,
+    Service,
+    Stack,
+    Volume,
+)
 from swarmpy.store.transaction import Transaction
 
 if TYPE_CHECKING:
     from swarmpy.manager.context import ManagerContext
+
+_KINDS = {Stack: "stack", Service: "service", CronJob: "cron job", Volume: "volume"}
 
 
 def record_node_event(
@@ -30,5 +42,29 @@ def record_node_event(
         object_name=node_display_name(node),
         reason=reason,
         message=message,
+    )
+    apply_actions(tx, [RecordEvent(event)], ctx.ids, ctx.now_ms)
+
+
+def record_user_action(
+    ctx: ManagerContext,
+    tx: Transaction,
+    row: Stack | Service | CronJob | Volume,
+    reason: Literal["Stopped", "Started", "Removed"],
+    *,
+    with_data: bool = False,
+) -> None:
+    """Add an event that names the caller. What a controller does has no caller, and no event."""
+    if not (user := ACTOR.get()):
+        return
+    action = f"{reason.lower()} with its data" if with_data else reason.lower()
+    event = Event(
+        level=EVENT_LEVEL_NORMAL,
+        kind=_KINDS[type(row)],
+        object_id=row.id,
+        object_name=row.name if isinstance(row, Stack) else row.spec.name,
+        stack_id=row.id if isinstance(row, Stack) else row.stack_id,
+        reason=reason,
+        message=f"{action} by {user}",
     )
     apply_actions(tx, [RecordEvent(event)], ctx.ids, ctx.now_ms)

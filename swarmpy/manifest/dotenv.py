@@ -88,7 +88,12 @@ def load_dotenv(
 
 def variable_names(text: str) -> list[str]:
     """Return the names to which an env file gives a value. Raises InvalidManifest."""
-    return sorted({one.name for one in _parse(text, "--env-file") if one.value is not None})
+    return sorted(unexpanded_values(text))
+
+
+def unexpanded_values(text: str) -> dict[str, str]:
+    """Return the values of an env file as they are written. Raises InvalidManifest."""
+    return {one.name: one.value for one in _parse(text, "--env-file") if one.value is not None}
 
 
 def merge_dotenv(old: str, new: str, removed: Collection[str]) -> str:

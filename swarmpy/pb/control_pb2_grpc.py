@@ -8,6 +8,7 @@ from swarmpy.pb import backups_pb2 as swarmpy_dot_pb_dot_backups__pb2
 from swarmpy.pb import control_pb2 as swarmpy_dot_pb_dot_control__pb2
 from swarmpy.pb import dashboard_pb2 as swarmpy_dot_pb_dot_dashboard__pb2
 from swarmpy.pb import dispatcher_pb2 as swarmpy_dot_pb_dot_dispatcher__pb2
+from swarmpy.pb import effects_pb2 as swarmpy_dot_pb_dot_effects__pb2
 from swarmpy.pb import git_pb2 as swarmpy_dot_pb_dot_git__pb2
 from swarmpy.pb import images_pb2 as swarmpy_dot_pb_dot_images__pb2
 from swarmpy.pb import metric_history_pb2 as swarmpy_dot_pb_dot_metric__history__pb2
@@ -64,6 +65,11 @@ class ControlStub:
                 '/swarmpy.v1.Control/GetCapabilities',
                 request_serializer=swarmpy_dot_pb_dot_control__pb2.GetCapabilitiesRequest.SerializeToString,
                 response_deserializer=swarmpy_dot_pb_dot_control__pb2.GetCapabilitiesResponse.FromString,
+                _registered_method=True)
+        self.ListEffects = channel.unary_unary(
+                '/swarmpy.v1.Control/ListEffects',
+                request_serializer=swarmpy_dot_pb_dot_effects__pb2.ListEffectsRequest.SerializeToString,
+                response_deserializer=swarmpy_dot_pb_dot_effects__pb2.ListEffectsResponse.FromString,
                 _registered_method=True)
         self.UpdateCluster = channel.unary_unary(
                 '/swarmpy.v1.Control/UpdateCluster',
@@ -803,6 +809,13 @@ class ControlServicer:
 
     def GetCapabilities(self, request, context):
         """Returns the leader's capabilities. A manager without this call has at most those of release 0.2.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ListEffects(self, request, context):
+        """Returns what another call would delete, stop, remove or expose, or fails as that call would.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -1751,6 +1764,11 @@ def add_ControlServicer_to_server(servicer, server):
                     request_deserializer=swarmpy_dot_pb_dot_control__pb2.GetCapabilitiesRequest.FromString,
                     response_serializer=swarmpy_dot_pb_dot_control__pb2.GetCapabilitiesResponse.SerializeToString,
             ),
+            'ListEffects': grpc.unary_unary_rpc_method_handler(
+                    servicer.ListEffects,
+                    request_deserializer=swarmpy_dot_pb_dot_effects__pb2.ListEffectsRequest.FromString,
+                    response_serializer=swarmpy_dot_pb_dot_effects__pb2.ListEffectsResponse.SerializeToString,
+            ),
             'UpdateCluster': grpc.unary_unary_rpc_method_handler(
                     servicer.UpdateCluster,
                     request_deserializer=swarmpy_dot_pb_dot_control__pb2.UpdateClusterRequest.FromString,
@@ -2531,6 +2549,33 @@ class Control:
             '/swarmpy.v1.Control/GetCapabilities',
             swarmpy_dot_pb_dot_control__pb2.GetCapabilitiesRequest.SerializeToString,
             swarmpy_dot_pb_dot_control__pb2.GetCapabilitiesResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ListEffects(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarmpy.v1.Control/ListEffects',
+            swarmpy_dot_pb_dot_effects__pb2.ListEffectsRequest.SerializeToString,
+            swarmpy_dot_pb_dot_effects__pb2.ListEffectsResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -12,6 +12,7 @@ from swarmpy.pb import backups_pb2 as _backups_pb2
 from swarmpy.pb import control_pb2 as _control_pb2
 from swarmpy.pb import dashboard_pb2 as _dashboard_pb2
 from swarmpy.pb import dispatcher_pb2 as _dispatcher_pb2
+from swarmpy.pb import effects_pb2 as _effects_pb2
 from swarmpy.pb import git_pb2 as _git_pb2
 from swarmpy.pb import images_pb2 as _images_pb2
 from swarmpy.pb import metric_history_pb2 as _metric_history_pb2
@@ -57,6 +58,8 @@ class ControlStub:
     GetCluster: _grpc.UnaryUnaryMultiCallable[_control_pb2.GetClusterRequest, _objects_pb2.Cluster]
     GetCapabilities: _grpc.UnaryUnaryMultiCallable[_control_pb2.GetCapabilitiesRequest, _control_pb2.GetCapabilitiesResponse]
     """Returns the leader's capabilities. A manager without this call has at most those of release 0.2."""
+    ListEffects: _grpc.UnaryUnaryMultiCallable[_effects_pb2.ListEffectsRequest, _effects_pb2.ListEffectsResponse]
+    """Returns what another call would delete, stop, remove or expose, or fails as that call would."""
     UpdateCluster: _grpc.UnaryUnaryMultiCallable[_control_pb2.UpdateClusterRequest, _objects_pb2.Cluster]
     GetUnlockKey: _grpc.UnaryUnaryMultiCallable[_control_pb2.GetUnlockKeyRequest, _control_pb2.UnlockKey]
     RotateUnlockKey: _grpc.UnaryUnaryMultiCallable[_control_pb2.RotateUnlockKeyRequest, _control_pb2.UnlockKey]
@@ -271,6 +274,8 @@ class ControlAsyncStub(ControlStub):
     GetCluster: _aio.UnaryUnaryMultiCallable[_control_pb2.GetClusterRequest, _objects_pb2.Cluster]  # type: ignore[assignment]
     GetCapabilities: _aio.UnaryUnaryMultiCallable[_control_pb2.GetCapabilitiesRequest, _control_pb2.GetCapabilitiesResponse]  # type: ignore[assignment]
     """Returns the leader's capabilities. A manager without this call has at most those of release 0.2."""
+    ListEffects: _aio.UnaryUnaryMultiCallable[_effects_pb2.ListEffectsRequest, _effects_pb2.ListEffectsResponse]  # type: ignore[assignment]
+    """Returns what another call would delete, stop, remove or expose, or fails as that call would."""
     UpdateCluster: _aio.UnaryUnaryMultiCallable[_control_pb2.UpdateClusterRequest, _objects_pb2.Cluster]  # type: ignore[assignment]
     GetUnlockKey: _aio.UnaryUnaryMultiCallable[_control_pb2.GetUnlockKeyRequest, _control_pb2.UnlockKey]  # type: ignore[assignment]
     RotateUnlockKey: _aio.UnaryUnaryMultiCallable[_control_pb2.RotateUnlockKeyRequest, _control_pb2.UnlockKey]  # type: ignore[assignment]
@@ -494,6 +499,14 @@ class ControlServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_control_pb2.GetCapabilitiesResponse, _abc.Awaitable[_control_pb2.GetCapabilitiesResponse]]:
         """Returns the leader's capabilities. A manager without this call has at most those of release 0.2."""
+
+    @_abc_1.abstractmethod
+    def ListEffects(
+        self,
+        request: _effects_pb2.ListEffectsRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_effects_pb2.ListEffectsResponse, _abc.Awaitable[_effects_pb2.ListEffectsResponse]]:
+        """Returns what another call would delete, stop, remove or expose, or fails as that call would."""
 
     @_abc_1.abstractmethod
     def UpdateCluster(

@@ -3973,6 +3973,7 @@ class Stack(_message.Message):
     LABELS_FIELD_NUMBER: _builtins.int
     DROPPED_FIELD_NUMBER: _builtins.int
     FAIL_ON_FIELD_NUMBER: _builtins.int
+    WAS_GUARDED_FIELD_NUMBER: _builtins.int
     COLOCATE_FIELD_NUMBER: _builtins.int
     COLOCATE_BY_DEFAULT_FIELD_NUMBER: _builtins.int
     DATA_NODE_IDS_FIELD_NUMBER: _builtins.int
@@ -3989,6 +3990,8 @@ class Stack(_message.Message):
     name: _builtins.str
     source: _builtins.str
     removing: _builtins.bool
+    was_guarded: _builtins.bool
+    """it had fail_on when it was emptied, and has not been deployed since"""
     colocate: _builtins.bool
     """its services prefer one node"""
     colocate_by_default: _builtins.bool
@@ -4042,6 +4045,7 @@ class Stack(_message.Message):
         labels: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         dropped: Global___DroppedObjects | None = ...,
         fail_on: _abc.Iterable[_builtins.str] | None = ...,
+        was_guarded: _builtins.bool = ...,
         colocate: _builtins.bool = ...,
         colocate_by_default: _builtins.bool = ...,
         data_node_ids: _abc.Iterable[_builtins.str] | None = ...,
@@ -4054,7 +4058,7 @@ class Stack(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["backup", b"backup", "backup_status", b"backup_status", "dropped", b"dropped", "last_restore", b"last_restore", "restore", b"restore"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup", b"backup", "backup_directories", b"backup_directories", "backup_status", b"backup_status", "colocate", b"colocate", "colocate_by_default", b"colocate_by_default", "created_at_ms", b"created_at_ms", "data_node_ids", b"data_node_ids", "dropped", b"dropped", "fail_on", b"fail_on", "id", b"id", "labels", b"labels", "last_restore", b"last_restore", "name", b"name", "removing", b"removing", "restore", b"restore", "revision_pins", b"revision_pins", "source", b"source", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup", b"backup", "backup_directories", b"backup_directories", "backup_status", b"backup_status", "colocate", b"colocate", "colocate_by_default", b"colocate_by_default", "created_at_ms", b"created_at_ms", "data_node_ids", b"data_node_ids", "dropped", b"dropped", "fail_on", b"fail_on", "id", b"id", "labels", b"labels", "last_restore", b"last_restore", "name", b"name", "removing", b"removing", "restore", b"restore", "revision_pins", b"revision_pins", "source", b"source", "updated_at_ms", b"updated_at_ms", "version", b"version", "was_guarded", b"was_guarded"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -4165,7 +4169,7 @@ class Event(_message.Message):
     problem: _builtins.str
     """for ProblemStarted and ProblemEnded: the problem's reason in `status`"""
     stack_id: _builtins.str
-    """for the same: the stack of the object, if it has one"""
+    """for those and for actions of users: the object's stack, if it has one"""
     def __init__(
         self,
         *,
@@ -4318,6 +4322,7 @@ class Volume(_message.Message):
     ANONYMOUS_FIELD_NUMBER: _builtins.int
     REWINDS_FIELD_NUMBER: _builtins.int
     ORIGIN_STACK_FIELD_NUMBER: _builtins.int
+    WAS_GUARDED_FIELD_NUMBER: _builtins.int
     TASK_HOSTNAMES_FIELD_NUMBER: _builtins.int
     LAST_IMAGES_FIELD_NUMBER: _builtins.int
     id: _builtins.str
@@ -4358,6 +4363,8 @@ class Volume(_message.Message):
     """Its namespace while `stack_id` matches no stack: the name of its removed stack, or of the stack
     whose snapshot it was created from.
     """
+    was_guarded: _builtins.bool
+    """while `stack_id` matches no stack: its removed stack was guarded"""
     @_builtins.property
     def spec(self) -> _specs_pb2.VolumeSpec: ...
     @_builtins.property
@@ -4465,12 +4472,13 @@ class Volume(_message.Message):
         anonymous: Global___AnonymousVolume | None = ...,
         rewinds: _abc.Iterable[Global___Rewind] | None = ...,
         origin_stack: _builtins.str = ...,
+        was_guarded: _builtins.bool = ...,
         task_hostnames: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         last_images: _abc.Mapping[_builtins.str, Global___LastImages] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["anonymous", b"anonymous", "backup", b"backup", "claim", b"claim", "copy_check", b"copy_check", "hold", b"hold", "host_path", b"host_path", "last_restore", b"last_restore", "move", b"move", "restore", b"restore", "spec", b"spec", "standby", b"standby"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["anonymous", b"anonymous", "backup", b"backup", "binding", b"binding", "candidate_node_ids", b"candidate_node_ids", "claim", b"claim", "confirmed_at_ms", b"confirmed_at_ms", "copies", b"copies", "copy_check", b"copy_check", "created_at_ms", b"created_at_ms", "discarded_identities", b"discarded_identities", "engine_name", b"engine_name", "found_engine_names", b"found_engine_names", "found_identities", b"found_identities", "has_sub_paths", b"has_sub_paths", "hold", b"hold", "host_path", b"host_path", "id", b"id", "identity", b"identity", "implicit", b"implicit", "last_images", b"last_images", "last_restore", b"last_restore", "made_like", b"made_like", "missing", b"missing", "missing_cause", b"missing_cause", "move", b"move", "node_ids", b"node_ids", "origin_stack", b"origin_stack", "removing", b"removing", "restore", b"restore", "rewinds", b"rewinds", "service_id", b"service_id", "slot", b"slot", "spec", b"spec", "stack_id", b"stack_id", "standalone", b"standalone", "standby", b"standby", "storage", b"storage", "task_hostnames", b"task_hostnames", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["anonymous", b"anonymous", "backup", b"backup", "binding", b"binding", "candidate_node_ids", b"candidate_node_ids", "claim", b"claim", "confirmed_at_ms", b"confirmed_at_ms", "copies", b"copies", "copy_check", b"copy_check", "created_at_ms", b"created_at_ms", "discarded_identities", b"discarded_identities", "engine_name", b"engine_name", "found_engine_names", b"found_engine_names", "found_identities", b"found_identities", "has_sub_paths", b"has_sub_paths", "hold", b"hold", "host_path", b"host_path", "id", b"id", "identity", b"identity", "implicit", b"implicit", "last_images", b"last_images", "last_restore", b"last_restore", "made_like", b"made_like", "missing", b"missing", "missing_cause", b"missing_cause", "move", b"move", "node_ids", b"node_ids", "origin_stack", b"origin_stack", "removing", b"removing", "restore", b"restore", "rewinds", b"rewinds", "service_id", b"service_id", "slot", b"slot", "spec", b"spec", "stack_id", b"stack_id", "standalone", b"standalone", "standby", b"standby", "storage", b"storage", "task_hostnames", b"task_hostnames", "updated_at_ms", b"updated_at_ms", "version", b"version", "was_guarded", b"was_guarded"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

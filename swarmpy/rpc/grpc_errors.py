@@ -40,6 +40,8 @@ _CLASS_OF_STATUS: Final[dict[grpc.StatusCode, type[SwarmPyError]]] = {
     grpc.StatusCode.RESOURCE_EXHAUSTED: InvalidInput,
 }
 """Error classes for statuses without details, which gRPC itself generates."""
+UNSUPPORTED_CALL: Final = "unsupported_call"
+"""A field of the WrongState that a call gets from a node whose version lacks it."""
 _IN_TRANSIT: Final = frozenset(
     {
         grpc.StatusCode.UNAVAILABLE,
@@ -116,6 +118,7 @@ def _transport_failure(error: grpc.aio.AioRpcError) -> SwarmPyError:
             return WrongState(
                 f"the node does not support this call: {details}",
                 remedy="run the same version of swarmpy on both sides (swarmpy version)",
+                fields={UNSUPPORTED_CALL: "true"},
             )
         case grpc.StatusCode.RESOURCE_EXHAUSTED if "larger than max" in details:
             return InvalidInput(

@@ -106,7 +106,7 @@ EXPECTED = {
         ANYONE,
         """GetCapabilities GetHealth CheckAccess CreateDashboardLink Watch ListStacks ListServices
         ListTasks MeasureTasks ListCronJobs ListConfigs ListSecrets ListNetworks ListVolumes
-        ListLoadBalancers ListRoutes ListEvents ListPushedImages ListUsers""",
+        ListLoadBalancers ListRoutes ListEvents ListPushedImages ListUsers ListEffects""",
     ),
     **rows("view", "GetStack ListStackRevisions ListGitSources", lambda ns: {"stack": ns}),
     **rows("view", "GetService ListRevisions GetMetricHistory", named("service", "web")),

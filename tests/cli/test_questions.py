@@ -14,7 +14,8 @@ import sys
 from swarmpy.cli import questions
 questions.TIMEOUT_S = float(sys.argv[1])
 person = questions.Questions(assume_yes=False)
-print("answers:", *[person.ask(text) for text in sys.argv[2:]], "end")
+answers = [person.ask(text, on_silence="Delete" not in text) for text in sys.argv[2:]]
+print("answers:", *answers, "end")
 """
 
 
@@ -42,6 +43,13 @@ def test_a_script_waits_once_and_keeps_its_input():
     assert "answers: True True" in shown
     assert "One?" in shown
     assert "Two?" not in shown
+
+
+@pytest.mark.parametrize("texts", [("Delete?", "Stop?"), ("Stop?", "Delete?")])
+def test_silence_is_no_for_a_deletion_also_after_another_question(texts):
+    with asking(0.1, *texts) as terminal:
+        answers = terminal.expect(" end").split()[-2:]
+    assert dict(zip(texts, answers, strict=True)) == {"Delete?": "False", "Stop?": "True"}
 
 
 @pytest.mark.parametrize(

@@ -90,7 +90,8 @@ def swarm(tmp_path):
 def test_every_rpc_of_the_control_api_is_called_by_a_test() -> None:
     # The SDK makes the first call by itself; see tests/manager/test_version_gate.py.
     # `test_users` makes the second with an invitation, on a connection of its own.
-    assert METHODS - {"GetCapabilities", "AcceptInvitation"} == CLAIMED
+    # Only the CLI makes the third; see tests/cli/test_guard.py.
+    assert METHODS - {"GetCapabilities", "AcceptInvitation", "ListEffects"} == CLAIMED
 
 
 @calls("GetCluster UpdateCluster GetUnlockKey RotateUnlockKey RotateCa GetHealth GetBackup")

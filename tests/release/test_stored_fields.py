@@ -37,6 +37,8 @@ SAFE_TO_IGNORE: dict[str, str] = {
     "BindSource.create_if_new": "without it, tasks wait for an absent source, with a warning",
     "BindSource.is_directory": "without it, tasks wait for an absent source, with a warning",
     "BindSource.has_writer": "a leader without it uses no placeholders",
+    "Stack.was_guarded": "without it, a person is not asked about kept data, as before",
+    "Volume.was_guarded": "without it, a person is not asked about kept data, as before",
     "StackRevision.restores": "it is only shown in the history",
     "Repository.unreadable_snapshot_ids": "only status reads it, and each listing replaces it",
     "Cluster.raft_log": "it only goes into a tag; without tags, snapshots are ordered by time",

@@ -108,6 +108,7 @@ def test_tests_named_in_the_readme_exist() -> None:
 RAW_FIELDS = {
     "phase": (
         r'HasField\("retirement"\)|\.(?<!forecast\.)(?<!diagnostics\.)stopped\b(?!")',
+        "core/auth/audit.py",  # its `stopped` is a request's
         "core/model/service.py",
         "core/stack/forecast.py",  # its `stopped` are tasks
         "core/stack/retirement.py",

@@ -3,16 +3,25 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 from typing import Annotated
 
 import typer
 
 from swarmpy import SyncClient
 from swarmpy.cli.commands.service_create import default_service_name
-from swarmpy.cli.flags.base import ACCEPT_ADD_SUFFIX, InspectFlags, ListFlags, WaitFlags, with_flags
+from swarmpy.cli.flags.base import (
+    ACCEPT_ADD_SUFFIX,
+    InspectFlags,
+    ListFlags,
+    WaitFlags,
+    YesOption,
+    with_flags,
+)
 from swarmpy.cli.flags.cron import CreateFlags, UpdateFlags, apply_cron_flags
 from swarmpy.cli.flags.service_spec import apply_change, apply_flags
 from swarmpy.cli.go_flags import COMMAND_METAVAR
+from swarmpy.cli.guard import Guard
 from swarmpy.cli.lazy import group_app
 from swarmpy.cli.output import render, time
 from swarmpy.cli.output.progress import wait
@@ -67,7 +76,7 @@ def create(
 
 @app.command("update", context_settings=ACCEPT_ADD_SUFFIX)
 @with_flags
-def update(cron_job: CronJobArgument, flags: UpdateFlags) -> None:
+def update(cron_job: CronJobArgument, flags: UpdateFlags, yes: YesOption = False) -> None:
     """Update a cron job. Runs that have already started are not affected."""
 
     def change(spec: CronJobSpec) -> None:
@@ -75,7 +84,7 @@ def update(cron_job: CronJobArgument, flags: UpdateFlags) -> None:
         apply_cron_flags(spec, flags)
         apply_change(spec.job, flags)
 
-    _update_spec(cron_job, change)
+    _update_spec(cron_job, change, yes=yes)
 
 
 def _next_run(row: CronJobSummary) -> str:
@@ -167,31 +176,32 @@ def run(
 
 
 @app.command("suspend")
-def suspend(cron_job: CronJobArgument) -> None:
+def suspend(cron_job: CronJobArgument, yes: YesOption = False) -> None:
     """Suspend a cron job. Active runs continue."""
-    _update_spec(cron_job, lambda spec: setattr(spec, "suspend", True))
+    _update_spec(cron_job, lambda spec: setattr(spec, "suspend", True), yes=yes)
 
 
 @app.command("resume")
 def resume(cron_job: CronJobArgument) -> None:
     """Resume a cron job from its next scheduled time."""
-    _update_spec(cron_job, lambda spec: setattr(spec, "suspend", False))
+    _update_spec(cron_job, lambda spec: setattr(spec, "suspend", False), yes=True)
 
 
 @app.command("rm")
-def rm(cron_jobs: Annotated[list[str], typer.Argument(metavar="CRONJOB...")]) -> None:
+def rm(
+    cron_jobs: Annotated[list[str], typer.Argument(metavar="CRONJOB...")], yes: YesOption = False
+) -> None:
     """Remove one or more cron jobs and all their runs."""
     with SyncClient.connect() as client:
-        for cron_job in cron_jobs:
-            client.remove_cron_job(cron_job)
+        for cron_job, _ in Guard(yes=yes).each(client.remove_cron_job, cron_jobs):
             render.echo(cron_job)
 
 
-def _update_spec(reference: str, change: Callable[[CronJobSpec], None]) -> None:
+def _update_spec(reference: str, change: Callable[[CronJobSpec], None], *, yes: bool) -> None:
     with SyncClient.connect() as client:
         found = client.cron_job(reference).summary.cron_job
         spec = CronJobSpec()
         spec.CopyFrom(found.spec)
         change(spec)
-        client.update_cron_job(found.id, spec, version=found.version)
+        Guard(yes=yes).run(partial(client.update_cron_job, found.id, spec, version=found.version))
         render.echo(found.spec.name)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import sys
 from contextlib import ExitStack
 from dataclasses import dataclass
+from functools import partial
 from typing import Annotated
 
 import typer
@@ -16,8 +17,10 @@ from swarmpy.cli.flags.base import (
     ProcessFlags,
     ShowValuesOption,
     WaitFlags,
+    YesOption,
     with_flags,
 )
+from swarmpy.cli.guard import Guard
 from swarmpy.cli.lazy import group_app
 from swarmpy.cli.output import render, time
 from swarmpy.cli.output.logs import LogFlags, print_logs_of
@@ -45,7 +48,9 @@ ServicesArgument = Annotated[list[str], typer.Argument(metavar="SERVICE...")]
 @app.command("scale")
 @with_flags
 def scale(
-    scales: Annotated[list[str], typer.Argument(metavar="SERVICE=REPLICAS...")], flags: WaitFlags
+    scales: Annotated[list[str], typer.Argument(metavar="SERVICE=REPLICAS...")],
+    flags: WaitFlags,
+    yes: YesOption = False,
 ) -> None:
     """Scale one or more services.
 
@@ -53,8 +58,10 @@ def scale(
     completions.
     """
     sizes = [_parse_scale(text) for text in scales]
+    guard = Guard(yes=yes)
     with SyncClient.connect() as client:
-        for scaled, size in [(client.scale(service, size), size) for service, size in sizes]:
+        results = list(guard.each(lambda wanted: client.scale(*wanted), sizes))
+        for (_, size), scaled in results:
             render.echo(f"{scaled.spec.name} scaled to {size}")
             wait(client, scaled, flags, "scaling")
 
@@ -74,10 +81,11 @@ def rollback(
     ] = 0,
     *,
     flags: WaitFlags,
+    yes: YesOption = False,
 ) -> None:
     """Revert a service to its previous spec or to a given revision."""
     with SyncClient.connect() as client:
-        rolled_back = client.rollback(service, revision=to)
+        rolled_back = Guard(yes=yes).run(partial(client.rollback, service, revision=to))
         render.echo(f"{rolled_back.id} {rolled_back.spec.name}")
         wait(client, rolled_back, flags, "rollback")
 
@@ -155,11 +163,12 @@ def restart(service: ServiceArgument, flags: WaitFlags) -> None:
 
 @app.command("stop")
 @with_flags
-def stop(services: ServicesArgument, flags: WaitFlags) -> None:
+def stop(services: ServicesArgument, flags: WaitFlags, yes: YesOption = False) -> None:
     """Stop one or more services. Data, logs and replica counts are kept."""
     with SyncClient.connect() as client:
         names = [in_project(client, name) for name in services]
-        report_and_wait(client, client.stop_services(*names), flags)
+        stopped = Guard(yes=yes).run(partial(client.stop_services, *names))
+        report_and_wait(client, stopped, flags)
 
 
 @app.command("start")
@@ -335,6 +344,7 @@ def rm(
             "--volumes", help="Also delete the services' slot volumes and anonymous volumes."
         ),
     ] = False,
+    yes: YesOption = False,
 ) -> None:
     """Remove one or more services.
 
@@ -342,10 +352,11 @@ def rm(
     """
     with SyncClient.connect() as client:
         removed_ids, rows = [], listed_volumes(client) if volumes else []
-        for service in services:
-            removed_ids.append(client.remove_service(service, volumes=volumes))
+        remove = partial(client.remove_service, volumes=volumes)
+        for service, removed_id in Guard(yes=yes).each(remove, services):
+            removed_ids.append(removed_id)
             render.echo(service)
-            report_removed(client, (row for row in rows if row.service_id == removed_ids[-1]))
+            report_removed(client, (row for row in rows if row.service_id == removed_id))
         if not flags.detach:
             client.wait_gone(services=removed_ids, timeout_s=flags.timeout)
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Annotated
 
 import typer
@@ -12,6 +13,7 @@ from swarmpy.cli.flags import unsupported
 from swarmpy.cli.flags.base import (
     ACCEPT_ADD_SUFFIX,
     WaitFlags,
+    YesOption,
     parse_choice,
     with_flags,
 )
@@ -19,6 +21,7 @@ from swarmpy.cli.flags.resolve_image import digests_of
 from swarmpy.cli.flags.service import ServiceFlags, UpdateFlags
 from swarmpy.cli.flags.service_spec import apply_change, apply_flags
 from swarmpy.cli.go_flags import COMMAND_METAVAR
+from swarmpy.cli.guard import Guard
 from swarmpy.cli.lazy import group_app
 from swarmpy.cli.output import render
 from swarmpy.cli.output.progress import wait
@@ -85,12 +88,14 @@ def create(
 def update(
     service: ServiceArgument,
     flags: UpdateFlags,
+    yes: YesOption = False,
 ) -> None:
     """Update a service and wait for it to converge.
 
     Tasks are replaced according to the service's update settings. As in Docker, flags that add a
     value also accept the suffix -add: --env-add is --env.
     """
+    guard = Guard(yes=yes)
     with SyncClient.connect() as client:
         found = client.service(service)
         spec = ServiceSpec()
@@ -100,26 +105,31 @@ def update(
         if flags.rollback:
             if spec != found.spec:
                 raise typer.BadParameter("--rollback cannot be combined with other changes")
-            _print_and_wait(client, client.rollback(found.id), flags, "rollback")
+            rolled_back = guard.run(partial(client.rollback, found.id))
+            _print_and_wait(client, rolled_back, flags, "rollback")
         else:
-            updated = _update(client, found, spec, flags)
+            updated = _update(client, guard, found, spec, flags)
             undo = f"swarmpy service rollback {found.spec.name}"
             _print_and_wait(client, updated, flags, "update", undo)
 
 
-def _update(client: SyncClient, found: Service, spec: ServiceSpec, flags: UpdateFlags) -> Service:
+def _update(
+    client: SyncClient, guard: Guard, found: Service, spec: ServiceSpec, flags: UpdateFlags
+) -> Service:
     """Update a service to `spec`, with the digest that the tag of --image has now."""
     images = [image for image in resolvable_images(spec) if image == flags.image]
     resolved = client.resolve_images(images, service=found.id)
     if spec == found.spec and not resolved.digests and not resolved.errors:
         raise typer.BadParameter("nothing to change; use --force to replace every task")
-    return client.update_service(
+    change = partial(
+        client.update_service,
         found.id,
         spec,
         version=found.version,
         reason=flags.reason,
         image_digests=digests_of(resolved),
     )
+    return guard.run(change)
 
 
 def _print_and_wait(

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import json
+from collections.abc import Iterator
+from functools import partial
 from typing import Annotated
 
 import typer
@@ -14,6 +16,7 @@ from swarmpy.cli.flags.base import (
     ListFlags,
     ShowValuesOption,
     WaitFlags,
+    YesOption,
     with_flags,
 )
 from swarmpy.cli.flags.stack import (
@@ -25,11 +28,11 @@ from swarmpy.cli.flags.stack import (
     ReasonOption,
     TakeOverOption,
     VerboseOption,
-    YesOption,
     has_project,
     load_compose_files,
     stack_or_project,
 )
+from swarmpy.cli.guard import Guard
 from swarmpy.cli.lazy import group_app
 from swarmpy.cli.output import render, time
 from swarmpy.cli.output.changes import show_changes
@@ -46,15 +49,16 @@ from swarmpy.cli.output.volumes import (
     volumes_of_stack,
 )
 from swarmpy.cli.stack_context import check_context
+from swarmpy.core.model.guard import effect_on
 from swarmpy.core.model.service import (
     phase,
 )
 from swarmpy.core.stack.history import describe_outcome, history_lines
 from swarmpy.core.stack.masking import mask_revisions
 from swarmpy.core.stack.origin import describe_commit, describe_origin, running_revision
-from swarmpy.errors import StateConflict
-from swarmpy.pb.control_pb2 import StackSummary
-from swarmpy.pb.objects_pb2 import REVISION_OUTCOME_UNKNOWN, RevisionOutcome, StackRevision
+from swarmpy.pb.control_pb2 import RemoveStackResponse, StackSummary
+from swarmpy.pb.effects_pb2 import EFFECT_KIND_DELETES_DATA, EFFECT_KIND_REMOVES, Effect
+from swarmpy.pb.objects_pb2 import REVISION_OUTCOME_UNKNOWN, RevisionOutcome, StackRevision, Volume
 
 app = group_app(
     "Manage stacks.\n\nIn a project's directory, STACK can be left out, except for rm and follow.",
@@ -153,12 +157,12 @@ def restart(words: ServicesArgument = None, *, flags: WaitFlags) -> None:
 
 @app.command("stop")
 @with_flags
-def stop(words: ServicesArgument = None, *, flags: WaitFlags) -> None:
+def stop(words: ServicesArgument = None, *, flags: WaitFlags, yes: YesOption = False) -> None:
     """Stop a stack's services and cron jobs, dependents first. Data, logs and scale are kept."""
     with SyncClient.connect() as client:
         stack, names = _split(client, words)
-        check_context(stack)
-        report_and_wait(client, client.stop_services(*names, stack=stack), flags)
+        stopped = Guard(stack, yes=yes).run(partial(client.stop_services, *names, stack=stack))
+        report_and_wait(client, stopped, flags)
 
 
 @app.command("start")
@@ -184,15 +188,17 @@ def rm(
     """Remove one or more stacks.
 
     Stored variables are kept, and by default so is volume data. Unless --detach is given, the
-    stacks can be deployed again when the command returns. In a terminal, it asks before it
-    removes a stack that has x-swarmpy.fail_on.
+    stacks can be deployed again when the command returns.
     """
-    check_context(*stacks)
+    guard = Guard(*stacks, yes=yes)
     with SyncClient.connect() as client:
-        _confirm_removal(client, stacks, volumes=volumes, yes=yes)
-        for stack in stacks:
+
+        def remove(stack: str) -> tuple[list[Volume], RemoveStackResponse]:
             rows = volumes_of_stack(client, stack) if volumes else []
-            response = client.remove_stack(stack, volumes=volumes)
+            return rows, client.remove_stack(stack, volumes=volumes)
+
+        estimate = partial(_estimate_removal, client, stacks, volumes=volumes)
+        for stack, (rows, response) in guard.each(remove, stacks, estimate):
             render.echo(stack)
             for note in (*response.volume_notes, *response.bind_notes):
                 render.note(note)
@@ -209,18 +215,11 @@ def rm(
             client.wait_gone(stacks=stacks, timeout_s=flags.timeout)
 
 
-def _confirm_removal(client: SyncClient, stacks: list[str], *, volumes: bool, yes: bool) -> None:
-    """Ask about the stacks that have `fail_on`. Raises StateConflict if the answer is no."""
-    from swarmpy.cli.questions import Questions  # noqa: PLC0415  listings do not need it
-
-    questions = Questions(assume_yes=yes)
-    if not questions.can_ask:
-        return
-    protected = {row.stack.name for row in client.stacks() if row.stack.fail_on}
-    names = ", ".join(name for name in stacks if name in protected)
-    effect = "delete" if volumes else "keep"
-    if names and not questions.ask(f"Remove {names}, and {effect} the data?"):
-        raise StateConflict("nothing was removed", remedy="swarmpy stack ls lists the stacks")
+def _estimate_removal(client: SyncClient, stacks: list[str], *, volumes: bool) -> Iterator[Effect]:
+    for stack in (row.stack for row in client.stacks() if row.stack.name in stacks):
+        yield effect_on(EFFECT_KIND_REMOVES, "its services", stack)
+        if volumes:
+            yield effect_on(EFFECT_KIND_DELETES_DATA, "the data of its volumes", stack)
 
 
 _REVISION_COLUMNS: Columns[StackRevision] = {
@@ -317,6 +316,7 @@ def rollback(  # noqa: PLR0913  one for each flag
     *,
     fail_on: FailOnOption = None,
     verbose: VerboseOption = False,
+    yes: YesOption = False,
     flags: WaitFlags,
 ) -> None:
     """Roll back a stack to an earlier revision.
@@ -324,9 +324,10 @@ def rollback(  # noqa: PLR0913  one for each flag
     Configs and secrets are rolled back too. The command waits for the services to converge.
     """
     stack = stack_or_project(name)
-    check_context(stack)
+    guard = Guard(stack, yes=yes)
     with SyncClient.connect() as client:
         number = to or _last_good(client, stack)
+        guard.confirm(guard.effects(partial(client.rollback_stack, stack, number)))
         with FindingPrinter(verbose=verbose) as printer:
             response = client.rollback_stack(
                 stack,

@@ -29,6 +29,7 @@ from swarmpy.cli.flags.stack import (
     load_compose_files,
     may_have_builds,
 )
+from swarmpy.cli.guard import Guard
 from swarmpy.cli.lazy import command_app
 from swarmpy.cli.output import render
 from swarmpy.cli.output.changes import show_changes, show_deployed
@@ -38,8 +39,6 @@ from swarmpy.cli.output.progress import undo_command, wait
 from swarmpy.cli.output.volumes import (
     stacks_with_same_volumes,
 )
-from swarmpy.cli.questions import Questions
-from swarmpy.cli.stack_context import show_context
 from swarmpy.client._deployment import Deployment, needs_confirmation
 from swarmpy.core.findings.catalogue.storage import STACK_MAY_BE_RENAMED
 from swarmpy.core.findings.finding import identities
@@ -56,7 +55,6 @@ from swarmpy.errors import (
     InvalidManifest,
     NotFound,
     PermissionDenied,
-    StateConflict,
     SwarmPyError,
     Unhealthy,
     WrongState,
@@ -86,7 +84,7 @@ class Command:
     loaded: LoadedStack
     builder: Future[Builder] | None
     printer: FindingPrinter
-    questions: Questions
+    guard: Guard
     confirmed: set[tuple[object, ...]] = field(default_factory=set)
     """The identities of the findings that the user has accepted."""
 
@@ -111,7 +109,6 @@ def deploy(
         with exit_1_on_error(), _load(name, files, profiles, flags) as command:
             show_plan(_dry_run(command), flags, command.printer, Format.TABLE)
         return
-    show_context()
     with _load(name, files, profiles, flags) as command:
         deployment = _resolve(command)
         planned = command.client.run(deployment.plan())
@@ -182,6 +179,7 @@ def _load(
     The inspection takes as long as the loading, so it starts first if it will probably be needed.
     """
     check_mode(flags.resolve_image)
+    guard = Guard(yes=flags.yes or flags.dry_run)
     printer = FindingPrinter(verbose=flags.verbose)
     builder = _inspect_builder() if not flags.no_build and may_have_builds(files) else None
     with _Swarm() as swarm:
@@ -196,9 +194,8 @@ def _load(
             builder = None
         elif builder is None:
             builder = _inspect_builder()
-        questions = Questions(assume_yes=flags.yes or flags.dry_run)
         with printer, call_warnings.reported_to(printer):
-            yield Command(swarm.client(), flags, loaded, builder, printer, questions)
+            yield Command(swarm.client(), flags, loaded, builder, printer, guard)
 
 
 class _Swarm:
@@ -293,7 +290,7 @@ def _resolve(command: Command) -> Deployment:
 
 def _wants_upgrade(command: Command, moved: MovedTag) -> bool:
     """Ask whether data should get a tag's new image. A script always gets it."""
-    if not command.questions.can_ask:
+    if not command.guard.questions.can_ask:
         return True
     services = ", ".join(moved.services)
     render.note(
@@ -301,7 +298,7 @@ def _wants_upgrade(command: Command, moved: MovedTag) -> bool:
     )
     render.note("Answer no to keep the running image and deploy the rest.")
     render.note("To always keep it, add this to the file: x-swarmpy: {resolve_image: changed}")
-    return command.questions.ask(f"Upgrade {services}?", default=False)
+    return command.guard.questions.ask(f"Upgrade {services}?")
 
 
 def _check_before_build(command: Command, deployment: Deployment) -> None:
@@ -331,19 +328,18 @@ def _dry_run(command: Command) -> DeployStackResponse:
 
 
 def _confirm(command: Command, deployment: Deployment) -> bool:
-    """Print the findings so far, and ask about those that need it. Return whether it has asked.
+    """Print the findings so far, and ask if they or the effects need it. Return whether it has.
 
     Raises:
         StateConflict: the answer is no.
     """
     command.printer.flush()
-    reasons = identities(filter(needs_confirmation, deployment.findings))
-    if reasons <= command.confirmed or not command.questions.can_ask:
-        return False
-    if not command.questions.ask(f"Deploy {command.loaded.spec.name} anyway?"):
-        raise StateConflict("nothing was deployed", remedy="swarmpy stack plan shows the changes")
-    command.confirmed.update(reasons)
-    return True
+    findings = identities(filter(needs_confirmation, deployment.findings))
+    effects = command.guard.effects(lambda: command.client.run(deployment.commit(0)))
+    question = f"Deploy {command.loaded.spec.name} anyway?"
+    has_asked = command.guard.confirm(effects, question, has_risk=not findings <= command.confirmed)
+    command.confirmed.update(findings)
+    return has_asked
 
 
 def _execute(command: Command, deployment: Deployment) -> None:

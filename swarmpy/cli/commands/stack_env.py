@@ -3,26 +3,29 @@
 from __future__ import annotations
 
 import os
+from collections.abc import Iterator
+from functools import partial
 from pathlib import Path
 from typing import Annotated, Any
 
 import typer
 
 from swarmpy import SyncClient
-from swarmpy.cli.flags.base import ListFlags, with_flags
-from swarmpy.cli.flags.stack import NameArgument, YesOption, stack_or_project
+from swarmpy.cli.flags.base import ListFlags, YesOption, with_flags
+from swarmpy.cli.flags.stack import NameArgument, stack_or_project
+from swarmpy.cli.guard import Guard
 from swarmpy.cli.lazy import group_app
 from swarmpy.cli.output import render
 from swarmpy.cli.output.findings import FindingPrinter
 from swarmpy.cli.output.table import Columns
-from swarmpy.cli.questions import Questions
-from swarmpy.cli.stack_context import check_context
-from swarmpy.errors import InvalidInput, StateConflict
+from swarmpy.core.model.guard import effect_on
+from swarmpy.errors import InvalidInput
 from swarmpy.manifest.dotenv import load_dotenv
 from swarmpy.manifest.limits import ExpansionBudget
 from swarmpy.manifest.problems import Problems
 from swarmpy.manifest.sops import read_env_text
 from swarmpy.manifest.text_file import from_system, name_of
+from swarmpy.pb.effects_pb2 import EFFECT_KIND_DELETES_VALUE, Effect
 from swarmpy.pb.stack_variables_pb2 import UpdateStackVariablesResponse
 
 env = group_app("Manage the variables that a stack stores for its deployments.")
@@ -94,10 +97,10 @@ def set_variables(
     if not values:
         raise InvalidInput("no variable was given", remedy="add NAME=VALUE or --env-file FILE")
     stack = stack_or_project(stack)
-    check_context(stack)
+    guard = Guard(stack, yes=yes)
     with SyncClient.connect() as client:
-        _confirm_replacement(client, stack, values, yes=yes)
-        response = client.update_stack_variables(stack, values)
+        store = partial(client.update_stack_variables, stack, values)
+        response = guard.run(store, partial(_estimate_replacement, client, stack, values))
     _report(stack, sorted(values), response)
 
 
@@ -105,30 +108,22 @@ def set_variables(
 def rm(
     stack: Annotated[str, typer.Argument(metavar="STACK")],
     names: Annotated[list[str], typer.Argument(metavar="NAME...")],
+    yes: YesOption = False,
 ) -> None:
     """Remove stored variables. Running services keep their values until the next deployment."""
-    check_context(stack)
+    guard = Guard(stack, yes=yes)
     with SyncClient.connect() as client:
-        response = client.update_stack_variables(stack, remove=names)
+        response = guard.run(partial(client.update_stack_variables, stack, remove=names))
     _report(stack, names, response)
 
 
-def _confirm_replacement(
-    client: SyncClient, stack: str, values: dict[str, str], *, yes: bool
-) -> None:
-    """A stored value may be the only copy of a password. Raises StateConflict for "no"."""
-    questions = Questions(assume_yes=yes)
-    if not questions.can_ask:
-        return
-    stored = client.run(client.client._stored_values(stack))
-    replaced = sorted(
-        name for name in values.keys() & stored.keys() if values[name] != stored[name]
-    )
-    if not replaced:
-        return
-    render.warn(f"stack {stack} already stores {', '.join(replaced)}; earlier values are not kept")
-    if not questions.ask("Replace them?"):
-        raise StateConflict("nothing was stored", remedy="add --yes to replace the values")
+def _estimate_replacement(
+    client: SyncClient, stack: str, values: dict[str, str]
+) -> Iterator[Effect]:
+    row = next((one.stack for one in client.stacks() if one.stack.name == stack), None)
+    for name, value in client.run(client.client._stored_values(stack)).items():
+        if values.get(name, value) != value:
+            yield effect_on(EFFECT_KIND_DELETES_VALUE, f"variable {name}", row, implied=True)
 
 
 def _read_env_files(paths: list[Path]) -> dict[str, str]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 import posixpath
 from dataclasses import dataclass
+from functools import partial
 from itertools import groupby
 from pathlib import Path
 from typing import Annotated, Any, Literal
@@ -12,9 +13,17 @@ from typing import Annotated, Any, Literal
 import typer
 
 from swarmpy import SyncClient
-from swarmpy.cli.flags.base import DEFAULT_TIMEOUT, Format, FormatOption, WaitFlags, with_flags
+from swarmpy.cli.flags.base import (
+    DEFAULT_TIMEOUT,
+    Format,
+    FormatOption,
+    WaitFlags,
+    YesOption,
+    with_flags,
+)
 from swarmpy.cli.flags.parse import duration_s, read_input_file
 from swarmpy.cli.flags.stack import ProfilesOption
+from swarmpy.cli.guard import Guard
 from swarmpy.cli.lazy import group_app
 from swarmpy.cli.output import render, time
 from swarmpy.cli.output.changes import show_deployed
@@ -22,7 +31,6 @@ from swarmpy.cli.output.findings import FindingPrinter, older_notes
 from swarmpy.cli.output.progress import explain_interrupt, wait
 from swarmpy.cli.output.serialize import plain
 from swarmpy.cli.output.table import Columns
-from swarmpy.cli.stack_context import check_context
 from swarmpy.client._commits import awaited_commit, until_decided, until_ready
 from swarmpy.core.findings.finding import uncoded
 from swarmpy.core.stack.git_source import (
@@ -195,6 +203,7 @@ def follow(
     url: Annotated[str | None, typer.Argument(metavar="[URL]")] = None,
     *,
     flags: FollowFlags,
+    yes: YesOption = False,
 ) -> None:
     """Deploy each new commit of a Git repository.
 
@@ -217,8 +226,8 @@ def follow(
             else:
                 render.inspect(source, flags.output)
             return
-        check_context(stack)
-        response = client.follow_stack(
+        change = partial(
+            client.follow_stack,
             stack,
             url,
             secrets,
@@ -229,6 +238,7 @@ def follow(
             unset_variables=flags.env_rm or (),
             **settings,
         )
+        response = Guard(stack, yes=yes).run(change)
         render.echo(
             f"{stack} no longer follows a repository; its services keep running"
             if flags.stop

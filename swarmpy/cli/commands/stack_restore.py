@@ -12,13 +12,13 @@ import typer
 
 from swarmpy import Client, SyncClient
 from swarmpy.cli.commands.volume.snapshot_restore import parse_at
-from swarmpy.cli.flags.base import WaitFlags, with_flags
+from swarmpy.cli.flags.base import WaitFlags, YesOption, with_flags
 from swarmpy.cli.flags.stack import NameArgument, stack_or_project
+from swarmpy.cli.guard import Guard
 from swarmpy.cli.lazy import group_app
 from swarmpy.cli.output import render, time
 from swarmpy.cli.output.changes import show_changes
 from swarmpy.cli.output.progress import explain_interrupt, wait
-from swarmpy.cli.stack_context import check_context
 from swarmpy.core.model.events import format_utc_time
 from swarmpy.core.model.service import phase
 from swarmpy.errors import TimedOut, WrongState
@@ -100,6 +100,7 @@ def restore(
     ] = "",
     *,
     flags: RestoreFlags,
+    yes: YesOption = False,
 ) -> None:
     """Restore a stack's data, and the revision that belongs to it.
 
@@ -110,7 +111,7 @@ def restore(
     if flags.cancel and (point_id or flags.at or flags.source or flags.data_only or flags.force):
         raise typer.BadParameter("--cancel takes only the name of the stack")
     stack = stack_or_project(name)
-    check_context(stack)
+    guard = Guard(stack, yes=yes)
     with SyncClient.connect() as client:
         if flags.cancel:
             client.cancel_stack_restore(stack)
@@ -129,7 +130,7 @@ def restore(
         _show_plan(stack, plan)
         _require_flags(plan, flags)
         with reported_to(lambda _: None):  # the plan has shown the findings
-            started = request(plan.restore.point_id, force=True).restore
+            started = guard.run(partial(request, plan.restore.point_id, force=True)).restore
         if flags.detach:
             render.echo(f"started the restore of {stack}; swarmpy events shows its outcome")
             return

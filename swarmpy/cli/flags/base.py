@@ -191,6 +191,7 @@ class WaitFlags:
     ] = DEFAULT_TIMEOUT  # type: ignore[assignment]  # typer parses defaults as well
 
 
+YesOption = Annotated[bool, typer.Option("--yes", "-y", help="Answer yes to every question.")]
 ShowValuesOption = Annotated[
     bool, typer.Option("--show-values", help="Show the values of environment variables.")
 ]

@@ -14,7 +14,7 @@ import typer
 
 from swarmpy import SyncClient
 from swarmpy.cli.default_file import default_file, is_in_parent, refuse_unusable_file
-from swarmpy.cli.flags.base import AllowEmptySecretsOption, ShowValuesOption, WaitFlags
+from swarmpy.cli.flags.base import AllowEmptySecretsOption, ShowValuesOption, WaitFlags, YesOption
 from swarmpy.cli.flags.resolve_image import ResolveImageOption
 from swarmpy.cli.output import render
 from swarmpy.cli.output.findings import FindingPrinter
@@ -29,7 +29,6 @@ _BUILD_KEY = re.compile(rb"""^[^#\n]*?\bbuild["']?\s*:""", re.MULTILINE)
 PEEK_BYTES = 1 << 20
 _NO_FILE = "no Compose file was given"
 
-YesOption = Annotated[bool, typer.Option("--yes", "-y", help="Answer yes to every question.")]
 NameArgument = Annotated[
     str | None,
     typer.Argument(metavar="[STACK]", help="Default: the project in the current directory."),

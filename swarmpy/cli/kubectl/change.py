@@ -5,8 +5,10 @@ from __future__ import annotations
 import copy
 from collections.abc import Callable, Sequence
 from dataclasses import replace
+from functools import partial
 
 from swarmpy import SyncClient
+from swarmpy.cli.guard import Guard
 from swarmpy.cli.kubectl.objects import Target, fetch_snapshot, parse_targets, select_objects
 from swarmpy.cli.output import render, time
 from swarmpy.cli.output.table import write_lines
@@ -21,8 +23,17 @@ Change = Callable[[ResourceType, Object], None]
 """Modifies an object in place. Raises InvalidInput if the change does not apply to it."""
 
 
-def change_objects(args: Sequence[str], selection: Selection, change: Change, outcome: str) -> None:
-    """Apply `change` to each selected object, and print its name with `outcome` or "unchanged"."""
+def change_objects(
+    args: Sequence[str],
+    selection: Selection,
+    change: Change,
+    outcome: str,
+    guard: Guard | None = None,
+) -> None:
+    """Apply `change` to each selected object, and print its name with `outcome` or "unchanged".
+
+    A change that can end a workload or open access needs a `guard`.
+    """
     targets: list[Target] = parse_targets(args)
     with SyncClient.connect() as client:
         cache = fetch_snapshot(client, targets, selection)
@@ -30,7 +41,10 @@ def change_objects(args: Sequence[str], selection: Selection, change: Change, ou
             after = copy.deepcopy(obj)
             change(kind, after)
             if after != obj:
-                change_object(client, kind, obj, change, outcome)
+                write = partial(change_object, client, kind, obj, change, outcome)
+                if guard is not None:
+                    guard.confirm(guard.effects(write))
+                write()
             result = outcome if after != obj else "unchanged"
             write_lines([f"{kind.resource}/{obj['metadata']['name']} {result}"])
 

@@ -8,6 +8,7 @@ import re
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
+from functools import partial
 from typing import Annotated, Any
 
 import typer
@@ -21,6 +22,7 @@ from swarmpy.cli.flags.files import (
     read_content,
 )
 from swarmpy.cli.flags.parse import duration_s, read_input_file
+from swarmpy.cli.guard import Guard
 from swarmpy.cli.kubectl.flags import NamespaceOption
 from swarmpy.cli.kubectl.manifests import ApplyFlags, submit
 from swarmpy.cli.kubectl.objects import fetch_snapshot, parse_targets, select_objects
@@ -50,7 +52,9 @@ class GeneratorFlags:
     ] = ""
 
 
-def create_object(obj: Object, flags: GeneratorFlags, *, quiet: bool = False) -> None:
+def create_object(
+    obj: Object, flags: GeneratorFlags, *, quiet: bool = False, guard: Guard | None = None
+) -> None:
     """Create a generated object. With --dry-run and -o, only print it as a manifest.
 
     Raises:
@@ -60,7 +64,8 @@ def create_object(obj: Object, flags: GeneratorFlags, *, quiet: bool = False) ->
     FindingPrinter().show(loaded.findings)
     if not (flags.dry_run and flags.output):
         with SyncClient.connect() as client:
-            applied = submit(client, loaded, APPLY_MODE_CREATE, dry_run=flags.dry_run)
+            create = partial(submit, client, loaded, APPLY_MODE_CREATE, dry_run=flags.dry_run)
+            applied = create() if guard is None else guard.run(create)
         for name, outcome in () if flags.output or quiet else applied.outcomes:
             write_lines([f"{name} {outcome}" + (" (dry run)" if flags.dry_run else "")])
     if flags.output:

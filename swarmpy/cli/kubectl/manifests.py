@@ -4,13 +4,15 @@ from __future__ import annotations
 
 import re
 from dataclasses import dataclass
+from functools import partial
 from typing import Annotated
 
 import typer
 
 from swarmpy import SyncClient
-from swarmpy.cli.flags.base import DEFAULT_TIMEOUT, WaitFlags
+from swarmpy.cli.flags.base import DEFAULT_TIMEOUT, WaitFlags, YesOption
 from swarmpy.cli.flags.parse import duration_s, pairs
+from swarmpy.cli.guard import Guard
 from swarmpy.cli.kubectl.flags import NAMESPACE_VARIABLE
 from swarmpy.cli.kubectl.objects import fetch_all_kinds, wait_until
 from swarmpy.cli.output import render, time
@@ -61,9 +63,13 @@ class ManifestFlags:
     dry_run: Annotated[bool, typer.Option("--dry-run", help="Only print what would change.")] = (
         False
     )
+    yes: YesOption = False
     timeout: Annotated[
         float, typer.Option(parser=duration_s, metavar="DURATION", help="How long to wait.")
     ] = DEFAULT_TIMEOUT  # type: ignore[assignment]  # typer parses defaults as well
+
+    def guard(self) -> Guard:
+        return Guard(yes=self.yes or self.dry_run)
 
 
 @dataclass(frozen=True, slots=True)
@@ -108,11 +114,11 @@ def submit(
     return applied
 
 
-def apply_manifests(flags: ApplyFlags, mode: ApplyMode.ValueType) -> Manifests:
+def apply_manifests(flags: ApplyFlags, mode: ApplyMode.ValueType, guard: Guard) -> Manifests:
     """Apply the manifests, print the outcome for each object, and return what was applied."""
     loaded = load_manifests(flags, generate_names=mode == APPLY_MODE_CREATE)
     with SyncClient.connect() as client:
-        applied = submit(client, loaded, mode, dry_run=flags.dry_run)
+        applied = guard.run(partial(submit, client, loaded, mode, dry_run=flags.dry_run))
         for name, outcome in applied.outcomes:
             render.echo(f"{name} {outcome}{dry_run_suffix(flags)}")
         if flags.waits and not flags.dry_run:
@@ -151,9 +157,10 @@ def delete_manifests(flags: ManifestFlags, *, wait: bool, ignore_missing: bool) 
     objects = [part for document in documents for part in document.parts]
     missing = []
     with SyncClient.connect() as client:
-        for name, outcome in client.run(
-            delete_documents(client.client, documents, dry_run=flags.dry_run)
-        ):
+        outcomes = flags.guard().run(
+            lambda: client.run(delete_documents(client.client, documents, dry_run=flags.dry_run))
+        )
+        for name, outcome in outcomes:
             if outcome != MISSING:
                 render.echo(f"{name} {outcome}{dry_run_suffix(flags)}")
             elif not ignore_missing:

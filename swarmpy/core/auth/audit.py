@@ -31,7 +31,10 @@ from swarmpy.pb.control_pb2 import (
     DeleteObjectsRequest,
     ExecClientFrame,
     ProxyRequest,
+    RemoveServiceRequest,
+    RemoveStackRequest,
     RunTaskFrame,
+    SetStoppedRequest,
     WatchRequest,
     WriteKubernetesObjectsRequest,
 )
@@ -84,6 +87,8 @@ def describe(entry: AuditEntry, call: str, request: Any, name_of: Callable[[str]
     if verb == "Batch":
         verb, *words = words
     entry.verb = verb.lower()
+    if isinstance(request, SetStoppedRequest):
+        entry.verb = "stop" if request.stopped else "start"
     entry.dry_run = getattr(request, "dry_run", False)
     kind = _singular("-".join(words).lower())
     questions = _access_checks(request)
@@ -136,18 +141,40 @@ def _objects(kind: str, request: Any, name_of: Callable[[str], str]) -> Iterator
             yield f"account/{request.namespace}_{request.account}/token"
         case ExecClientFrame() | RunTaskFrame():
             yield from _objects_of_command(request, name_of)
+        case SetStoppedRequest() | RemoveStackRequest() | RemoveServiceRequest():
+            yield from _stopped_or_removed(request, name_of)
         case WatchRequest():
             yield from (f"{_singular(table)}/*" for table in request.tables or ["*"])
         case _:
-            is_named = hasattr(request, "service") or hasattr(request, "stack")
-            for field, value in request.ListFields():
-                if field.name in NAME_FIELDS and isinstance(value, str):
-                    own = kind if field.name == "id" else field.name.replace("_", "-")
-                    yield f"{own}/{name_of(value)}"
-                elif field.name in {"spec", "specs"} and not is_named:
-                    yield from (
-                        f"{kind}/{item.name}" for item in (value if field.is_repeated else [value])
-                    )
+            yield from _named_in_fields(kind, request, name_of)
+
+
+def _named_in_fields(kind: str, request: Any, name_of: Callable[[str], str]) -> Iterator[str]:
+    is_named = hasattr(request, "service") or hasattr(request, "stack")
+    for field, value in request.ListFields():
+        if field.name in NAME_FIELDS and isinstance(value, str):
+            own = kind if field.name == "id" else field.name.replace("_", "-")
+            yield f"{own}/{name_of(value)}"
+        elif field.name in {"spec", "specs"} and not is_named:
+            yield from (f"{kind}/{item.name}" for item in (value if field.is_repeated else [value]))
+
+
+def _stopped_or_removed(
+    request: SetStoppedRequest | RemoveStackRequest | RemoveServiceRequest,
+    name_of: Callable[[str], str],
+) -> Iterator[str]:
+    if isinstance(request, SetStoppedRequest):
+        if request.stack:
+            yield f"stack/{request.stack}"
+        yield from (f"service/{name_of(name)}" for name in request.services)
+        return
+    if isinstance(request, RemoveStackRequest):
+        kind, name = "stack", name_of(request.stack)
+    else:
+        kind, name = "service", name_of(request.service)
+    yield f"{kind}/{name}"
+    if request.volumes:
+        yield f"volume/{name}_*"
 
 
 def _objects_of_command(

@@ -32,6 +32,7 @@ from swarmpy.manager.api.workloads.services import Services
 from swarmpy.manager.api.workloads.stop import Stops
 from swarmpy.manager.api.workloads.tasks import Explain, Tasks, Usage
 from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.effects.api import Effects
 from swarmpy.manager.git.lazy import GitSources
 from swarmpy.manager.images.api import PushedImages
 from swarmpy.manager.kubernetes.handler import KubernetesObjects
@@ -53,6 +54,7 @@ def control_handlers(
         *(handler(ctx) for handler in (Clusters, Tokens, Services, Rollouts, CronJobs, Tasks)),
         TaskMetadata(ctx),
         Stops(ctx),
+        Effects(ctx),
         *(handler(ctx) for handler in (Configs, Secrets, Registries, Networks, LoadBalancers)),
         *(handler(ctx) for handler in (Images, FileLabels)),
         Volumes(ctx, lambda: leader_state().storage),

@@ -20,6 +20,7 @@ from swarmpy.manager.api.stack.stack_changes import NAME_LABEL, StackChanges
 from swarmpy.manager.api.volumes import find_volume, reclaim_volume, users_of
 from swarmpy.manager.auth.service_accounts import account_named
 from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.events import record_user_action
 from swarmpy.manager.queries.stack_state import Pruning
 from swarmpy.pb.control_pb2 import (
     APPLY_MODE_CREATE,
@@ -76,6 +77,8 @@ def remove_objects(changes: StackChanges, objects: Iterable[ObjectName]) -> list
             changes.remove_namespace(row)
         elif row.stack_id not in removed_stack_ids:
             by_stack[row.stack_id].add(key)
+            if key[0] in {"service", "cron job", "volume"} and not row.removing:
+                record_user_action(changes.ctx, changes.tx, row, "Removed")
     for stack_id, removing in by_stack.items():
         _remove_from(changes, stack_id, removing)
     return [

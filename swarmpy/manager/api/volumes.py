@@ -42,6 +42,7 @@ from swarmpy.manager.api.lookup import assign_namespace, find_node
 from swarmpy.manager.brokers.storage import StorageBroker
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.apply_actions import apply_actions
+from swarmpy.manager.events import record_user_action
 from swarmpy.manager.history.stack_revisions import revisions_of
 from swarmpy.manager.queries.volumes import volume_finder
 from swarmpy.manager.storage.choices import choose_copy, return_to_anonymous
@@ -139,6 +140,8 @@ class Volumes:
             elif summary.users or summary.tasks:
                 _raise_in_use(summary)
             mark_volume_removing(tx, row)
+            if not row.removing:
+                record_user_action(self._ctx, tx, row, "Removed")
             if summary.users and not (is_slot_volume(row) or is_derived(row)):
                 empty = replacement_for(row, self._ctx.ids.new_id())
                 record_rewind(empty, 0, self._ctx.now_ms)

@@ -605,6 +605,7 @@ REQUIRED_PERMISSIONS: Mapping[str, PermissionRule] = {
     # Its permissions depend on the objects' definitions: see manager/kubernetes/permissions.py.
     "WriteKubernetesObjects": lambda _view, _request: (),
     "ConvertKubernetesObjects": lambda _view, _request: (),
+    "ListEffects": lambda _view, _request: (),  # the handler authorizes the call that it is about
     "DeleteObjects": _for_delete,
     "DeployStack": _for_deploy,
     "RemoveStack": _for_remove_stack,

@@ -8,6 +8,7 @@ from swarmpy.core.stack.git_source import is_newest, title
 from swarmpy.core.validation.stack import validate_stack
 from swarmpy.errors import InvalidInput, NotFound, StateConflict, WrongState
 from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.effects.preview import is_preview
 from swarmpy.manager.git.attempt import Attempt, Retries, SourceChanged, save
 from swarmpy.manager.git.owner import OwnerCalls
 from swarmpy.manager.git.poller import Poller, earlier_approval
@@ -66,8 +67,11 @@ async def _run_action(
             source.paused &= request.action != FOLLOW_ACTION_RESUME
             source.generation += 1
             try:
-                if request == FollowStackRequest(stack=source.name, allow_build=False):
-                    await ctx.write(lambda tx: save(ctx, tx, source))  # also if polls fail
+                only_forbids_builds = request == FollowStackRequest(
+                    stack=source.name, allow_build=False
+                )
+                if only_forbids_builds or is_preview():  # neither needs a poll, which may fail
+                    await ctx.write(lambda tx: save(ctx, tx, source))
                 else:
                     await _poll(ctx, poller, stored, source, request, response)
             finally:
@@ -75,6 +79,8 @@ async def _run_action(
     elif request.action == FOLLOW_ACTION_REBUILD:
         if has_settings(request):
             raise InvalidInput("settings were given with rebuild", remedy="use two commands")
+        if is_preview():  # a rebuild changes no setting
+            return
         async with poller.turn(request.stack) as stored:
             await _rebuild(ctx, poller, stored, request, response)
     else:

@@ -33,3 +33,20 @@ def test_the_user_of_a_command_is_recorded_but_no_variable(call, frame, target, 
     audit.describe(entry, call, frame(start=start), str)
     assert entry.objects == [recorded, "container-user/git"]
     assert "hidden" not in str(entry)
+
+
+@pytest.mark.parametrize(
+    ("call", "fields", "recorded"),
+    [
+        ("SetStopped", {"stack": "shop", "stopped": True}, "stop stack/shop"),
+        ("SetStopped", {"stack": "shop", "services": ["web"]}, "start stack/shop service/web"),
+        ("SetStopped", {"services": ["shop_web"], "stopped": True}, "stop service/shop_web"),
+        ("RemoveStack", {"stack": "shop"}, "remove stack/shop"),
+        ("RemoveStack", {"stack": "shop", "volumes": True}, "remove stack/shop volume/shop_*"),
+        ("RemoveService", {"service": "db", "volumes": True}, "remove service/db volume/db_*"),
+    ],
+)
+def test_a_stop_a_start_and_a_removal_say_what_they_did(call, fields, recorded):
+    entry = AuditEntry()
+    audit.describe(entry, call, getattr(control_pb2, f"{call}Request")(**fields), str)
+    assert [entry.verb, *entry.objects] == recorded.split()

@@ -122,6 +122,8 @@ def fill(message, depth=0):
     names = {*audit.NAME_FIELDS, "name", "kind", "task_id", "declared", "tables", "namespace"}
     if message.DESCRIPTOR.name in {"ExecRequest", "RunTaskRequest"}:
         names.add("user")
+    if message.DESCRIPTOR.name == "SetStoppedRequest":
+        names.add("services")
     for field in message.DESCRIPTOR.fields:
         value = getattr(message, field.name)
         is_question = message.DESCRIPTOR is AccessQuestion.DESCRIPTOR

@@ -6,13 +6,15 @@ import contextlib
 import re
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Annotated
 
 import typer
 
 from swarmpy import SyncClient
-from swarmpy.cli.flags.base import InspectFlags, ListFlags, with_flags
+from swarmpy.cli.flags.base import InspectFlags, ListFlags, YesOption, with_flags
 from swarmpy.cli.flags.parse import attachment, pairs
+from swarmpy.cli.guard import Guard
 from swarmpy.cli.lazy import group_app
 from swarmpy.cli.output import render, time
 from swarmpy.cli.output.table import Columns
@@ -177,7 +179,11 @@ class BalancerFlags:
 
 @app.command("create")
 @with_flags
-def create(name: Annotated[str, typer.Argument(metavar="NAME")], flags: BalancerFlags) -> None:
+def create(
+    name: Annotated[str, typer.Argument(metavar="NAME")],
+    flags: BalancerFlags,
+    yes: YesOption = False,
+) -> None:
     """Create a load balancer."""
     spec = LoadBalancerSpec(
         name=name,
@@ -197,7 +203,7 @@ def create(name: Annotated[str, typer.Argument(metavar="NAME")], flags: Balancer
     if flags.dns:
         spec.mode = ENDPOINT_MODE_DNS
     with SyncClient.connect() as client:
-        render.echo(client.create_load_balancer(spec).id)
+        render.echo(Guard(yes=yes).run(partial(client.create_load_balancer, spec)).id)
 
 
 @app.command("select")

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from contextlib import nullcontext
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Annotated
 
 import typer
@@ -12,8 +13,9 @@ import typer
 from swarmpy import SyncClient
 from swarmpy.cli.commands.volume import move, pools, snapshots
 from swarmpy.cli.commands.volume.archive import backup, restore
-from swarmpy.cli.flags.base import InspectFlags, ListFlags, parse_choice, with_flags
+from swarmpy.cli.flags.base import InspectFlags, ListFlags, YesOption, parse_choice, with_flags
 from swarmpy.cli.flags.parse import pairs
+from swarmpy.cli.guard import Guard
 from swarmpy.cli.lazy import group_app
 from swarmpy.cli.output import render, time
 from swarmpy.cli.output.serialize import plain
@@ -22,6 +24,7 @@ from swarmpy.cli.output.volumes import report_removed, warning_about_holders
 from swarmpy.core.model.node import is_ready
 from swarmpy.core.model.volumes import POLICY_FIELDS, copy_policy, data_kind, is_before_switch
 from swarmpy.pb.control_pb2 import VolumeSummary
+from swarmpy.pb.objects_pb2 import Volume
 from swarmpy.pb.specs_pb2 import (
     VOLUME_RETENTION_DELETE,
     VOLUME_RETENTION_RETAIN,
@@ -267,13 +270,15 @@ def reattach(
 
 
 @app.command("prune-diverged")
-def prune_diverged(volume: Annotated[str, typer.Argument(metavar="VOLUME")]) -> None:
+def prune_diverged(
+    volume: Annotated[str, typer.Argument(metavar="VOLUME")], yes: YesOption = False
+) -> None:
     """Remove the copies of a volume that its former nodes have kept since a failover.
 
     They hold the writes that the failover lost. swarmpy status shows where they are.
     """
     with SyncClient.connect() as client:
-        copies = client.prune_diverged_copies(volume)
+        copies = Guard(yes=yes).run(partial(client.prune_diverged_copies, volume))
         ready = {node.id for node in client.visible_nodes() if is_ready(node)}
     for copy in copies:
         when = "" if copy.node_id in ready else " when that node returns"
@@ -293,12 +298,17 @@ def rm(
             help="Also remove volumes that are in use; their tasks start again with empty volumes.",
         ),
     ] = False,
+    yes: YesOption = False,
 ) -> None:
     """Remove one or more volumes and their data."""
     with SyncClient.connect() as client:
-        for volume in volumes:
+
+        def remove(volume: str) -> Volume:
             row = client.volume(volume).volume
             with warning_about_holders(client, volume) if force else nullcontext():
                 client.remove_volume(volume, force=force)
+            return row
+
+        for volume, row in Guard(yes=yes).each(remove, volumes):
             render.echo(volume)
             report_removed(client, [row])

@@ -18,14 +18,17 @@ from swarmpy.cli.commands.volume.snapshot_restore import (
     restore_from_repository,
 )
 from swarmpy.cli.commands.volume.snapshots import back_up_to_repository
-from swarmpy.cli.flags.base import with_flags
+from swarmpy.cli.flags.base import YesOption, with_flags
+from swarmpy.cli.guard import Guard
 from swarmpy.cli.output import render
 from swarmpy.cli.output.table import format_size
 from swarmpy.cli.output.volumes import warning_about_holders
 from swarmpy.client.volume_archives import ArchiveProgress, OnProgress
 from swarmpy.core.model.events import format_utc_time
+from swarmpy.core.model.guard import effect_on_overwritten
 from swarmpy.core.storage.backups.snapshots import SHORT_ID_LENGTH
 from swarmpy.errors import InvalidInput
+from swarmpy.pb.effects_pb2 import Effect
 from swarmpy.pb.volume_archive_pb2 import VolumeArchiveSummary
 
 LIVE_WARNING = (
@@ -91,6 +94,7 @@ def restore(
     file: Annotated[
         str | None, typer.Argument(metavar="[FILE]", help="Archive to read; - for stdin.")
     ] = None,
+    yes: YesOption = False,
 ) -> None:
     """Restore a volume's data from a repository, or from an archive.
 
@@ -102,13 +106,16 @@ def restore(
     if file is None and flags.output is not None:
         _download_output(volume, flags.output, flags)
         return
+    guard = Guard(yes=yes)
     if file is None:
-        restore_from_repository(volume, flags)
+        restore_from_repository(volume, flags, guard)
         return
     force, node = flags.force, flags.node
     if flags != RestoreFlags(force=force, node=node):
         raise InvalidInput("only --force and --node can be combined with FILE", remedy="omit FILE")
     source = _standard_stream(sys.stdin, "read an archive from") if file == "-" else file
+    if force and guard.questions.can_ask:
+        guard.confirm([_overwritten(volume)])
     with (
         _terminable(),
         SyncClient.connect() as client,
@@ -117,6 +124,14 @@ def restore(
     ):
         summary = client.restore_volume(volume, source, force=force, node=node, on_progress=report)
     _print_summary(summary, f"restored volume {summary.volume} on {summary.hostname}", sys.stdout)
+
+
+def _overwritten(volume: str) -> Effect:
+    """Return the effect of an upload. The leader cannot preview a stream."""
+    with SyncClient.connect() as client:
+        row = client.volume(volume).volume
+        stack = next((one.stack for one in client.stacks() if one.stack.id == row.stack_id), None)
+    return effect_on_overwritten(row, stack)
 
 
 def _download_output(volume: str, file: str, flags: RestoreFlags) -> None:

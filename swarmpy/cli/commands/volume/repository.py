@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Annotated
 
 import typer
 
 from swarmpy import SyncClient
-from swarmpy.cli.flags.base import ListFlags, with_flags
+from swarmpy.cli.flags.base import ListFlags, YesOption, with_flags
 from swarmpy.cli.flags.credentials import read_credentials
 from swarmpy.cli.flags.parse import read_input_file
+from swarmpy.cli.guard import Guard
 from swarmpy.cli.lazy import group_app
 from swarmpy.cli.output import render, time
 from swarmpy.cli.output.table import Columns
@@ -190,9 +192,9 @@ def rm(
     force: Annotated[
         bool, typer.Option("--force", "-f", help="Also if volumes use it; their backups then fail.")
     ] = False,
+    yes: YesOption = False,
 ) -> None:
     """Remove repositories and their credentials from the swarm. Their snapshots stay."""
     with SyncClient.connect() as client:
-        for name in names:
-            client.remove_repository(name, force=force)
+        for name, _ in Guard(yes=yes).each(partial(client.remove_repository, force=force), names):
             render.echo(name)

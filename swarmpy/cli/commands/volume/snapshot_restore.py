@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
+from functools import partial
 from typing import Annotated
 
 import typer
 
 from swarmpy import SyncClient
+from swarmpy.cli.guard import Guard
 from swarmpy.cli.output import render, time
 from swarmpy.cli.output.volumes import warning_about_holders
 from swarmpy.core.model.events import format_utc_time
@@ -80,24 +82,26 @@ def parse_at(text: str) -> int:
     return not_after_ms
 
 
-def restore_from_repository(volume: str, flags: RestoreFlags) -> None:
+def restore_from_repository(volume: str, flags: RestoreFlags, guard: Guard) -> None:
     not_after_ms = parse_at(flags.at)
     with SyncClient.connect() as client:
         if flags.cancel:
             name = client.cancel_volume_restore(volume).spec.name
             render.echo(f"✔ cancelled the restore of volume {name}")
             return
+        start = partial(
+            client.restore_snapshot,
+            volume,
+            flags.repository,
+            snapshot_id=flags.snapshot,
+            not_after_ms=not_after_ms,
+            into=flags.into,
+            node=flags.node,
+            force=flags.force,
+            wait=False,
+        )
         with warning_about_holders(client, flags.into or volume):
-            started = client.restore_snapshot(
-                volume,
-                flags.repository,
-                snapshot_id=flags.snapshot,
-                not_after_ms=not_after_ms,
-                into=flags.into,
-                node=flags.node,
-                force=flags.force,
-                wait=False,
-            )
+            started = guard.run(start)
         state, shown = started, ""
         for state in client.follow_volume_restore(started):
             if (step := describe_step(state)) and step != shown:

@@ -46,7 +46,7 @@ def create(
     if bool(flags.files) == bool(words):
         raise InvalidInput("expected either -f FILE, or KIND and NAME")
     if flags.files:
-        apply_manifests(flags, APPLY_MODE_CREATE)
+        apply_manifests(flags, APPLY_MODE_CREATE, flags.guard())
         return
     if words and words[0] == "token":
         _print_token(words[1:], flags)
@@ -55,7 +55,7 @@ def create(
         _log_in_to_registry(flags)
         return
     generator_flags = GeneratorFlags(flags.namespace or "default", flags.dry_run, flags.output)
-    create_object(generate(words or [], flags), generator_flags)
+    create_object(generate(words or [], flags), generator_flags, guard=flags.guard())
 
 
 def _log_in_to_registry(flags: CreateFlags) -> None:

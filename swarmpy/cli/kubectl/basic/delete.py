@@ -17,7 +17,8 @@ from swarmpy.cli.output import render
 from swarmpy.cli.output.table import write_lines
 from swarmpy.errors import InvalidInput, NotFound
 from swarmpy.kubernetes.encode.built_in import is_kept_by_swarm
-from swarmpy.kubernetes.encode.cluster import ClusterView
+from swarmpy.kubernetes.encode.cluster import ClusterView, Object
+from swarmpy.kubernetes.encode.kind import ResourceType
 from swarmpy.kubernetes.encode.selectors import Selection
 from swarmpy.kubernetes.update.delete import TABLES, RowRef, are_gone, check_removal, remove
 
@@ -69,7 +70,8 @@ def delete(
 ) -> None:
     """Delete resources by name, label selector or manifest, and wait until they are gone.
 
-    A pod that belongs to a workload is replaced. Deleting a volume claim also deletes its data.
+    A pod that belongs to a workload is replaced. Deleting a volume claim or a namespace also
+    deletes its data.
     """
     if bool(flags.files) == bool(targets):
         raise InvalidInput("expected either KIND and NAME, or -f FILE")
@@ -104,22 +106,25 @@ def _remove_named(args: list[str], flags: DeleteFlags) -> None:
             if flags.ignore_not_found:
                 return
             raise
-        for kind, obj in found:
-            if flags.every and is_kept_by_swarm(ClusterView(cache), obj):
-                continue
+        if flags.every:
+            found = [one for one in found if not is_kept_by_swarm(ClusterView(cache), one[1])]
+
+        def delete_one(target: tuple[ResourceType, Object]) -> list[RowRef]:
             if flags.dry_run:
-                client.run(check_removal(client.client, cache, kind, obj, orphan=flags.orphans))
-            else:
-                removal = remove(
-                    client.client,
-                    cache,
-                    kind,
-                    obj,
-                    grace_s=grace_s,
-                    orphan=flags.orphans,
-                    warn=render.warn,
-                )
-                pending.extend(client.run(removal))
+                client.run(check_removal(client.client, cache, *target, orphan=flags.orphans))
+                return []
+            removal = remove(
+                client.client,
+                cache,
+                *target,
+                grace_s=grace_s,
+                orphan=flags.orphans,
+                warn=render.warn,
+            )
+            return client.run(removal)
+
+        for (kind, obj), rows in flags.guard().each(delete_one, found):
+            pending += rows
             write_lines(
                 [f'{kind.resource} "{obj["metadata"]["name"]}" deleted{dry_run_suffix(flags)}']
             )

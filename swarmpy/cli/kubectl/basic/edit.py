@@ -10,6 +10,8 @@ from functools import partial
 from pathlib import Path
 
 from swarmpy import SyncClient
+from swarmpy.cli.flags.base import YesOption
+from swarmpy.cli.guard import Guard
 from swarmpy.cli.kubectl.change import change_object
 from swarmpy.cli.kubectl.flags import DEFAULT_NAMESPACE, NamespaceOption, TargetsArgument
 from swarmpy.cli.kubectl.objects import fetch_snapshot, parse_targets, select_objects
@@ -31,9 +33,12 @@ EDITOR_VARIABLES = ("KUBE_EDITOR", "VISUAL", "EDITOR")
 
 
 @app.command(cls=Verb)
-def edit(targets: TargetsArgument, namespace: NamespaceOption = DEFAULT_NAMESPACE) -> None:
+def edit(
+    targets: TargetsArgument, namespace: NamespaceOption = DEFAULT_NAMESPACE, yes: YesOption = False
+) -> None:
     """Edit resources in your editor ($KUBE_EDITOR, $VISUAL or $EDITOR)."""
     parsed_targets, selection = parse_targets(targets), Selection(namespace)
+    guard = Guard(yes=yes)
     with SyncClient.connect() as client:
         cache = fetch_snapshot(client, parsed_targets, selection)
         for kind, obj in select_objects(cache, parsed_targets, selection):
@@ -48,8 +53,9 @@ def edit(targets: TargetsArgument, namespace: NamespaceOption = DEFAULT_NAMESPAC
                 path.unlink()
                 write_lines(["Edit cancelled, no changes made."])
                 continue
+            change = partial(_replace, str(path), after)
             try:
-                change_object(client, kind, obj, partial(_replace, str(path), after), "edited")
+                guard.run(partial(change_object, client, kind, obj, change, "edited"))
             except SwarmPyError:
                 render.warn(f"your changes were saved to {path}")
                 raise

@@ -8,7 +8,8 @@ from typing import Annotated, Any
 import typer
 
 from swarmpy import SyncClient
-from swarmpy.cli.flags.base import with_flags
+from swarmpy.cli.flags.base import YesOption, with_flags
+from swarmpy.cli.guard import Guard
 from swarmpy.cli.kubectl.flags import TargetsArgument
 from swarmpy.cli.kubectl.generators import GeneratorFlags, build_object, create_object
 from swarmpy.cli.kubectl.objects import fetch_snapshot, parse_targets, select_objects
@@ -33,6 +34,7 @@ class ExposeFlags(GeneratorFlags):
         "ClusterIP"
     )
     name: Annotated[str, typer.Option(help="Service name. Default: the name of the resource.")] = ""
+    yes: YesOption = False
 
 
 @app.command(cls=Verb)
@@ -40,6 +42,7 @@ class ExposeFlags(GeneratorFlags):
 def expose(targets: TargetsArgument, flags: ExposeFlags) -> None:
     """Create a Service for the pods of a deployment, or for one pod."""
     parsed_targets, selection = parse_targets(targets), Selection(flags.namespace)
+    guard = Guard(yes=flags.yes or flags.dry_run)
     with SyncClient.connect() as client:
         found = select_objects(
             fetch_snapshot(client, parsed_targets, selection), parsed_targets, selection
@@ -59,7 +62,7 @@ def expose(targets: TargetsArgument, flags: ExposeFlags) -> None:
             port["targetPort"] = int(flags.target_port) if is_number else flags.target_port
         name = flags.name or obj["metadata"]["name"]
         spec = {"type": flags.kind, "selector": labels, "ports": [port]}
-        create_object(build_object("Service", "v1", name, spec), flags)
+        create_object(build_object("Service", "v1", name, spec), flags, guard=guard)
 
 
 def _first_container_port(template: Object) -> int:

@@ -3,18 +3,23 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
+from functools import partial
 from typing import Annotated
 
 import typer
 
 from swarmpy import SyncClient
 from swarmpy.cli.flags.base import with_flags
+from swarmpy.cli.guard import Guard
 from swarmpy.cli.kubectl.flags import SelectorOption
 from swarmpy.cli.kubectl.manifests import ApplyFlags, apply_manifests, dry_run_suffix
 from swarmpy.cli.kubectl.objects import Target, fetch_snapshot, select_objects
 from swarmpy.cli.kubectl.verb import Verb, verb
 from swarmpy.cli.output.table import write_lines
+from swarmpy.client.cache import ObjectCache
 from swarmpy.errors import InvalidInput
+from swarmpy.kubernetes.encode.cluster import Object
+from swarmpy.kubernetes.encode.kind import ResourceType
 from swarmpy.kubernetes.encode.kinds import find_kind
 from swarmpy.kubernetes.encode.selectors import Selection
 from swarmpy.kubernetes.update.delete import TABLES, remove
@@ -28,7 +33,9 @@ PRUNABLE_KINDS = (
 """Kinds that --prune deletes; other kinds are shared. Source: kubectl, pkg/util/prune."""
 
 
-def prune(client: SyncClient, applied: Manifests, labels: str, *, dry_run_note: str) -> None:
+def prune(
+    client: SyncClient, guard: Guard, applied: Manifests, labels: str, *, dry_run_note: str
+) -> None:
     """Delete objects that match `labels` but were not applied, in the applied namespaces."""
     resources = [document.resource for document in applied.documents]
     kept = {(one.kind.name, one.namespace, one.name) for one in resources}
@@ -41,8 +48,12 @@ def prune(client: SyncClient, applied: Manifests, labels: str, *, dry_run_note: 
             if (kind.name, namespace, name) in kept or "ownerReferences" in obj["metadata"]:
                 continue
             if not dry_run_note:
-                client.run(remove(client.client, cache, kind, obj))
+                guard.run(partial(_remove, client, cache, kind, obj))
             write_lines([f"{kind.resource}/{name} pruned{dry_run_note}"])
+
+
+def _remove(client: SyncClient, cache: ObjectCache, kind: ResourceType, obj: Object) -> None:
+    client.run(remove(client.client, cache, kind, obj))
 
 
 app = verb()
@@ -69,7 +80,8 @@ def apply(*, flags: PruneFlags) -> None:
             "--prune requires -l or --all, and they require --prune",
             remedy="use --prune -l app=web, or --prune --all",
         )
-    applied = apply_manifests(flags, APPLY_MODE_ANY)
+    guard = flags.guard()
+    applied = apply_manifests(flags, APPLY_MODE_ANY, guard)
     if flags.prune:
         with SyncClient.connect() as client:
-            prune(client, applied, flags.selector, dry_run_note=dry_run_suffix(flags))
+            prune(client, guard, applied, flags.selector, dry_run_note=dry_run_suffix(flags))

@@ -7,6 +7,8 @@ from typing import Annotated
 
 import typer
 
+from swarmpy.cli.flags.base import YesOption
+from swarmpy.cli.guard import Guard
 from swarmpy.cli.kubectl.change import change_objects
 from swarmpy.cli.kubectl.flags import DEFAULT_NAMESPACE, NamespaceOption, TargetsArgument
 from swarmpy.cli.kubectl.verb import Verb, verb
@@ -27,6 +29,7 @@ def patch(
     ],
     kind: Annotated[str, typer.Option("--type", metavar="|".join(PATCHES))] = "strategic",
     namespace: NamespaceOption = DEFAULT_NAMESPACE,
+    yes: YesOption = False,
 ) -> None:
     """Update fields of a resource.
 
@@ -47,4 +50,4 @@ def patch(
         obj.clear()
         obj.update(after)
 
-    change_objects(targets, Selection(namespace), change, "patched")
+    change_objects(targets, Selection(namespace), change, "patched", Guard(yes=yes))

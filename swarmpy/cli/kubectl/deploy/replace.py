@@ -14,4 +14,4 @@ app = verb()
 @with_flags
 def replace(*, flags: ApplyFlags) -> None:
     """Replace resources from Kubernetes manifests. Fails if one does not exist."""
-    apply_manifests(flags, APPLY_MODE_REPLACE)
+    apply_manifests(flags, APPLY_MODE_REPLACE, flags.guard())

@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from functools import partial
 from typing import Annotated
 
 import typer
 
 from swarmpy import SyncClient
-from swarmpy.cli.flags.base import DEFAULT_TIMEOUT
+from swarmpy.cli.flags.base import DEFAULT_TIMEOUT, YesOption
 from swarmpy.cli.flags.parse import duration_s
+from swarmpy.cli.guard import Guard
 from swarmpy.cli.kubectl.flags import (
     DEFAULT_NAMESPACE,
     NamespaceOption,
@@ -170,11 +172,13 @@ def undo(
         int, typer.Option(min=0, help="Revision to roll back to; 0 is the previous one.")
     ] = 0,
     namespace: NamespaceOption = DEFAULT_NAMESPACE,
+    yes: YesOption = False,
 ) -> None:
     """Roll back to a previous revision."""
+    guard = Guard(yes=yes)
 
     def roll_back(client: SyncClient, kind: ResourceType, entry: Entry) -> None:
-        client.rollback(_service_id(kind, entry), revision=to_revision)
+        guard.run(partial(client.rollback, _service_id(kind, entry), revision=to_revision))
 
     _run_on_workloads(targets, Selection(namespace), roll_back, "rolled back")
 

@@ -8,6 +8,8 @@ from typing import Annotated
 import typer
 
 from swarmpy import SyncClient
+from swarmpy.cli.flags.base import YesOption
+from swarmpy.cli.guard import Guard
 from swarmpy.cli.kubectl.flags import (
     DEFAULT_NAMESPACE,
     NamespaceOption,
@@ -19,6 +21,8 @@ from swarmpy.cli.kubectl.verb import Verb, verb
 from swarmpy.cli.output import time
 from swarmpy.cli.output.table import write_lines
 from swarmpy.errors import Conflict
+from swarmpy.kubernetes.encode.cluster import Object
+from swarmpy.kubernetes.encode.kind import ResourceType
 from swarmpy.kubernetes.encode.selectors import Selection
 from swarmpy.kubernetes.update.prepare import WriteOptions
 from swarmpy.kubernetes.update.resource import ResourcePath
@@ -37,16 +41,22 @@ def scale(
     ] = -1,
     namespace: NamespaceOption = DEFAULT_NAMESPACE,
     selector: SelectorOption = "",
+    yes: YesOption = False,
 ) -> None:
     """Set the size of a deployment, replicaset, replicationcontroller or statefulset."""
     parsed_targets, selection = parse_targets(targets), Selection(namespace, selector)
     with SyncClient.connect() as client:
         cache = fetch_snapshot(client, parsed_targets, selection)
-        for kind, obj in select_objects(cache, parsed_targets, selection):
+
+        def scale_one(target: tuple[ResourceType, Object]) -> None:
+            kind, obj = target
             name, actual = obj["metadata"]["name"], obj["spec"].get("replicas")
             if current_replicas not in {-1, actual}:
                 raise Conflict(f"expected {current_replicas} replicas of {name}, found {actual}")
             resource = replace(ResourcePath.of(kind, obj), uid=obj["metadata"]["uid"])
             writer = Writer(client.client, resource, WriteOptions(), time.now_ms() / 1000)
             client.run(writer.scale(lambda scale: scale | {"spec": {"replicas": replicas}}))
-            write_lines([f"{kind.resource}/{name} scaled"])
+
+        found = select_objects(cache, parsed_targets, selection)
+        for (kind, obj), _ in Guard(yes=yes).each(scale_one, found):
+            write_lines([f"{kind.resource}/{obj['metadata']['name']} scaled"])

@@ -291,9 +291,10 @@ def _record_fail_on(tx: Transaction, stack: Stack, request: DeployStackRequest) 
         return []
     declared = [value for value in request.spec.fail_on if value != NOTHING]
     both = sorted({*stack.fail_on, *declared})
-    if request.spec.fail_on:
+    if request.spec.fail_on or stack.was_guarded:
         with tx.stacks.edit(stack.id) as edited:
             edited.fail_on[:] = declared
+            edited.was_guarded = False
     return [] if request.fail_on or request.overrides_fail_on else both
 
 

@@ -9,6 +9,7 @@ from functools import partial
 
 from swarmpy.core.cluster.capabilities import ROUTE_CLAIMS
 from swarmpy.core.container.images import NO_DIGESTS
+from swarmpy.core.model.guard import is_guarded
 from swarmpy.core.model.service import dependency_wait, is_job, reports_rollback, runs_to_completion
 from swarmpy.core.model.volumes import is_derived
 from swarmpy.core.routes.hosts.host_claims import patterns_of
@@ -40,6 +41,7 @@ from swarmpy.manager.api.workloads.service_changes import (
 from swarmpy.manager.api.workloads.stop import reject_if_stopped
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.apply_actions import apply_actions
+from swarmpy.manager.events import record_user_action
 from swarmpy.manager.history.probation import continue_probation
 from swarmpy.manager.history.restoration import Restoration
 from swarmpy.manager.history.service_revisions import record_revision, reopen_verdict
@@ -216,6 +218,7 @@ class StackChanges:
             tx.stack_revisions.delete(revision.id)
         with tx.stacks.edit(stack.id) as edited:
             edited.source = ""
+            edited.was_guarded = is_guarded(stack)
             edited.ClearField("fail_on")
         stop_following(tx, stack)
         if volumes:
@@ -231,6 +234,8 @@ class StackChanges:
             if not (row.removing or is_derived(row)):
                 reclaim_volume(self.tx, row)
         warn_of_erased_volumes(self.tx, stack)
+        if not stack.removing:
+            record_user_action(self.ctx, self.tx, stack, "Removed", with_data=True)
 
     def _end_restore(self, stack: Stack) -> None:
         if stack.HasField("restore"):

@@ -17,6 +17,7 @@ from swarmpy.manager.api.stack.stack_warnings import (
 )
 from swarmpy.manager.brokers.storage import StorageBroker
 from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.events import record_user_action
 from swarmpy.manager.history import stack_revisions
 from swarmpy.manager.kubernetes.orphans import retain_claims
 from swarmpy.manager.queries.git_sources import git_state
@@ -111,6 +112,8 @@ class Stacks:
             found, changes = tx.view.stacks.resolve(request.stack), StackChanges(self._ctx, tx)
             is_kept = _keeps_namespace(tx.view, found)
             (changes.empty if is_kept else changes.remove)(found, volumes=request.volumes)
+            if not found.removing:
+                record_user_action(self._ctx, tx, found, "Removed", with_data=request.volumes)
             warn_of_removed_objects(tx.view, found, keeps_namespace=is_kept)
             if not request.volumes:  # neither the command nor the file asks to delete this data
                 for row in removed_undeclared(tx.view, found, "service", keeps_namespace=is_kept):

@@ -19,6 +19,7 @@ from swarmpy.errors import AlreadyExists, Conflict, InUse
 from swarmpy.manager.api.lookup import assign_namespace
 from swarmpy.manager.api.workloads.services import names_for
 from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.events import record_user_action
 from swarmpy.manager.queries.volumes import volume_finder
 from swarmpy.pb.control_pb2 import (
     CreateCronJobRequest,
@@ -106,6 +107,8 @@ class CronJobs:
             found = tx.view.cron_jobs.resolve(request.cron_job)
             with tx.cron_jobs.edit(found.id) as cron_job:
                 cron_job.removing = True
+            if not found.removing:
+                record_user_action(self._ctx, tx, found, "Removed")
 
         await self._ctx.write(decide)
         return RemoveCronJobResponse()

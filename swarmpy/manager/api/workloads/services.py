@@ -36,6 +36,7 @@ from swarmpy.manager.api.workloads.service_changes import (
 )
 from swarmpy.manager.api.workloads.stop import reject_if_stopped
 from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.events import record_user_action
 from swarmpy.manager.history.probation import continue_probation
 from swarmpy.manager.history.service_revisions import record_revision
 from swarmpy.manager.kubernetes.derived import Part, owners_of
@@ -169,6 +170,8 @@ class Services:
                     service.spec.name = f"{found.spec.name[:46]}-{found.id}"
             if request.volumes:
                 remove_service_volumes(tx, found.id)
+            if not (found.removing or is_bare(found)):  # each `docker run` has a bare service
+                record_user_action(self._ctx, tx, found, "Removed", with_data=request.volumes)
             if request.prune_stack:
                 prune_stack(tx, found.stack_id)
             return RemoveServiceResponse(id=found.id)

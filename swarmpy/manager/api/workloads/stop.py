@@ -5,6 +5,7 @@ manager/controllers/stop.py orders a stop, and core/orchestrator/depends_on.py a
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from copy import deepcopy
 from typing import TypeAlias
 
@@ -16,6 +17,7 @@ from swarmpy.core.model.service import (
     is_bare,
     is_job_finished,
     is_one_off,
+    phase,
     rules_of,
 )
 from swarmpy.core.stack.plan import StackPlan
@@ -23,6 +25,7 @@ from swarmpy.core.stack.reruns import is_running_migration
 from swarmpy.core.stack.selection import full_names
 from swarmpy.errors import WrongState
 from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.events import record_user_action
 from swarmpy.manager.history.service_revisions import store_verdict, verdict_of
 from swarmpy.manager.queries.stack_ownership import is_from_kubernetes
 from swarmpy.manager.storage.users import stopped_backup_services
@@ -34,6 +37,7 @@ from swarmpy.pb.objects_pb2 import (
     ROLLOUT_STATE_UPDATING,
     CronJob,
     Service,
+    Stack,
 )
 from swarmpy.rpc.call_warnings import warn
 from swarmpy.store.transaction import Transaction
@@ -54,6 +58,8 @@ class Stops:
             rows = [row for row in found if not request.stopped or _can_stop(tx.view, row, request)]
             for row in rows:
                 (stop if request.stopped else start)(tx, row, self._ctx.now_ms)
+            changed = [row for row in rows if phase(row).is_stopped != request.stopped]
+            self._record(tx, request, changed)
             return rows
 
         rows, view = await self._ctx.write(decide), self._ctx.store.view
@@ -69,6 +75,14 @@ class Stops:
             services=[*services, *(run for run in runs if run.stopped and request.stopped)],
             cron_jobs=[row.spec.name for row in rows if isinstance(row, CronJob)],
         )
+
+    def _record(self, tx: Transaction, request: SetStoppedRequest, changed: list[Workload]) -> None:
+        """Record one event for a whole stack, and otherwise one for each workload."""
+        subjects: Sequence[Workload | Stack] = changed
+        if changed and not request.services:
+            subjects = [tx.view.stacks.resolve(request.stack)]
+        for row in subjects:
+            record_user_action(self._ctx, tx, row, "Stopped" if request.stopped else "Started")
 
 
 def workloads_in(view: View, stack_id: str) -> list[Workload]:

@@ -1,0 +1,44 @@
+"""Finds the effects of an SDK call: its first write is not sent, but described by the leader."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextvars import ContextVar
+from typing import Any
+
+from swarmpy.pb.effects_pb2 import Effect, ListEffectsRequest, ListEffectsResponse
+
+_IS_PREVIEWING: ContextVar[bool] = ContextVar("is_previewing", default=False)
+
+
+class Previewed(Exception):
+    """Ends the SDK call at its first write."""
+
+    def __init__(self, response: ListEffectsResponse) -> None:
+        super().__init__()
+        self.effects = list(response.effects)
+
+
+def effects_of(call: Callable[[], object]) -> list[Effect]:
+    """Return what a blocking call would destroy or expose. It must not use a stream.
+
+    Raises the errors of the call, and WrongState with `UNSUPPORTED_CALL` if a manager is older.
+    """
+    token = _IS_PREVIEWING.set(True)
+    try:
+        call()
+    except Previewed as previewed:
+        return previewed.effects
+    finally:
+        _IS_PREVIEWING.reset(token)
+    return []  # it had nothing to write
+
+
+def is_previewing() -> bool:
+    return _IS_PREVIEWING.get()
+
+
+def effects_request(request: Any) -> ListEffectsRequest:
+    return ListEffectsRequest(
+        request_type=request.DESCRIPTOR.name, request=request.SerializeToString()
+    )

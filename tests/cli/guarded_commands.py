@@ -1,0 +1,180 @@
+"""Every command of the CLI, by whether it can delete data, end a service or open access."""
+
+from typing import NamedTuple
+
+
+class Case(NamedTuple):
+    command: str
+    arguments: str
+    shown: str
+    deletes: bool = False
+    before: tuple[str, ...] = ()
+    files: dict[str, str] = {}  # noqa: RUF012
+
+
+def deploy(file):
+    return f"shop -c {file} -d --resolve-image never"
+
+
+ONLY_DB = """
+services: {db: {image: postgres:17, volumes: ["data:/data"]}}
+volumes: {data: {}}
+GUARD
+"""
+WITHOUT_WEB = {"less.yaml": ONLY_DB}
+SCALED_TO_0 = """
+apiVersion: apps/v1
+kind: Deployment
+metadata: {name: api, namespace: shop}
+spec:
+  replicas: 0
+  selector: {matchLabels: {app: api}}
+  template:
+    metadata: {labels: {app: api}}
+    spec: {containers: [{name: api, image: web:1}]}
+"""
+API = {"off.yaml": SCALED_TO_0, "on.yaml": SCALED_TO_0.replace("replicas: 0", "replicas: 1")}
+NODE_PORT = """
+apiVersion: v1
+kind: Service
+metadata: {name: open, namespace: shop}
+spec: {type: NodePort, selector: {app: api}, ports: [{port: 80}]}
+"""
+WITH_API = ("apply -f on.yaml --wait",)
+PORT_CLOSED = (
+    "service update --publish-add 5432:5432 shop_db -y",
+    "service update --publish-rm 5432 shop_db",
+)
+DATA, STOP, REMOVE = (
+    "delete the data of volume shop_data",
+    "stop service shop_web",
+    "remove service shop_web",
+)
+OPEN = "open access to port 5432/tcp of service shop_db"
+
+ASKS = [
+    Case("stack stop", "shop -d", "stop service shop_"),
+    Case("stack rm", "shop -d", "remove service shop_"),
+    Case("stack rm", "shop -d --volumes", DATA, deletes=True),
+    Case("stack env set", "shop PASSWORD=two", "variable PASSWORD", deletes=True),
+    Case("stack env rm", "shop PASSWORD", "variable PASSWORD", deletes=True),
+    Case("stack deploy", deploy("less.yaml"), REMOVE, files=WITHOUT_WEB),
+    Case(
+        "stack rollback",
+        "shop -d --to 2",
+        REMOVE,
+        before=(f"stack deploy -y {deploy('less.yaml')}", f"stack deploy -y {deploy('shop.yaml')}"),
+        files=WITHOUT_WEB,
+    ),
+    Case("service stop", "shop_web -d", STOP),
+    Case("service scale", "shop_web=0 -d", STOP),
+    Case("service update", "shop_web -d --replicas 0", STOP),
+    Case("service update", "shop_db -d --publish-add 5432:5432", OPEN),
+    Case("service rollback", "shop_db -d", OPEN, before=PORT_CLOSED),
+    Case("service rm", "shop_web -d", REMOVE),
+    Case("cronjob suspend", "shop_report", "stop cron job shop_report"),
+    Case("cronjob update", "shop_report --suspend", "stop cron job shop_report"),
+    Case("cronjob rm", "shop_report", "remove cron job shop_report"),
+    Case("volume rm", "shop_data", DATA, deletes=True, before=("service rm shop_db -y",)),
+    Case("secret rm", "shop_key", "secret shop_key", True, ("secret create key - --stack shop",)),
+    Case("config rm", "shop_key", "config shop_key", True, ("config create key - --stack shop",)),
+    Case(
+        "balancer create",
+        "open --selector app=api --port 8080@80 --network pods",
+        "port 80/tcp of load balancer open",
+        before=WITH_API,
+        files=API,
+    ),
+    Case("kubectl delete", "namespace shop --now", DATA, deletes=True),
+    Case("kubectl delete", "-n shop deployment web --now", REMOVE),
+    Case("kubectl delete", "-f on.yaml --now", "remove service shop_api", False, WITH_API, API),
+    Case("kubectl scale", "-n shop deployment web --replicas 0", STOP),
+    Case("kubectl patch", """-n shop deployment web -p '{"spec": {"replicas": 0}}'""", STOP),
+    Case(
+        "kubectl edit",
+        "-n shop deployment web",
+        STOP,
+        files={"editor": "#!/bin/sh\nsed -i 's/^  replicas: 1/  replicas: 0/' \"$1\"\n"},
+    ),
+    Case("kubectl apply", "-f off.yaml", "stop service shop_api", False, WITH_API, API),
+    Case("kubectl replace", "-f off.yaml", "stop service shop_api", False, WITH_API, API),
+    Case(
+        "kubectl create",
+        "-f open.yaml",
+        "port 80/tcp",
+        False,
+        WITH_API,
+        API | {"open.yaml": NODE_PORT},
+    ),
+    Case(
+        "kubectl expose",
+        "-n shop deployment api --port 80 --type NodePort",
+        "port 80/tcp",
+        before=WITH_API,
+        files=API,
+    ),
+    Case("kubectl rollout undo", "-n shop deployment/db", OPEN, before=PORT_CLOSED),
+]
+
+ASKS_ELSEWHERE = {
+    "stack follow",
+    "stack restore",
+    "volume restore",
+    "repository rm",
+    "volume prune-diverged",
+}
+"""They need a Git server, a repository or a failover, and have tests of their own."""
+
+
+def named(text):
+    """Split "node: ls ps; why" into "node ls", "node ps" and "why"."""
+    names = []
+    for part in text.split(";"):
+        group, _, words = part.rpartition(":")
+        names += [" ".join([*group.split(), word]) for word in words.split()]
+    return names
+
+
+NEVER_ASKS = {
+    "It only reads, or changes the client's own files.": named("""
+        status why events audit ui doctor version backup import login kubeconfig docker-context;
+        context: create list ls use show inspect remove rm; daemon: logs config; cluster: inspect;
+        machine: ls; node: ls ps inspect what-if; token: ls; user: list ls accept; sso: show;
+        credential: ls; stack: plan diff ls ps services logs history export config schema;
+        stack env: ls; service: history ls ps inspect logs; cronjob: ls inspect runs;
+        task: ls inspect logs; config: inspect ls; secret: inspect ls; image: ls; registry: ls;
+        network: ls inspect doctor top; balancer: ls inspect; ingress: ls inspect top explain;
+        volume: ls snapshots inspect; repository: ls check; system: df; notify: ls test;
+        dashboard: status; kubectl auth: can-i whoami; kubectl top: pods pod nodes node;
+        kubectl rollout: status history;
+        kubectl: get describe diff wait logs cluster-info config version explain api-resources
+    """),
+    "It adds or starts something, and what ran keeps running or is replaced.": named("""
+        rebalance; stack: backup restart start;
+        service: create pause resume promote restart start; cronjob: create run resume;
+        config: create update; secret: create update; image: push; registry: login;
+        network: create attach; balancer: select weigh; ingress: acme; repository: add;
+        volume: create backup; notify: add; kubectl: run autoscale label annotate;
+        kubectl rollout: pause resume restart; kubectl set: image env resources selector
+    """),
+    "It runs the user's own program, or opens a connection for the user alone.": named("""
+        service: run exec; task: exec; kubectl: exec attach cp port-forward proxy
+    """),
+    "It removes nothing that has data, and no service.": named("""
+        image: rm; registry: rm; network: rm; balancer: rm; notify: rm; system: prune;
+        volume: pools
+    """),
+    "It keeps every copy of the data, and needs --force where it gives up writes.": named("""
+        volume: move failover reattach
+    """),
+    "It grants or revokes the access of a person or a node, which needs a credential.": named("""
+        unlock-key; cluster: update; token: create revoke; user: add remove rm; sso: set rm;
+        credential: revoke; dashboard: enable disable login token;
+        swarm: join-token update ca unlock-key
+    """),
+    "It acts on a host, and refuses or asks by itself if data would stay behind.": named("""
+        init join start stop restart rejoin leave upgrade uninstall unlock restore dev;
+        machine: init add rm upgrade reboot; node: update promote demote drain maintenance rm;
+        swarm: init join leave unlock; kubectl: cordon uncordon drain taint
+    """),
+}

@@ -1,0 +1,263 @@
+"""Which commands ask a person, and what silence means. Every command is in one of the tables."""
+
+import json
+import shlex
+from pathlib import Path
+
+import pytest
+import typer.main
+
+from swarmpy import SyncClient
+from swarmpy.cli.guard import decide
+from swarmpy.cli.main import app
+from swarmpy.errors import WrongState
+from swarmpy.manager.effects.api import Effects
+from swarmpy.pb.effects_pb2 import (
+    EFFECT_KIND_DELETES_DATA,
+    EFFECT_KIND_DELETES_VALUE,
+    EFFECT_KIND_OPENS_ACCESS,
+    EFFECT_KIND_REMOVES,
+    EFFECT_KIND_STOPS,
+    Effect,
+)
+from swarmpy.pb.standby_pb2 import DivergedCopy
+from swarmpy.rpc.grpc_errors import UNSUPPORTED_CALL
+from tests.cli.guarded_commands import ASKS, ASKS_ELSEWHERE, NEVER_ASKS
+from tests.person import Person
+
+pytestmark = pytest.mark.slow
+
+SHOP = """
+services:
+  web: {image: web:1, environment: {P: "${PASSWORD}"}, labels: {tier: front}}
+  db: {image: postgres:17, volumes: ["data:/data"]}
+  report: {image: web:1, x-cron: "0 0 1 1 *"}
+volumes: {data: {}}
+"""
+GUARD = "x-swarmpy: {fail_on: [StaleCheckout]}\n"
+
+
+@pytest.fixture
+def person(monkeypatch):
+    return Person(monkeypatch)
+
+
+@pytest.fixture
+def shell(run, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path / "config"))
+
+    def shell(line, code=0):
+        result = run(*shlex.split(line), stdin="content")
+        assert result.exit_code == code, (line, result.output, result.exception)
+        return result
+
+    return shell
+
+
+def deploy(shell, text, name="shop"):
+    Path(f"{name}.yaml").write_text(text)
+    shell(f"stack env set {name} PASSWORD=one -y")
+    shell(f"stack deploy {name} -c {name}.yaml -qy --resolve-image never")
+
+
+def commands():
+    """Yield each command's words, and whether it has --yes."""
+
+    def walk(command, parent, words):
+        context = command.context_class(command, info_name="x", parent=parent)
+        if not hasattr(command, "list_commands"):
+            yield " ".join(words), any("--yes" in param.opts for param in command.params)
+            return
+        for name in command.list_commands(context):
+            yield from walk(command.get_command(context, name), context, [*words, name])
+
+    return dict(walk(typer.main.get_command(app), None, []))
+
+
+def test_every_command_is_classified_and_can_be_answered():
+    has_yes = commands()
+    asking = {case.command for case in ASKS} | ASKS_ELSEWHERE
+    others = [name for names in NEVER_ASKS.values() for name in names]
+    assert sorted([*asking, *others]) == sorted(has_yes)
+    assert [name for name in asking if not has_yes[name]] == []
+
+
+def prepare(shell, case, guard):
+    deploy(shell, SHOP + guard)
+    for name, text in case.files.items():
+        Path(name).write_text(text.replace("GUARD", guard))
+        Path(name).chmod(0o700)
+    for line in case.before:
+        shell(line)
+
+
+def stored(swarm):
+    """Return what the commands of the table change."""
+    tables = "stacks services cron_jobs volumes secrets configs load_balancers routes"
+    rows = [row for name in tables.split() for row in swarm.rows(name)]
+    keys = ("spec", "removing", "stopped", "fail_on")
+    with SyncClient.connect() as client:
+        variables = client.run(client.client._stored_values("shop"))
+    return variables, {row.id: [str(getattr(row, key, "")) for key in keys] for row in rows}
+
+
+@pytest.mark.parametrize("case", ASKS, ids=lambda case: f"{case.command} {case.arguments}"[:50])
+def test_a_guarded_stack_needs_an_answer(shell, swarm, person, monkeypatch, case):
+    monkeypatch.setenv("KUBE_EDITOR", "./editor")
+    prepare(shell, case, GUARD)
+    line, before = f"{case.command} {case.arguments}", stored(swarm)
+    person.answer, person.silent_answers = False, []
+
+    refused = shell(line, code=1 if line.startswith("kubectl") else 6)
+
+    assert case.shown in refused.stderr
+    assert person.silent_answers == [not case.deletes]
+    assert stored(swarm) == before
+    shell(f"{line} --yes")
+    assert len(person.silent_answers) == 1
+    assert stored(swarm) != before
+
+
+@pytest.mark.parametrize(
+    ("line", "is_asked"),
+    [
+        ("stack stop shop -d", False),
+        ("stack rm shop --volumes", False),
+        ("stack env rm shop PASSWORD", False),
+        ("service update -d --publish-add 5432:5432 shop_db", False),
+        ("stack env set shop PASSWORD=two", True),
+        ("delete namespace shop", True),
+    ],
+)
+def test_another_stack_asks_only_about_a_deletion_that_is_not_named(shell, person, line, is_asked):
+    deploy(shell, SHOP)
+    shell(line)
+    assert person.silent_answers == [True] * is_asked
+
+
+SLOTS = """
+services:
+  db:
+    image: postgres:17
+    deploy: {replicas: 2}
+    x-swarmpy: {stateful: true}
+    volumes: ["data:/data"]
+volumes:
+  data: {x-swarmpy: {scope: slot, retain: {when_deleted: delete, when_scaled: delete}}}
+"""
+
+
+@pytest.mark.parametrize("line", ["service scale shop_db=1", "service rm shop_db", "stack rm shop"])
+def test_a_retention_policy_does_not_delete_volumes_unasked(shell, person, line):
+    deploy(shell, SLOTS)
+    person.answer = False
+    shown = shell(line, code=6).stderr
+    assert "shop_data" in shown
+    assert shown.count("the data of volume") == (1 if "scale" in line else 2)
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "stack restart shop -d",
+        "service scale -d shop_web=2",
+        "service update -d --env-add A=1 shop_web",
+        "service update -d --publish-add 127.0.0.1:8080:80 shop_web",
+        "stack env set shop PASSWORD=one OTHER=new",
+        "stack deploy shop -c shop.yaml -d --resolve-image never",
+        "delete -n shop deployment web --dry-run",
+    ],
+)
+def test_daily_work_on_a_guarded_stack_asks_nothing(shell, person, line):
+    deploy(shell, SHOP + GUARD)
+    shell(line)
+    assert person.silent_answers == []
+
+
+@pytest.mark.parametrize("keeps_variables", [False, True])
+def test_silence_never_deletes_what_a_removal_has_kept(shell, person, keeps_variables):
+    deploy(shell, SHOP + GUARD)
+    if not keeps_variables:  # the namespace then goes too
+        shell("stack env rm shop PASSWORD -y")
+    shell("stack rm shop")
+    lines = ["volume rm shop_data"]
+    if keeps_variables:
+        lines += ["delete namespace shop", "stack rm shop --volumes", "stack env rm shop PASSWORD"]
+    for line in lines:
+        assert "guarded" in shell(line, code=6).stderr
+    assert "shop_data" in shell("volume ls").stdout
+
+    deploy(shell, SHOP)
+    person.silent_answers.clear()
+    shell("stack rm shop --volumes")
+    assert person.silent_answers == []
+
+
+def test_a_target_that_becomes_removable_during_the_command_is_asked_about(shell, person):
+    deploy(shell, SHOP + GUARD)
+    reader = "services: {app: {image: web:1, volumes: ['shop_data:/data:ro']}}\n"
+    deploy(shell, reader + "volumes: {shop_data: {external: true}}", "reader")
+    assert shell("stack rm reader shop --volumes", code=6).stdout == "reader\n"
+    assert "shop_data" in shell("volume ls").stdout
+
+
+def test_silence_keeps_the_data_that_an_upload_or_a_prune_would_replace(shell, swarm, person):
+    deploy(shell, SHOP + GUARD)
+    with swarm.edit("volumes", "shop_data") as volume:
+        volume.standby.diverged.append(DivergedCopy(id="one", node_id="away", hostname="gamma"))
+    assert "the diverged copy" in shell("volume prune-diverged shop_data", code=6).stderr
+    assert not swarm.find("volumes", "shop_data").standby.diverged[0].obsolete
+    assert "the current data" in shell("volume restore shop_data old.tar --force", code=6).stderr
+
+
+def test_an_older_manager_still_gets_the_questions_of_its_release(shell, person, monkeypatch):
+    def unsupported(*_arguments):
+        raise WrongState("the node does not support this call", fields={UNSUPPORTED_CALL: "true"})
+
+    deploy(shell, SHOP + GUARD)
+    monkeypatch.setattr(Effects, "_method_for", unsupported)
+    shell("stack rm shop --volumes", code=6)
+    shell("stack env set shop PASSWORD=two", code=6)
+    shell("stack stop shop -d")
+    assert person.silent_answers == [False, False]
+
+
+def test_a_stop_a_start_and_a_removal_name_their_user(shell):
+    deploy(shell, SHOP)
+    for line in ("stack stop shop", "stack stop shop", "stack start shop", "service stop shop_web"):
+        shell(f"{line} -d")
+    shell("cronjob rm shop_report")
+    shell("service rm shop_web")
+    shell("stack rm shop --volumes")
+    events = json.loads(shell("events -o json").stdout)
+    assert [
+        (one["object_name"], one["reason"], one["message"])
+        for one in events
+        if " by system:admin" in one["message"]
+    ] == [
+        ("shop", "Stopped", "stopped by system:admin"),
+        ("shop", "Started", "started by system:admin"),
+        ("shop_web", "Stopped", "stopped by system:admin"),
+        ("shop_report", "Removed", "removed by system:admin"),
+        ("shop_web", "Removed", "removed by system:admin"),
+        ("shop", "Removed", "removed with its data by system:admin"),
+    ]
+
+
+@pytest.mark.parametrize(
+    ("kind", "deletes"),
+    [
+        (EFFECT_KIND_DELETES_DATA, True),
+        (EFFECT_KIND_DELETES_VALUE, True),
+        (EFFECT_KIND_REMOVES, False),
+        (EFFECT_KIND_STOPS, False),
+        (EFFECT_KIND_OPENS_ACCESS, False),
+    ],
+)
+def test_the_decision(kind, deletes):
+    guarded, implied = Effect(kind=kind, guarded=True), Effect(kind=kind, implied=True)
+    assert decide([Effect(kind=kind)]).reasons == []
+    assert decide([guarded, implied]).reasons == [guarded, implied]
+    assert decide([guarded, implied]).continues_on_silence is not deletes
+    assert decide([implied]).continues_on_silence
