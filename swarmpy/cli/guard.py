@@ -35,7 +35,7 @@ Estimate: TypeAlias = Callable[[], Iterable[Effect]]
 _DELETIONS = {EFFECT_KIND_DELETES_DATA, EFFECT_KIND_DELETES_VALUE}
 _VERBS = {
     EFFECT_KIND_DELETES_DATA: "delete",
-    EFFECT_KIND_DELETES_VALUE: "discard the stored value of",
+    EFFECT_KIND_DELETES_VALUE: "discard the swarm's only copy of",
     EFFECT_KIND_REMOVES: "remove",
     EFFECT_KIND_STOPS: "stop",
     EFFECT_KIND_OPENS_ACCESS: "open access to",
