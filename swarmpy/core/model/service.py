@@ -40,6 +40,7 @@ from swarmpy.pb.objects_pb2 import (
 )
 from swarmpy.pb.specs_pb2 import CONCURRENCY_POLICY_FORBID, ServiceSpec
 from swarmpy.pb.types_pb2 import (
+    FAILURE_ACTION_ROLLBACK,
     RESTART_CONDITION_ANY,
     TASK_STATE_COMPLETE,
     TASK_STATE_RUNNING,
@@ -352,6 +353,11 @@ def awaits_health(service: Service) -> bool:
     """Return whether its update was paused only for tasks that may yet become healthy."""
     rollout = service.rollout
     return rollout.state == ROLLOUT_STATE_PAUSED and rollout.cause == CAUSE_UNHEALTHY
+
+
+def ignores_data_changes(service: Service) -> bool:
+    """Return whether the previous version may run on data that a failed one has changed."""
+    return service.spec.update.failure_action == FAILURE_ACTION_ROLLBACK
 
 
 def is_rolled_out(service: Service) -> bool:

@@ -30,7 +30,7 @@ from swarmpy.core.model.actions import (
 )
 from swarmpy.core.model.events import port_name, service_event
 from swarmpy.core.model.node import is_down
-from swarmpy.core.model.service import desired_replicas, runs_to_completion
+from swarmpy.core.model.service import desired_replicas, ignores_data_changes, runs_to_completion
 from swarmpy.core.model.task import (
     fails_check,
     has_node,
@@ -63,7 +63,6 @@ from swarmpy.pb.objects_pb2 import (
 )
 from swarmpy.pb.specs_pb2 import ServiceSpec, TaskSpec
 from swarmpy.pb.types_pb2 import (
-    FAILURE_ACTION_ROLLBACK,
     PUBLISH_MODE_HOST,
     TASK_STATE_FAILED,
     TASK_STATE_NEW,
@@ -191,8 +190,7 @@ class Handover:
         return [
             task
             for task in self.successors
-            if self._written_by(task)
-            and self.stack[task.service_id].spec.update.failure_action != FAILURE_ACTION_ROLLBACK
+            if self._written_by(task) and not ignores_data_changes(self.stack[task.service_id])
         ]
 
     @cached_property

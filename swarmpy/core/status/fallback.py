@@ -14,7 +14,7 @@ from swarmpy.core.findings.catalogue.fallback import KEEPS_RUNNING, STAYS_DOWN
 from swarmpy.core.model.actions import CompareData
 from swarmpy.core.model.node import is_down
 from swarmpy.core.model.pod import follows_kubernetes_rules
-from swarmpy.core.model.service import awaits_health, is_current_version
+from swarmpy.core.model.service import awaits_health, ignores_data_changes, is_current_version
 from swarmpy.core.model.slots import oldest_first
 from swarmpy.core.model.task import (
     is_being_stopped,
@@ -37,7 +37,6 @@ from swarmpy.pb.objects_pb2 import (
     Service,
     Task,
 )
-from swarmpy.pb.types_pb2 import FAILURE_ACTION_ROLLBACK
 
 
 class Fallback(NamedTuple):
@@ -56,7 +55,7 @@ class Fallback(NamedTuple):
 
 def assess(service: Service, tasks: Iterable[Task], nodes: Mapping[str, Node]) -> Fallback:
     """Assess the versions of a service after the proven one. `tasks` are all its tasks."""
-    if service.spec.update.failure_action == FAILURE_ACTION_ROLLBACK:
+    if ignores_data_changes(service):
         return Fallback()
     if service.data_changed_version > service.proven_version:
         return Fallback(service.data_changes)

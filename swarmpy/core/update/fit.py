@@ -75,10 +75,11 @@ def check_fit(update: Update, due: Sequence[Replacement], capacity: Capacity) ->
     model = _Model(update.service, capacity)
     active = update.progress.at(UpdateStage.IN_PROGRESS)
     pending = [slot for slot in active if model.is_pending(slot)]
-    is_kubernetes = rules_of(update.service.spec).is_kubernetes
-    if not (
-        any(model.has_unusable_node(one.slot) for one in due) if is_kubernetes else due or pending
-    ):
+    if rules_of(update.service.spec).is_kubernetes:
+        needs_check = any(model.has_unusable_node(one.slot) for one in due)
+    else:
+        needs_check = bool(due or pending)
+    if not needs_check:
         return Fit(due)
     waiting = [Replacement(slot, starts_first=model.has_old_task(slot)) for slot in pending]
     wanted = [*waiting, *due]
@@ -182,13 +183,15 @@ class _Model:
         volumes = [use.volume for use in uses if use.volume is not None]
         others = (row for row in capacity.context.services.values() if row.id != service.id)
         changing = [row for row in others if _may_release_resources(row)]
-        if any(is_held(row) or row.missing or row.HasField("restore") for row in volumes) or (
-            has_required_affinity(tasks[0]) and any(map(_is_updating, changing))
-        ):
+        awaits_volume = any(is_held(x) or x.missing or x.HasField("restore") for x in volumes)
+        awaits_neighbor = has_required_affinity(tasks[0]) and any(map(_is_updating, changing))
+        if awaits_volume or awaits_neighbor:
             return Fit(obstacle=reason)
         can_move = not keeps_old and all(follows_tasks(use.declared) for use in uses if use.node_id)
-        for task in tasks if can_move and not slots[0].node_id else ():
-            task.node_id = task.bound_by = ""
+        is_global = bool(slots[0].node_id)
+        if can_move and not is_global:
+            for task in tasks:
+                task.node_id = task.bound_by = ""
         is_retried = any(row.move.error for row in volumes)
         if service.volume_error and not (is_retried or self._place(tasks, gone, self._nodes())):
             return Fit((), service.volume_error, is_definite=True)  # only the data cannot follow
@@ -202,7 +205,8 @@ class _Model:
         for task in (task for task in tasks if task.pending_reason):
             bound = [use for use in volume_uses(task, find) if use.node_id]
             fixed = {use.node_id for use in bound if not follows_tasks(use.declared)}
-            if len({use.node_id for use in bound}) > 1 >= len(fixed):
+            is_scattered = len({use.node_id for use in bound}) > 1
+            if is_scattered and len(fixed) <= 1:
                 task.pending_reason = ""  # the volumes are moved together once the task exists
         return tasks
 
@@ -224,10 +228,10 @@ class _Model:
             makes_way = is_victim or (owner is not None and phase(owner).is_retiring)
             return is_live(task) and occupies_slot(task) and task.id not in gone and not makes_way
 
-        staying = (task for node in nodes for task in self.capacity.tasks_on(node.id))
-        infos = build_node_infos(
-            nodes, filter(stays, staying) if any(map(_competes, tasks)) else (), 0
-        )
+        competitors: Iterable[Task] = ()
+        if any(map(_competes, tasks)):
+            competitors = (task for node in nodes for task in self.capacity.tasks_on(node.id))
+        infos = build_node_infos(nodes, filter(stays, competitors), 0)
         placements = place((task for task in tasks if not task.pending_reason), infos, context)
         return {task.id: task.pending_reason for task in tasks if task.pending_reason} | {
             one.task_id: one.reason for one in placements if isinstance(one, SetPendingReason)

@@ -91,11 +91,12 @@ def pull_failure(update: Update, pull: ImagePull) -> str:
     has_fixed_nodes = any(slot.node_id for slot in update.outdated) or is_stateful(update.service)
     if lacking and len({*lacking, *pull.errors}) == total:
         return lacking[min(lacking)]
-    failed = len({*pull.errors, *(lacking if has_fixed_nodes else ())})
-    is_tolerated = failed < total and (
-        config.failure_action == FAILURE_ACTION_CONTINUE
-        or failed <= config.max_failure_ratio * total
-    )
+    failed_nodes = set(pull.errors)
+    if has_fixed_nodes:
+        failed_nodes.update(lacking)
+    is_tolerant = config.failure_action == FAILURE_ACTION_CONTINUE
+    is_within_ratio = len(failed_nodes) <= config.max_failure_ratio * total
+    is_tolerated = len(failed_nodes) < total and (is_tolerant or is_within_ratio)
     if not is_tolerated and not pull.errors:
         return lacking[min(lacking)]
     if not is_tolerated:

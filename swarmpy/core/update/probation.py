@@ -19,7 +19,7 @@ update waits meanwhile, and fails as soon as one replica has failed the deployme
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import cached_property
 from math import inf
 
@@ -48,7 +48,7 @@ from swarmpy.core.status.crashes import Neighbor, has_crashed, is_from_outside, 
 from swarmpy.core.status.replicas import Replicas, ReplicaState
 from swarmpy.core.update.progress import DEFAULT_MONITOR_MS, MAX_RECOVERY_MS, has_health_check
 from swarmpy.core.update.update import stops_at_crashes
-from swarmpy.pb.objects_pb2 import REVISION_OUTCOME_SUCCEEDED, Task, Verdict
+from swarmpy.pb.objects_pb2 import REVISION_OUTCOME_SUCCEEDED, Node, Task, Verdict
 from swarmpy.pb.types_pb2 import TASK_STATE_FAILED
 
 OUTSIDE_CAUSE = " (the cause may be outside the swarm, such as a database or a firewall)"
@@ -91,7 +91,14 @@ def available_since_ms(other: Replicas, needed_since_ms: int) -> float:
     nodes = (other.nodes.get(task.node_id) for task in started)
     changes_ms += (node.status.since_ms for node in nodes if node is not None)
     is_done = other.completed and not other.desired
-    return 0 if is_done or max(changes_ms, default=0) < needed_since_ms else inf
+    was_already_down = max(changes_ms, default=0) < needed_since_ms
+    return 0 if is_done or was_already_down else inf
+
+
+def last_node_change_ms(nodes: Mapping[str, Node]) -> int:
+    """Return when a node last went down or came up, or a path between two nodes was broken."""
+    statuses = (node.status for node in nodes.values())
+    return max((max(x.since_ms, x.path_fault_ms) for x in statuses), default=0)
 
 
 class Probation:
@@ -113,39 +120,54 @@ class Probation:
     @cached_property
     def crashes(self) -> list[Task]:
         """The crashes that count, oldest first. There are none once the tasks have recovered."""
-        replicas, service = self._replicas, self._replicas.service
-        if (
-            is_job(service)
-            or runs_to_completion(service)
-            or not rules_of(service.spec).reverts_failures
-        ):
+        service = self._replicas.service
+        if is_job(service) or runs_to_completion(service):
             return []
+        if not rules_of(service.spec).reverts_failures:
+            return []
+        crashes = self._crashes_on_healthy_nodes()
+        if not self._began_on_probation(crashes):
+            return []
+        crashes = self._without_other_cause(crashes)
+        if not self._began_on_probation(crashes):
+            return []
+        if self._recovered_at_ms(crashes) <= self._now_ms:
+            return []
+        return crashes
+
+    def _crashes_on_healthy_nodes(self) -> list[Task]:
+        """Return this version's crashes since it started, succeeded or resumed, oldest first."""
+        replicas, service = self._replicas, self._replicas.service
         from_ms = max(
             self._started_ms, self._verdict.succeeded_at_ms, service.rollout.resumed_at_ms
         )
-        found = sorted(
-            (
-                task
-                for task in map(as_crashed, replicas.all_tasks)
-                if has_crashed(task)
-                and is_current_version(service, task)
-                and since_ms(task) >= from_ms
-                and is_healthy_node(replicas.nodes.get(task.node_id))
-                and not has_broken_path(task.node_id, replicas.nodes)
-            ),
-            key=since_ms,
+        crashes = (
+            task
+            for task in map(as_crashed, replicas.all_tasks)
+            if has_crashed(task)
+            and is_current_version(service, task)
+            and since_ms(task) >= from_ms
+            and is_healthy_node(replicas.nodes.get(task.node_id))
+            and not has_broken_path(task.node_id, replicas.nodes)
         )
+        return sorted(crashes, key=since_ms)
+
+    def _began_on_probation(self, crashes: Sequence[Task]) -> bool:
+        """Return whether there are crashes, and the first came before the end of probation."""
         until_ms = self._verdict.probation_until_ms or inf
-        if not found or until_ms <= since_ms(found[0]):
-            return []
-        limit_ms, first_ms = self._previous_uptime_ms() / 2, since_ms(found[0])
-        calm_ms = max(
-            [max(x.status.since_ms, x.status.path_fault_ms) for x in replicas.nodes.values()]
-            + [self.calm_since_ms(one, first_ms) for one in self._neighbors()]
-        )
-        found = [one for one in found if calm_ms <= one.created_at_ms and ran_ms(one) < limit_ms]
-        is_over = found and self._recovered_at_ms(found) <= self._now_ms
-        return [] if is_over or (found and until_ms <= since_ms(found[0])) else found
+        return bool(crashes) and since_ms(crashes[0]) < until_ms
+
+    def _without_other_cause(self, crashes: Sequence[Task]) -> list[Task]:
+        """Omit the crashes that a node or a neighbor explains, or that are no worse than before."""
+        first_crash_ms = since_ms(crashes[0])
+        neighbors_calm_ms = [self.calm_since_ms(one, first_crash_ms) for one in self._neighbors()]
+        calm_ms = max([last_node_change_ms(self._replicas.nodes), *neighbors_calm_ms])
+        uptime_limit_ms = self._previous_uptime_ms() / 2
+        return [
+            task
+            for task in crashes
+            if calm_ms <= task.created_at_ms and ran_ms(task) < uptime_limit_ms
+        ]
 
     @property
     def failure(self) -> str:
@@ -154,22 +176,29 @@ class Probation:
             for task in self._replicas.tasks:  # a pod restarts its containers in place
                 if message := crash_loop_message(task.status.containers):
                     return f"{task_name(task)}: {message}"
-        for replica in self._replicas.slots if self._holds_update else ():
-            own = [task for task in self.crashes if slot_key(task) == slot_key(replica.task)]
-            if own and (failure := replica.failure(own)):
-                return failure
+        if failure := self._failure_during_update():
+            return failure
         if self._due_ms > self._now_ms:
             return ""
-        last, verb = self.crashes[-1], "keeps crashing, last" if self.crashes[1:] else "crashed"
+        last = self.crashes[-1]
+        verb = "keeps crashing, last" if len(self.crashes) > 1 else "crashed"
         had_worked = self._verdict.outcome == REVISION_OUTCOME_SUCCEEDED
         return (
             f"{task_name(last)} {verb} after {round(ran_ms(last) / 1000)} s: "
             f"{termination_reason(last)}{OUTSIDE_CAUSE if had_worked else ''}"
         )
 
-    @property
-    def _holds_update(self) -> bool:
-        return stops_at_crashes(self._replicas.service) and any(map(_has_worked, self.crashes))
+    def _failure_during_update(self) -> str:
+        """Return why a single replica fails an update that late crashes are holding, or ""."""
+        if not stops_at_crashes(self._replicas.service):
+            return ""
+        if not any(map(_has_worked, self.crashes)):
+            return ""
+        for replica in self._replicas.slots:
+            own = [task for task in self.crashes if slot_key(task) == slot_key(replica.task)]
+            if own and (failure := replica.failure(own)):
+                return failure
+        return ""
 
     @property
     def requeue_at_ms(self) -> int | None:
@@ -180,24 +209,32 @@ class Probation:
     def _due_ms(self) -> float:
         """When the crashes so far fail the version."""
         crashes, verdict = self.crashes, self._verdict
-        lives = list(filter(_has_worked, crashes))
+        late_crashes = list(filter(_has_worked, crashes))
         is_proven = verdict.outcome == REVISION_OUTCOME_SUCCEEDED
-        if lives and verdict.monitor_ms and not is_proven:
+        if late_crashes and verdict.monitor_ms and not is_proven:
             return 0  # the same spec has crashed before
         is_abandoned = any(one.state is ReplicaState.ABANDONED for one in self._replicas.slots)
         needed = 1 if is_abandoned else 2
-        counts = Counter(map(slot_key, crashes))
+        crashes_by_slot = Counter(map(slot_key, crashes))
+        if max(crashes_by_slot.values(), default=0) < needed:
+            return inf
+        if not self._are_widespread(crashes) or self._has_outlived(crashes):
+            return inf
+        confirm_ms = CONFIRM_MS if len(late_crashes) >= needed else CONFIRM_AT_START_MS
+        return since_ms(crashes[0]) + confirm_ms
+
+    def _are_widespread(self, crashes: Sequence[Task]) -> bool:
+        """Return whether most replicas have crashed, and every node of several replicas."""
         slots = [one for one in self._replicas.slots if one.is_updated and one.is_awaited]
         nodes = {one.task.node_id for one in slots if one.task.node_id and len(slots) > 1}
-        if (
-            max(counts.values(), default=0) < needed
-            or 2 * len(counts) <= len(slots)
-            or not nodes <= {task.node_id for task in crashes}
-            or self._ready_since_ms(crashes) + 2 * max(map(ran_ms, crashes)) + REPORT_SKEW_MS
-            < self._now_ms
-        ):
-            return inf
-        return since_ms(crashes[0]) + (CONFIRM_MS if len(lives) >= needed else CONFIRM_AT_START_MS)
+        affects_most_replicas = 2 * len(set(map(slot_key, crashes))) > len(slots)
+        affects_every_node = nodes <= {task.node_id for task in crashes}
+        return affects_most_replicas and affects_every_node
+
+    def _has_outlived(self, crashes: Sequence[Task]) -> bool:
+        """Return whether the replicas have now been ready twice as long as any crashed task ran."""
+        ready_for_ms = self._now_ms - self._ready_since_ms(crashes)
+        return ready_for_ms > 2 * max(map(ran_ms, crashes)) + REPORT_SKEW_MS
 
     def _recovered_at_ms(self, crashes: Sequence[Task]) -> float:
         return self._ready_since_ms(crashes) + recovery_ms(max(map(ran_ms, crashes)))
@@ -221,15 +258,20 @@ class Probation:
         previous = [task for task in earlier if service.proven_version in {0, task.spec_version}]
         before = [task for task in earlier if task.spec_version < service.proven_version]
         was_on_probation = any(since_ms(x) > self._started_ms - PROBATION_MS for x in before)
-        return max(self._uptime_ms(previous), self._uptime_ms(before) if was_on_probation else 0)
+        if was_on_probation:
+            return max(self._uptime_ms(previous), self._uptime_ms(before))
+        return self._uptime_ms(previous)
 
     def _uptime_ms(self, tasks: Iterable[Task]) -> float:
         """Return how long the last of these tasks stayed up; infinite if there was no crash."""
         last = max(tasks, key=oldest_first, default=None)
-        if last is None or not any(
+        if last is None:
+            return inf
+        has_own_failure = any(
             one.state == TASK_STATE_FAILED and not is_from_outside(cause_of(one), one.exit_code)
             for one in (last.status, last.previous)
-        ):
+        )
+        if not has_own_failure:
             return inf
         before = last.previous
         before_ms = before.ended_at_ms - before.started_at_ms if before.started_at_ms else 0
@@ -244,12 +286,13 @@ class Probation:
         recent = [
             x for x in other.all_tasks if is_terminated(x) and since_ms(x) >= self._started_ms
         ]
-        is_victim = any(map(has_crashed, recent)) and (
-            neighbor.is_deployed_together
-            or min(map(since_ms, recent)) > first_crash_ms + REPORT_SKEW_MS
-        )
-        is_no_cause = is_victim or self._was_failing(other)
-        return 0 if is_no_cause else available_since_ms(other, self._started_ms)
+        if any(map(has_crashed, recent)):
+            has_crashed_later = min(map(since_ms, recent)) > first_crash_ms + REPORT_SKEW_MS
+            if neighbor.is_deployed_together or has_crashed_later:
+                return 0  # its crashes are an effect, not the cause
+        if self._was_failing(other):
+            return 0
+        return available_since_ms(other, self._started_ms)
 
     def _was_failing(self, other: Replicas) -> bool:
         """Return whether a neighbor was in a crash loop before this version was deployed."""

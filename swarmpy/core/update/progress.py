@@ -189,15 +189,26 @@ def _progress_of_newest(
             return replace(progress, stable_at_ms=stable_at_ms, next_ms=stable_at_ms)
         return replace(progress, stage=UpdateStage.DONE, is_stable=True, stable_at_ms=stable_at_ms)
     if is_terminated(task):
-        is_stable = not _failed_early(criteria, task)
-        is_excused = is_stable and has_failed(task) and should_run(task)  # its replacement counts
-        return (
-            progress
-            if is_excused
-            else replace(progress, stage=UpdateStage.DONE, is_stable=is_stable)
-        )
+        return _progress_of_terminated(progress, task, criteria)
     if is_held_indefinitely(task):
         return progress
+    limit_ms = _ready_deadline_ms(criteria, task)
+    if limit_ms <= criteria.now_ms or crash_loop_message(task.status.containers):
+        return replace(progress, stage=UpdateStage.FAILED)
+    return replace(progress, next_ms=limit_ms)
+
+
+def _progress_of_terminated(
+    progress: SlotProgress, task: Task, criteria: ProgressCriteria
+) -> SlotProgress:
+    is_stable = not _failed_early(criteria, task)
+    if is_stable and has_failed(task) and should_run(task):
+        return progress  # the failure is excused, so its replacement counts
+    return replace(progress, stage=UpdateStage.DONE, is_stable=is_stable)
+
+
+def _ready_deadline_ms(criteria: ProgressCriteria, task: Task) -> int:
+    """Return when a live task that does not work yet fails the update."""
     start_ms = max(task.created_at_ms, task.start_after_ms, criteria.started_ms)
     if is_running(task):
         start_ms = max(
@@ -207,10 +218,7 @@ def _progress_of_newest(
     if not criteria.has_explicit_deadline:
         limit_ms = max(limit_ms, check_deadline_ms(task))
     unhealthy_ms = failure_due_ms(task, max(criteria.started_ms, criteria.calm_since_ms))
-    limit_ms = int(min(limit_ms, unhealthy_ms))
-    if limit_ms <= criteria.now_ms or crash_loop_message(task.status.containers):
-        return replace(progress, stage=UpdateStage.FAILED)
-    return replace(progress, next_ms=limit_ms)
+    return int(min(limit_ms, unhealthy_ms))
 
 
 def _outlives_crashes_ms(task: Task) -> int:
@@ -243,25 +251,30 @@ def _is_ignored_failure(criteria: ProgressCriteria, task: Task) -> bool:
 
 
 def _failed_early(criteria: ProgressCriteria, task: Task) -> bool:
-    return task.created_at_ms >= criteria.ignore_failures_before_ms and _did_not_stay_up(
-        criteria, task
-    )
+    is_ignored = task.created_at_ms < criteria.ignore_failures_before_ms
+    return not is_ignored and _did_not_stay_up(criteria, task)
 
 
 def _did_not_stay_up(criteria: ProgressCriteria, task: Task) -> bool:
     """Return whether a task of this update terminated before the end of its monitor period."""
     if task.spec_version != criteria.service.spec_version or not is_current(criteria.service, task):
         return False
-    node_up_ms = _node_up_since_ms(criteria.nodes.get(task.node_id))
-    is_excused = (
-        cause_of(task.status) == CAUSE_INTERRUPTED
-        or task.created_at_ms < node_up_ms <= since_ms(task)
-        or (task.status.exited and task.created_at_ms < criteria.calm_since_ms)
-    )
-    if is_excused and task.desired_state != TASK_STATE_COMPLETE:
+    is_restarted = task.desired_state != TASK_STATE_COMPLETE
+    if is_restarted and _has_outside_cause(criteria, task):
         return False
     was_server = task.previous_listening.found and task.awaited_ports
     may_end = may_complete(criteria.service, task) and not was_server
-    ended = has_failed(task) or (has_completed(task) and not may_end)
+    has_ended = has_failed(task) or (has_completed(task) and not may_end)
+    if not has_ended:
+        return False
     has_worked = task.status.started_at_ms and (has_passed_check(task) or not fails_check(task))
-    return ended and (not has_worked or ran_ms(task) < (criteria.monitor_ms or DEFAULT_MONITOR_MS))
+    return not has_worked or ran_ms(task) < (criteria.monitor_ms or DEFAULT_MONITOR_MS)
+
+
+def _has_outside_cause(criteria: ProgressCriteria, task: Task) -> bool:
+    """Return whether its node or a dependency explains why a task has ended."""
+    node_up_ms = _node_up_since_ms(criteria.nodes.get(task.node_id))
+    was_interrupted = cause_of(task.status) == CAUSE_INTERRUPTED
+    had_node_outage = task.created_at_ms < node_up_ms <= since_ms(task)
+    lacked_dependency = task.status.exited and task.created_at_ms < criteria.calm_since_ms
+    return was_interrupted or had_node_outage or lacked_dependency

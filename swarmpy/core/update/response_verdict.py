@@ -18,7 +18,7 @@ from swarmpy.core.model.task import has_failed, is_live, is_serving, readiness_s
 from swarmpy.core.network.paths.broken import has_broken_path
 from swarmpy.core.status.crashes import Neighbor, is_healthy_node
 from swarmpy.core.status.replicas import Replicas
-from swarmpy.core.update.probation import CONFIRM_MS, Probation
+from swarmpy.core.update.probation import CONFIRM_MS, Probation, last_node_change_ms
 from swarmpy.core.update.responses import FEW_RESPONSES, Replacement, Window, replacing_errors
 from swarmpy.core.update.verdict import start_of
 from swarmpy.pb.objects_pb2 import (
@@ -74,27 +74,40 @@ def failing_responses(
     """Return responses that fail a revision and all later ones, if nothing else explains them."""
     started_ms, nodes = start_of(revision), replicas.nodes
     update = _replacement(replicas, revision, windows)
-    if update is None or (found := replacing_errors(windows, update)) is None:
+    if update is None:
         return None
-    if any(max(x.status.since_ms, x.status.path_fault_ms) > started_ms for x in nodes.values()):
+    found = replacing_errors(windows, update)
+    if found is None:
+        return None
+    if last_node_change_ms(nodes) > started_ms:
         return None
     probation = Probation(
         replicas, revision.verdict, started_ms, now_ms, neighbors, is_successor=lambda: False
     )
     used = {task.node_id for task in replicas.tasks}
     for neighbor in neighbors():
-        other, limit_ms = neighbor.replicas, started_ms
+        other = neighbor.replicas
         used.update(task.node_id for task in other.tasks if is_serving(task))
-        if neighbor.is_deployed_together:  # the new version may need the rest of its release
-            is_migration = is_job(other.service) or runs_to_completion(other.service)
-            if other.live if is_migration else has_unfinished_update(other.service):
-                return None
-        if not any(has_failed(x) and since_ms(x) > started_ms for x in other.all_tasks):
-            limit_ms = now_ms - CONFIRM_MS  # its update or restart only delays the verdict
-        if probation.calm_since_ms(neighbor, now_ms) > limit_ms:
+        if neighbor.is_deployed_together and _is_unfinished(other):
+            return None  # the new version may need the rest of its release
+        if probation.calm_since_ms(neighbor, now_ms) > _required_calm_ms(other, started_ms, now_ms):
             return None
     is_healthy = all(is_healthy_node(nodes.get(x)) and not has_broken_path(x, nodes) for x in used)
     return found if is_healthy else None
+
+
+def _is_unfinished(other: Replicas) -> bool:
+    """Return whether a migration is still running, or another service is still being updated."""
+    if is_job(other.service) or runs_to_completion(other.service):
+        return bool(other.live)
+    return has_unfinished_update(other.service)
+
+
+def _required_calm_ms(other: Replicas, started_ms: int, now_ms: int) -> int:
+    """Return since when a neighbor must have been available, so that it explains no errors."""
+    if any(has_failed(task) and since_ms(task) > started_ms for task in other.all_tasks):
+        return started_ms
+    return now_ms - CONFIRM_MS  # its update or restart only delays the verdict
 
 
 def _replacement(
@@ -113,9 +126,12 @@ def _replacement(
         return None
     old = [x for x in outdated if x.spec_version < version and since_ms(x) >= started_ms]
     first_ms = min([*ready_ms, *(x.status.started_at_ms for x in new if not is_live(x))])
-    ended_ms = [since_ms(task) for task in old] or [service.rollout.completed_at_ms]
-    if not old and version < service.spec_version:
+    if old:
+        ended_ms = [since_ms(task) for task in old]
+    elif version < service.spec_version:
         ended_ms = [first_ms]
+    else:
+        ended_ms = [service.rollout.completed_at_ms]
     # After a restart or a later update, only the responses of the current tasks are evidence.
     replaced_ms = max(first_ms, *ended_ms)
     settled_ms = max(replaced_ms, min(ready_ms), *map(since_ms, outdated))

@@ -81,25 +81,32 @@ def replacing_errors(windows: Sequence[Window], update: Replacement) -> Window |
     complete = [one for one in windows if not one.missing_reports]
     before = _baseline(complete, update)
     after = [one for one in complete if one.start_ms >= update.settled_ms]
-    if not before or not after or after[0].start_ms > update.settled_ms + UNOBSERVED_MAX_MS:
+    if not before or not after:
         return None
+    if after[0].start_ms > update.settled_ms + UNOBSERVED_MAX_MS:
+        return None  # the first responses of the new version are unknown
     old, new = total(*before), total(*after)
-    # An incomplete window gives no rate, but its successes show that there was no pause.
-    active = (x for x in windows if x.successes and before[0].end_ms <= x.end_ms <= old.end_ms)
-    pauses = (b.start_ms - a.end_ms for a, b in pairwise(active))
-    pause_ms = max(pauses, default=0)
+    pause_ms = _longest_pause_ms(windows, before)
     during = [x for x in complete if old.end_ms < x.end_ms <= after[0].start_ms]
     if new.duration_ms < CONFIRM_MS + PAUSES * pause_ms:
         return None
     if _had_changed(before, total(*during), pause_ms) or _has_worked(windows, update):
         return None
-    if any(_contradicts(old, part, pause_ms) for part in (*accumulate(after, total), *after)):
+    running_totals = accumulate(after, total)
+    if any(_contradicts(old, part, pause_ms) for part in (*running_totals, *after)):
         return None
-    if _errors_replace_successes(old, new, [*before, *during]) and _errors_last(
-        old, after, pause_ms
-    ):
-        return new
-    return None
+    are_replacing = _errors_replace_successes(old, new, [*before, *during])
+    return new if are_replacing and _errors_last(old, after, pause_ms) else None
+
+
+def _longest_pause_ms(windows: Sequence[Window], baseline: Sequence[Window]) -> int:
+    """Return the longest time between two successes of the baseline.
+
+    An incomplete window gives no rate, but its successes show that there was no pause.
+    """
+    from_ms, until_ms = baseline[0].end_ms, baseline[-1].end_ms
+    active = (one for one in windows if one.successes and from_ms <= one.end_ms <= until_ms)
+    return max((b.start_ms - a.end_ms for a, b in pairwise(active)), default=0)
 
 
 def _errors_replace_successes(old: Window, new: Window, earlier: Sequence[Window]) -> bool:
@@ -111,10 +118,12 @@ def _errors_replace_successes(old: Window, new: Window, earlier: Sequence[Window
     # One error can replace many successes, because a failed page loads no images.
     is_proportionate = added >= min(missing / 2, FACTOR * usual)
     is_significant = added >= 5 * sqrt(usual * (1 + scale))
-    if min(missing, added) < MIN_RESPONSES or not (is_proportionate and is_significant):
+    is_enough = min(missing, added) >= MIN_RESPONSES
+    if not (is_enough and is_proportionate and is_significant):
         return False
     successes = total(*earlier).successes
-    if successes >= MIN_RESPONSES and sum(bool(one.successes) for one in earlier) >= 3:
+    active_windows = sum(bool(one.successes) for one in earlier)
+    if successes >= MIN_RESPONSES and active_windows >= 3:
         return True
     # This may have been a single visit, so the same clients must evidently still be there.
     peak = max(one.successes / max(one.duration_ms, 1000) for one in earlier)
@@ -130,7 +139,11 @@ def _errors_last(old: Window, after: Sequence[Window], pause_ms: int) -> bool:
     new = total(*after)
     first = total(*(x for x in after if x.start_ms < after[0].start_ms + PERIOD_MS + 2 * pause_ms))
     last = total(*(one for one in after if one.end_ms > new.end_ms - new.duration_ms / 3))
-    return first.errors > 0 and after[-1].errors > 0 and added(last) >= added(new) / 6
+    began_at_once = first.errors > 0
+    still_occur = after[-1].errors > 0
+    # The last third of the time must have at least half of its share of the errors.
+    keep_their_rate = added(last) >= added(new) / 6
+    return began_at_once and still_occur and keep_their_rate
 
 
 def _baseline(windows: Sequence[Window], update: Replacement) -> list[Window]:
@@ -149,12 +162,15 @@ def _had_changed(before: Sequence[Window], during: Window, pause_ms: int) -> boo
     for count in range(1, len(before)):
         head, tail = total(*before[:-count]), total(*before[-count:])
         scale = tail.duration_ms / head.duration_ms
-        if tail.errors > max(2, FACTOR * head.errors * scale, tail.successes / MIN_RESPONSES):
+        tolerated_errors = max(2, FACTOR * head.errors * scale, tail.successes / MIN_RESPONSES)
+        if tail.errors > tolerated_errors:
             return True
+        expected = head.successes * scale
         if tail.successes:  # a scanner's errors can hide the start of an outage
-            lost = head.successes * scale - tail.successes
-            return not during.successes and min(lost, tail.errors) > max(2, tail.successes / 8)
-        if tail.duration_ms > max(2 * pause_ms, 1000) and head.successes * scale >= FEW_RESPONSES:
+            turned_into_errors = min(expected - tail.successes, tail.errors)
+            return not during.successes and turned_into_errors > max(2, tail.successes / 8)
+        is_unusual_pause = tail.duration_ms > max(2 * pause_ms, 1000)
+        if is_unusual_pause and expected >= FEW_RESPONSES:
             return True
     return False
 
@@ -171,7 +187,8 @@ def _contradicts(old: Window, new: Window, pause_ms: int) -> bool:
     scale = new.duration_ms / old.duration_ms
     expected, usual = old.successes * scale, old.others * scale
     # A maintenance page or a new login page may have replaced the successes.
-    answered = new.successes + max(0, new.others - usual - 3 * sqrt(usual * (1 + scale)))
+    noise = 3 * sqrt(usual * (1 + scale))
+    answered = new.successes + max(0, new.others - usual - noise)
     if answered >= FEW_RESPONSES and (answered > expected / FACTOR or not new.errors):
         return True
     is_long = new.duration_ms > max(2 * pause_ms, PERIOD_MS / 2)

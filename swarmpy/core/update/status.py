@@ -91,12 +91,9 @@ def is_known_bad(service: Service, tasks: Sequence[Task], verdict: Verdict) -> b
 
     Without a final verdict, that includes a version that has crashed and has no working task.
     """
-    may_be_wrongly_checked = any(task.health_rule.failed_digests for task in tasks)
-    is_excusable = verdict.is_unplaceable or (may_be_wrongly_checked and not service.proven_version)
-    if verdict.crashes or (
-        verdict.outcome == REVISION_OUTCOME_FAILED
-        and not (is_excusable and has_working_task(service, tasks))
-    ):
+    if verdict.crashes:
+        return True
+    if verdict.outcome == REVISION_OUTCOME_FAILED and not _works_anyway(service, tasks, verdict):
         return True
     if verdict.outcome == REVISION_OUTCOME_SUCCEEDED:
         return False
@@ -109,6 +106,18 @@ def is_known_bad(service: Service, tasks: Sequence[Task], verdict: Verdict) -> b
         and (has_failed(task) or crash_loop_message(task.status.containers))
         for task in tasks
     )
+
+
+def _works_anyway(service: Service, tasks: Sequence[Task], verdict: Verdict) -> bool:
+    """Return whether a failed version works, and only lacks a node or may have a wrong check."""
+    is_first_version = not service.proven_version
+    may_have_wrong_check = is_first_version and any(x.health_rule.failed_digests for x in tasks)
+    return (verdict.is_unplaceable or may_have_wrong_check) and has_working_task(service, tasks)
+
+
+def version_after_rollback(spec_version: int) -> int:
+    """Return the number under which the previous spec runs once this version is rolled back."""
+    return spec_version + 1
 
 
 def fail_update(
@@ -135,7 +144,7 @@ def fail_update(
         state=ROLLOUT_STATE_ROLLING_BACK,
         message=message,
         started_at_ms=update.now_ms,
-        spec_version=service.spec_version + 1,
+        spec_version=version_after_rollback(service.spec_version),
         unplaceable=update.status.unplaceable,
         canary=update.status.canary if update.status.HasField("canary") else None,
     )
@@ -161,8 +170,10 @@ def review_stall(update: Update) -> Decision:
     if progress_ms > status.stalled_at_ms and not update.has_failed:
         return Decision((end_stall(update),))
     due_ms = progress_ms + deadline_ms(update.config)
-    if status.deadline_exceeded or update.now_ms < due_ms:
-        return Decision(requeue_at_ms=None if status.deadline_exceeded else due_ms)
+    if status.deadline_exceeded:
+        return Decision()
+    if update.now_ms < due_ms:
+        return Decision(requeue_at_ms=due_ms)
     overdue = RolloutStatus(deadline_exceeded=True)
     overdue.MergeFrom(status)
     return Decision((SetRollout(service.id, overdue),))

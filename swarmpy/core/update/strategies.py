@@ -163,9 +163,8 @@ def _within_budgets(update: Update) -> Iterator[Replacement]:
     is_kubernetes = rules_of(update.service.spec).is_kubernetes
     for slot in update.ordered_slots:
         is_older = slot.holders[-1].created_at_ms <= update.status.started_at_ms
-        if not slot.is_available and (
-            not is_kubernetes or spare > 0 or (is_older and not unproven)
-        ):
+        needs_no_budget = not is_kubernetes or (is_older and not unproven)
+        if not slot.is_available and (needs_no_budget or spare > 0):
             spare -= 1
             yield Replacement(slot, starts_first=False)
         elif surging < surge:

@@ -97,8 +97,10 @@ class Update:
     @property
     def next_batch_ms(self) -> int | None:
         """When the next batch may start, or None if a batch is in progress or none is left."""
-        if self.is_waiting or not self.outdated:
-            return 0 if self.outdated and self._may_overlap() else None
+        if not self.outdated:
+            return None
+        if self.is_waiting:
+            return 0 if self._may_overlap() else None
         stable_at_ms = self.progress.stable_at_ms
         return stable_at_ms + int(self.config.delay_s * 1000) if stable_at_ms else 0
 
@@ -113,12 +115,9 @@ class Update:
         config, spec, slots = self.config, self.service.spec.task, self.progress.slots
         is_paced = config.monitor_s or config.delay_s or config.order == UPDATE_ORDER_START_FIRST
         has_data = is_stateful(self.service) or data_keys(spec)
-        if (
-            is_paced
-            or has_data
-            or follows_kubernetes_rules(spec)
-            or self.progress.at(UpdateStage.FAILED)
-        ):
+        if is_paced or has_data or follows_kubernetes_rules(spec):
+            return False
+        if self.progress.at(UpdateStage.FAILED):
             return False
         done, monitored = (
             [slot.holders[-1] for slot in self.progress.at(stage)]
@@ -127,7 +126,9 @@ class Update:
         since_ms = self.now_ms - DEFAULT_MONITOR_MS
         proven = {x.node_id for x in done if is_working(x) and readiness_since_ms(x) <= since_ms}
         serving = sum(one.slot.is_available for one in slots) - len(monitored) - batch_size(config)
-        return 2 * serving > len(slots) and all(
+        if 2 * serving <= len(slots):
+            return False
+        return all(
             is_working(task) and task.node_id in proven and not task.status.has_anonymous_volumes
             for task in monitored
         )

@@ -119,6 +119,11 @@ def has_failed_probation(verdict: Verdict) -> bool:
     return verdict.has_crash_loop
 
 
+def has_earlier_proven_version(service: Service) -> bool:
+    """Return whether a version other than the current one is known to work."""
+    return service.proven_version not in {0, service.spec_version}
+
+
 def revoked(verdict: Verdict, message: str) -> Verdict:
     """Return the verdict of a replaced version whose flaw has shown only in a later one."""
     failed = deepcopy(verdict)
@@ -170,7 +175,8 @@ def judge(
     is_handled = has_failed_probation(stored) or service.rollout.state == ROLLOUT_STATE_PAUSED
     if not is_handled and (cause := stored.response_failure or probation.failure):
         found = Assessment(REVISION_OUTCOME_FAILED, cause)
-        verdict.has_crash_loop, steps = True, _failure_action(replicas, cause, now_ms)
+        verdict.has_crash_loop = True
+        steps = _failure_action(replicas, cause, now_ms)
     elif stored.response_failure:  # ready tasks are no recovery
         found = Assessment(REVISION_OUTCOME_FAILED, stored.response_failure)
     elif stored.outcome == REVISION_OUTCOME_SUCCEEDED:
@@ -178,22 +184,26 @@ def judge(
     else:
         found = Convergence(replicas, started_ms, now_ms, find, stored).assess()
         steps = _rollout_steps(replicas, stored, found, now_ms)
-    has_found_node = stored.is_unplaceable and not found.is_unplaceable
-    if found == SUCCEEDED:
-        verdict.outcome, verdict.message = found.outcome, ""
-        verdict.has_crash_loop = verdict.is_unplaceable = False
-        if stored.outcome != found.outcome:
-            verdict.probation_until_ms = stored.probation_until_ms or now_ms + PROBATION_MS
-            verdict.succeeded_at_ms, verdict.crashes = now_ms, 0
-    elif found.outcome == REVISION_OUTCOME_FAILED and (
-        stored.outcome != found.outcome or has_found_node
-    ):
-        verdict.outcome, verdict.message = found.outcome, found.message
-        verdict.is_unplaceable = found.is_unplaceable
+    _record_outcome(verdict, found, now_ms)
     actions = () if verdict == stored else (SetVerdict(service.id, verdict), *steps)
     deadline = _first_deadline(replicas, verdict, started_ms, now_ms)
     times = (found.requeue_at_ms, probation.requeue_at_ms, deadline.requeue_at_ms)
     return Decision((*actions, *deadline.actions), min(filter(None, times), default=None))
+
+
+def _record_outcome(verdict: Verdict, found: Assessment, now_ms: int) -> None:
+    """Write a success or a failure to `verdict`. A failure keeps its first message."""
+    has_changed = verdict.outcome != found.outcome
+    has_found_node = verdict.is_unplaceable and not found.is_unplaceable
+    if found == SUCCEEDED:
+        verdict.outcome, verdict.message = found.outcome, ""
+        verdict.has_crash_loop = verdict.is_unplaceable = False
+        if has_changed:
+            verdict.probation_until_ms = verdict.probation_until_ms or now_ms + PROBATION_MS
+            verdict.succeeded_at_ms, verdict.crashes = now_ms, 0
+    elif found.outcome == REVISION_OUTCOME_FAILED and (has_changed or has_found_node):
+        verdict.outcome, verdict.message = found.outcome, found.message
+        verdict.is_unplaceable = found.is_unplaceable
 
 
 def _rollout_steps(
@@ -204,12 +214,15 @@ def _rollout_steps(
     if found == SUCCEEDED and service.rollout.state == ROLLOUT_STATE_PAUSED:
         return (SetRollout(service.id, _completed(service, now_ms)),)
     lacks_update = stored.since_ms or service.rollout.state == ROLLOUT_STATE_NONE
-    is_new = lacks_update and stored.outcome == REVISION_OUTCOME_IN_PROGRESS
-    fails = is_new and found.outcome == REVISION_OUTCOME_FAILED and not found.is_unplaceable
-    if not fails or is_job(service) or runs_to_completion(service) or dependency_wait(service):
+    if not lacks_update or stored.outcome != REVISION_OUTCOME_IN_PROGRESS:
         return ()
-    is_settled = service.proven_version and service.rollout.state in SETTLED_ROLLOUT_STATES
-    return _failure_action(replicas, found.message, now_ms) if is_settled else ()
+    if found.outcome != REVISION_OUTCOME_FAILED or found.is_unplaceable:
+        return ()
+    if is_job(service) or runs_to_completion(service) or dependency_wait(service):
+        return ()
+    if not service.proven_version or service.rollout.state not in SETTLED_ROLLOUT_STATES:
+        return ()
+    return _failure_action(replicas, found.message, now_ms)
 
 
 def _first_deadline(replicas: Replicas, verdict: Verdict, started_ms: int, now_ms: int) -> Decision:
@@ -229,13 +242,10 @@ def _first_deadline(replicas: Replicas, verdict: Verdict, started_ms: int, now_m
 def _failure_action(replicas: Replicas, cause: str, now_ms: int) -> tuple[Action, ...]:
     """Pause or roll back a version that has failed its probation, if another one can run."""
     service = replicas.service
-    if (
-        service.proven_version in {0, service.spec_version}
-        or is_restored(service)
-        or service.spec.update.failure_action == FAILURE_ACTION_CONTINUE
-        or service.paused
-        or not rules_of(service.spec).reverts_failures
-    ):
+    can_go_back = has_earlier_proven_version(service) and not is_restored(service)
+    is_tolerant = service.spec.update.failure_action == FAILURE_ACTION_CONTINUE
+    wants_action = rules_of(service.spec).reverts_failures and not (is_tolerant or service.paused)
+    if not (can_go_back and wants_action):
         return (events.service_event(service, "RevisionFailed", cause, warning=True),)
     update = current_update(service, replicas.all_tasks, replicas.nodes, now_ms)
     status = RolloutStatus()
@@ -267,7 +277,7 @@ class Convergence:
     has_failed: bool = False
     """Whether the deployment has failed, so that a pause between two crashes is no recovery."""
 
-    def assess(self) -> Assessment:  # noqa: PLR0911  one for each state of the service
+    def assess(self) -> Assessment:
         service = self.replicas.service
         name, rollout = service.spec.name, service.rollout
         if service.paused and self.replicas.has_outdated and not is_deployment(service):
@@ -275,26 +285,33 @@ class Convergence:
         if (wait := dependency_wait(service)) is not None:
             return self._dependencies(wait)
         if is_job(service):
-            return (
-                SUCCEEDED
-                if (job := _job(service)) == SUCCEEDED
-                else worst([job, *self._unplaced()])
-            )
+            job = _job(service)
+            return SUCCEEDED if job == SUCCEEDED else worst([job, *self._unplaced()])
         if rollout.state == ROLLOUT_STATE_PAUSED:
-            recovery = self._tasks() if rollout.has_crash_loop else None
-            if recovery == SUCCEEDED:
-                return SUCCEEDED
-            at_ms = None if recovery is None else recovery.requeue_at_ms
-            is_unplaceable = bool(rollout.unplaceable)
-            return Assessment(REVISION_OUTCOME_FAILED, paused(service), at_ms, is_unplaceable)
+            return self._paused_update()
         if rollout.state not in SETTLED_ROLLOUT_STATES:
-            updating = Assessment(REVISION_OUTCOME_IN_PROGRESS, f"{name} was still being updated")
-            is_update = rollout.state == ROLLOUT_STATE_UPDATING
-            failures = [
-                self._replica(one) for one in self.replicas.slots if is_update and one.crashes()
-            ]
-            return worst([updating, *self._unplaced(), *failures])
+            return self._unfinished_update()
         return self._tasks()
+
+    def _paused_update(self) -> Assessment:
+        """A paused update has failed, unless its tasks have recovered from a crash loop."""
+        service = self.replicas.service
+        is_unplaceable = bool(service.rollout.unplaceable)
+        failure = Assessment(REVISION_OUTCOME_FAILED, paused(service), None, is_unplaceable)
+        if not service.rollout.has_crash_loop:
+            return failure
+        recovery = self._tasks()
+        if recovery == SUCCEEDED:
+            return SUCCEEDED
+        return replace(failure, requeue_at_ms=recovery.requeue_at_ms)
+
+    def _unfinished_update(self) -> Assessment:
+        service = self.replicas.service
+        message = f"{service.spec.name} was still being updated"
+        found = [Assessment(REVISION_OUTCOME_IN_PROGRESS, message), *self._unplaced()]
+        if service.rollout.state == ROLLOUT_STATE_UPDATING:
+            found += (self._replica(one) for one in self.replicas.slots if one.crashes())
+        return worst(found)
 
     def _dependencies(self, wait: DependencyStatus) -> Assessment:
         """A dependency that is being deployed has its own verdict, so no deadline applies here."""
@@ -339,8 +356,9 @@ class Convergence:
     def _health(self, task: Task) -> Assessment:
         """A version that has worked before gets time to recover, whenever its check has failed."""
         service = self.replicas.service
-        is_new = self.verdict is not None
-        start_ms = self.since_ms if is_new else max(self.since_ms, unhealthy_since_ms(task) + 1)
+        start_ms = self.since_ms
+        if self.verdict is None:  # the check then counts as having failed before the deployment
+            start_ms = max(start_ms, unhealthy_since_ms(task) + 1)
         due_ms = failure_due_ms(task, start_ms)
         if due_ms == inf or runs_to_completion(service):
             return SUCCEEDED
@@ -371,8 +389,10 @@ class Convergence:
         if self.verdict is None or not ready:
             return SUCCEEDED
         explicit_ms = int(self.replicas.service.spec.update.monitor_s * 1000)
-        period_ms = min(explicit_ms or DEFAULT_MONITOR_MS, DEFAULT_MONITOR_MS)
-        period_ms = max(self.verdict.monitor_ms, 0 if has_health_check(ready[0]) else period_ms)
+        period_ms = self.verdict.monitor_ms
+        if not has_health_check(ready[0]):
+            unchecked_ms = min(explicit_ms or DEFAULT_MONITOR_MS, DEFAULT_MONITOR_MS)
+            period_ms = max(period_ms, unchecked_ms)
         at_ms = min(map(readiness_since_ms, ready)) + period_ms
         if at_ms <= self.now_ms:
             return SUCCEEDED
@@ -386,7 +406,8 @@ class Convergence:
         missing = [one for one in slots if one.is_updated and not one.is_converged]
         times = [self.since_ms, service.dependencies.met_at_ms]
         is_done = not replicas.lacks_tasks and all(one.is_converged for one in slots)
-        if not (reason := service.allocation_error if is_done else replicas.blocked):
+        reason = service.allocation_error if is_done else replicas.blocked
+        if not reason:
             if not missing or not all(one.is_unplaced for one in missing):
                 return []
             task = missing[0].task

@@ -14,7 +14,13 @@ from copy import deepcopy
 from swarmpy.core.container.images import digests_for
 from swarmpy.core.model.actions import JoinRelease, ProveRevision, SetVerdict
 from swarmpy.core.model.file_versions import following_references
-from swarmpy.core.model.service import is_job, is_restored, rules_of, runs_to_completion
+from swarmpy.core.model.service import (
+    ignores_data_changes,
+    is_job,
+    is_restored,
+    rules_of,
+    runs_to_completion,
+)
 from swarmpy.core.model.task import ran_ms
 from swarmpy.core.stack.history import has_changed
 from swarmpy.core.status.crashes import has_crashed
@@ -35,7 +41,6 @@ from swarmpy.pb.objects_pb2 import (
     StackRevision,
     Verdict,
 )
-from swarmpy.pb.types_pb2 import FAILURE_ACTION_ROLLBACK
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
 
@@ -62,13 +67,19 @@ def continue_probation(tx: Transaction, service: Service, now_ms: int) -> bool:
 
 def is_same_release(view: View, service: Service, a: Revision, b: Revision) -> bool:
     """Return whether only restarts and rotations lie between two revisions of a service."""
-    copies = deepcopy(a), deepcopy(b)
-    for revision in copies if service.stack_id else ():
-        for table, reference in following_references(revision.spec.task):
-            versions = view.table(table).by("family", reference.name)
-            if all(row.standalone or row.stack_id != service.stack_id for row in versions):
-                reference.ClearField("id")
-    return is_same_version(*copies)
+    if not service.stack_id:
+        return is_same_version(a, b)
+    return is_same_version(*(_without_rotations(view, service.stack_id, one) for one in (a, b)))
+
+
+def _without_rotations(view: View, stack_id: str, revision: Revision) -> Revision:
+    """Return a copy without the versions of the files that the stack does not define."""
+    copy = deepcopy(revision)
+    for table, reference in following_references(copy.spec.task):
+        versions = view.table(table).by("family", reference.name)
+        if all(row.standalone or row.stack_id != stack_id for row in versions):
+            reference.ClearField("id")
+    return copy
 
 
 def _can_be_rolled_back(view: View, service: Service) -> bool:
@@ -85,9 +96,11 @@ def _can_be_rolled_back(view: View, service: Service) -> bool:
 
 def _renumber(tx: Transaction, service: Service, old: int, new: int) -> None:
     """Let the stack's revisions that have a version of a service refer to another number."""
+    if old == new:
+        return
     if service.released_version == old:
         service.released_version = new
-    for row in _revisions_with(tx.view, service, old) if old != new else ():
+    for row in _revisions_with(tx.view, service, old):
         with tx.stack_revisions.edit(row.id) as revision:
             revision.spec_versions[service.spec.name] = new
 
@@ -128,8 +141,9 @@ def attribute_failure(
         is_cleared = is_rotated and not _may_have_flaw(view, earlier, current, failed)
         return ProveRevision(service.id, earlier) if is_cleared else None
     history = sorted(view.revisions.by("service_id", service.id), key=lambda row: -row.number)
-    is_new = service.proven_version == history[-1].verdict.spec_version == 1
-    if is_new and has_failed_probation(history[-1].verdict):
+    oldest = history[-1].verdict
+    is_first_version_proven = service.proven_version == 1 and oldest.spec_version == 1
+    if is_first_version_proven and has_failed_probation(oldest):
         return JoinRelease(service.id, 1, Revision())  # it has no version worth restoring
     released = _replaced_release(view, service, history)
     if released is None or start_of(current) >= released.verdict.probation_until_ms:
@@ -154,12 +168,15 @@ def _fail_release(
 
 
 def _may_have_flaw(view: View, earlier: Revision, current: Revision, failed: Verdict) -> bool:
-    """If it gave the same 5xx responses, its own verdict has been revoked."""
+    """Return whether an earlier version may have the flaw that has failed the current one.
+
+    If it gave the same 5xx responses, its own verdict has been revoked.
+    """
     if has_failed_probation(earlier.verdict) or earlier.verdict.crashes:
         return True
     limit_ms = 2 * failed.crashed_after_ms
     if start_of(current) - start_of(earlier) <= limit_ms:
-        return True
+        return True  # it was replaced before the flaw could show
     # The earlier verdict omits excused crashes, so look at the tasks themselves.
     tasks = view.tasks.by("service_id", earlier.service_id)
     own = [task for task in tasks if task.spec_version == earlier.verdict.spec_version]
@@ -184,8 +201,8 @@ def _target_before(
     """Return the working revision before a version, which is empty for a new service."""
     if service.proven_version < version:
         return next((row for row in history if row.number == service.proven_revision), Revision())
-    is_trusted = service.spec.update.failure_action == FAILURE_ACTION_ROLLBACK
-    if any(map(writes_data, view.tasks.by("service_id", service.id))) and not is_trusted:
+    has_data = any(map(writes_data, view.tasks.by("service_id", service.id)))
+    if has_data and not ignores_data_changes(service):
         return None  # that version's changes to the data are unknown
     if version == 1:
         return Revision()

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from swarmpy.core.model.service import is_one_off, phase
+from swarmpy.core.model.service import ignores_data_changes, is_one_off, phase
 from swarmpy.core.model.volumes import mounted_volumes
 from swarmpy.core.stack.retirement import claims_of, needed_claim
 from swarmpy.core.stack.rollback.target import RollbackTarget
@@ -20,7 +20,6 @@ from swarmpy.manager.history.service_revisions import current_revision
 from swarmpy.manager.queries.volumes import volume_finder
 from swarmpy.pb.objects_pb2 import Retirement, Service, StackRevision
 from swarmpy.pb.specs_pb2 import ServiceSpec, StackSpec, TaskSpec
-from swarmpy.pb.types_pb2 import FAILURE_ACTION_ROLLBACK
 from swarmpy.store.view import View
 
 
@@ -38,7 +37,9 @@ def writes_removed_data(view: View, stack_id: str, task: TaskSpec) -> bool:
     """Return whether a task writes the data of a removed service, which may yet return."""
     find = volume_finder(view)
     keys = written_keys(task, find)
-    removed = _removed(view, stack_id) if keys else ()
+    if not keys:
+        return False
+    removed = _removed(view, stack_id)
     return any(shared_source(keys, written_keys(old.task, find)) for old, _, _ in removed)
 
 
@@ -84,7 +85,7 @@ def retirement_of(view: View, target: RollbackTarget, old: ServiceSpec) -> Retir
         if row is None or phase(row).is_leaving:
             raise InUse(f"{spec.name} took over from {old.name}, and has been removed")
         state.successors[row.id] = row.spec_version
-        if row.spec.update.failure_action != FAILURE_ACTION_ROLLBACK:
+        if not ignores_data_changes(row):
             state.replaced |= bool(shared_source(state.claims, written_keys(spec.task, find)))
     state.stopped = bool(state.successors)
     for row in view.services:

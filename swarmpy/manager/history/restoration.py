@@ -110,7 +110,9 @@ class Restorer:
                 continue
             self.kept[f"the removal of {old.name}"] = entry.kept_because if entry else ""
             needed = (x.service for one in target.previous.services for x in one.depends_on)
-            report.only_failed |= bool(entry and entry.was_healthy) or old.name in needed
+            was_serving = entry is not None and entry.was_healthy
+            if was_serving or old.name in needed:
+                report.only_failed = True
         restoration = self._new(Part.REMOVED_SERVICES)
         obstacle = self._add_services(restoration, missing) if missing else ""
         sources = map(target.source_of, (NO_SERVICE, *sorted(names)))
@@ -179,12 +181,10 @@ class Restorer:
             if (attempt := self._attempt(restoration)) is None:
                 return restoration
             self.kept["the routes"] = attempt.refusal
-        elif names := [
-            row.spec.name
-            for row in rows
-            if row.restricted_parts and row.spec not in self._newest.spec.routes
-        ]:
-            self.kept[f"the access restrictions of {', '.join(sorted(names))}"] = ""
+            return None
+        restored = (row for row in rows if row.spec not in self._newest.spec.routes)
+        if names := sorted(row.spec.name for row in restored if row.restricted_parts):
+            self.kept[f"the access restrictions of {', '.join(names)}"] = ""
         return None
 
     def _without_lost_hosts(self, routes: Iterable[RouteSpec]) -> Iterator[RouteSpec]:
@@ -244,14 +244,17 @@ class Restorer:
         if not names:
             return None
         # After a rename, the job would otherwise run twice.
-        added = sorted(after.keys() - before.keys()) if set(names) - after.keys() else []
+        restores_removed_job = any(name not in after for name in names)
+        added = sorted(after.keys() - before.keys()) if restores_removed_job else []
         restoration.removed.update(("cron job", name) for name in added)
         if (attempt := self._attempt(restoration)) is not None:
             obstacle = attempt.refusal
         elif must_match_services:
             obstacle = "they must match the services"
-        elif not (obstacle := self._data_obstacle(restoration.spec.cron_jobs, before)):
-            return restoration
+        else:
+            obstacle = self._data_obstacle(restoration.spec.cron_jobs, before)
+            if not obstacle:
+                return restoration
         if obstacle:
             self.kept[f"the cron jobs {', '.join(names)}"] = obstacle
         else:

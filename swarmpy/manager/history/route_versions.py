@@ -32,6 +32,7 @@ from swarmpy.core.stack.route_succession import (
     routes_to,
 )
 from swarmpy.core.status.fallback import assess
+from swarmpy.core.update.status import version_after_rollback
 from swarmpy.manager.history.probation import is_same_release
 from swarmpy.manager.version_gate import may_use
 from swarmpy.pb.http_pb2 import RouteSpec, TaskPrefixes
@@ -97,7 +98,9 @@ def _task_prefixes(
         tasks = list(filter(is_live, tx.view.tasks.by("service_id", service.id)))
         for version in sorted({task.spec_version for task in tasks}):
             deployed = _origins(tx.view, service, version, history, revisions)
-            if route.spec not in revisions[-1].spec.routes or revisions[-1] not in deployed:
+            newest = revisions[-1]
+            is_as_deployed = route.spec in newest.spec.routes and newest in deployed
+            if not is_as_deployed:
                 # The routes of a revision that did not succeed may have been rolled back.
                 deployed.sort(key=lambda row: row.outcome == REVISION_OUTCOME_SUCCEEDED)
             filters = previous_prefixes(route.spec, _last_predecessors(route, name, deployed))
@@ -113,7 +116,8 @@ def _restriction_changes(
     revisions: Sequence[StackRevision],
 ) -> list[Action]:
     is_restricted = has_restrictions(revisions) or any(row.restricted_parts for row in routes)
-    if not (revisions and is_restricted and may_use(tx.view, RESTRICTED_PARTS)):
+    needs_parts = bool(revisions) and is_restricted
+    if not needs_parts or not may_use(tx.view, RESTRICTED_PARTS):
         return [SetRestrictedParts(row.id, ()) for row in routes if row.restricted_parts]
     newest = revisions[-1]
     stored = [row.spec for row in routes if not row.retiring]
@@ -156,7 +160,9 @@ def _inherited_routes(
     for name in dict.fromkeys(one.service for one in route.previous_backends):
         if name not in current:
             yield _last_predecessors(route, name, revisions)
-        for row in _answering_revisions(tx, services[name], revisions) if name in services else ():
+        if name not in services:
+            continue
+        for row in _answering_revisions(tx, services[name], revisions):
             if row is not revisions[-1]:
                 declared = _routes_of(row, revisions)
                 yield predecessors_of(route.spec, declared, name)
@@ -231,7 +237,7 @@ def _origins(
     deployed = [(row.spec_versions.get(name, 0), row) for row in (*own, revisions[-1])]
     # The service's own history can be too short to show what a rollback has restored.
     restored = [
-        (number + 1, source_of(row, name, revisions))
+        (version_after_rollback(number), source_of(row, name, revisions))
         for number, row in deployed
         if number and name in row.rollback.restored and has_changed(row, name, number)
     ]
@@ -239,9 +245,8 @@ def _origins(
         same = {version, *_same_versions(view, service, version, by_version)}
         if found := [row for number, row in deployed if number in same]:
             return found
-        if found := [
-            row for number, row in restored if number in same and name in row.spec_versions
-        ]:
+        sources = (row for number, row in restored if number in same)
+        if found := [row for row in sources if name in row.spec_versions]:
             return found
         version = min(same)
         if version == service.restored_version:

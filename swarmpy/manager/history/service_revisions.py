@@ -125,36 +125,50 @@ def _next_verdict(tx: Transaction, service: Service) -> Verdict:
         verdict.since_ms = verdict.since_ms or stored.created_at_ms
         is_failed = verdict.outcome == REVISION_OUTCOME_FAILED
         return _new_verdict(tx.view, service) if is_failed else verdict
-    if verdict.outcome == REVISION_OUTCOME_IN_PROGRESS or (
-        verdict.outcome == REVISION_OUTCOME_SUCCEEDED and verdict.crashes
-    ):
-        rollout = service.rollout
-        if (
-            rollout.state == ROLLOUT_STATE_ROLLING_BACK
-            and cause_of(rollout) != CAUSE_MANUAL_ROLLBACK
-        ):
-            verdict.outcome, verdict.message = REVISION_OUTCOME_FAILED, rollout.message
-        elif service.proven_version == verdict.spec_version:
-            verdict.outcome = REVISION_OUTCOME_SUCCEEDED
-        else:
-            verdict.outcome = REVISION_OUTCOME_SUPERSEDED
-            verdict.message = f"{service.spec.name} had crashed" if verdict.crashes else ""
+    is_in_doubt = verdict.outcome == REVISION_OUTCOME_SUCCEEDED and verdict.crashes
+    if verdict.outcome == REVISION_OUTCOME_IN_PROGRESS or is_in_doubt:
+        _close_verdict(verdict, service)
         store_verdict(tx, service.id, verdict)
     return _new_verdict(tx.view, service)
 
 
+def _close_verdict(verdict: Verdict, service: Service) -> None:
+    """Give an undecided version the outcome that follows from how the service has left it."""
+    rollout = service.rollout
+    if rollout.state == ROLLOUT_STATE_ROLLING_BACK and cause_of(rollout) != CAUSE_MANUAL_ROLLBACK:
+        verdict.outcome, verdict.message = REVISION_OUTCOME_FAILED, rollout.message
+    elif service.proven_version == verdict.spec_version:
+        verdict.outcome = REVISION_OUTCOME_SUCCEEDED
+    else:
+        verdict.outcome = REVISION_OUTCOME_SUPERSEDED
+        verdict.message = f"{service.spec.name} had crashed" if verdict.crashes else ""
+
+
 def _new_verdict(view: View, service: Service) -> Verdict:
-    """A spec that has crashed before must now stay up for half as long again."""
-    verdict = Verdict(outcome=REVISION_OUTCOME_IN_PROGRESS, spec_version=service.spec_version)
-    digests, task = digests_for(service), TaskSpec()
+    return Verdict(
+        outcome=REVISION_OUTCOME_IN_PROGRESS,
+        spec_version=service.spec_version,
+        monitor_ms=_monitor_after_crashes_ms(view, service),
+    )
+
+
+def _monitor_after_crashes_ms(view: View, service: Service) -> int:
+    """Return how long a spec that has crashed before must stay up: half as long again. Else 0."""
     rows = sorted(view.revisions.by("service_id", service.id), key=lambda row: -row.number)
-    for row in rows if any(row.verdict.crashed_after_ms for row in rows) else ():
-        task.CopyFrom(row.spec.task)
-        task.force_update = service.spec.task.force_update
-        is_same_image = all(digests.get(key, one) == one for key, one in row.image_digests.items())
-        if task == service.spec.task and is_same_image:
-            if row.verdict.outcome != REVISION_OUTCOME_SUCCEEDED or row.verdict.crashes:
-                crashed_ms = 3 * row.verdict.crashed_after_ms // 2
-                verdict.monitor_ms = min(crashed_ms or row.verdict.monitor_ms, MAX_MONITOR_MS)
-            break
-    return verdict
+    if not any(row.verdict.crashed_after_ms for row in rows):
+        return 0
+    last = next((row.verdict for row in rows if _has_same_task(row, service)), None)
+    if last is None:
+        return 0
+    if last.outcome == REVISION_OUTCOME_SUCCEEDED and not last.crashes:
+        return 0
+    return min(3 * last.crashed_after_ms // 2 or last.monitor_ms, MAX_MONITOR_MS)
+
+
+def _has_same_task(revision: Revision, service: Service) -> bool:
+    """Return whether a revision has the service's task spec and images, apart from restarts."""
+    digests, task = digests_for(service), TaskSpec()
+    task.CopyFrom(revision.spec.task)
+    task.force_update = service.spec.task.force_update
+    has_same_images = all(digests.get(x, one) == one for x, one in revision.image_digests.items())
+    return has_same_images and task == service.spec.task

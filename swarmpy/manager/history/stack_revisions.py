@@ -142,18 +142,26 @@ def record(
         if request.rollback_on_failure:
             _record_changes(tx, revision, before, services, planned)
     revision.id, revision.stack_id = ctx.ids.new_id(), stack.id
-    revision.number, revision.reason = before[-1].number + 1 if before else 1, request.reason
+    revision.number = before[-1].number + 1 if before else 1
+    revision.reason = request.reason
     revision.requested_at_ms = request.waiting_since_ms
     revision.outcome, revision.deployed_by = REVISION_OUTCOME_IN_PROGRESS, ACTOR.get()
     tx.stack_revisions.create(revision)
-    deleted = {row.id for row in expired([*before, revision])} - _pinned_ids(tx.view, stack, before)
+    _store_earlier_revisions(tx, stack, before, revision)
+    return revision.number
+
+
+def _store_earlier_revisions(
+    tx: Transaction, stack: Stack, before: list[StackRevision], newest: StackRevision
+) -> None:
+    """Delete those that have expired, and write the changes to the others."""
+    deleted = {row.id for row in expired([*before, newest])} - _pinned_ids(tx.view, stack, before)
     for row in before:
         if row.id in deleted:
             tx.stack_revisions.delete(row.id)
         elif row != tx.view.stack_revisions.get(row.id):
             with tx.stack_revisions.edit(row.id) as stored:
                 stored.CopyFrom(row)
-    return revision.number
 
 
 def _pinned_ids(view: View, stack: Stack, revisions: list[StackRevision]) -> set[str]:
@@ -215,7 +223,8 @@ def _record_changes(
         rollback.is_one_way |= runs_to_completion(row)
         serving = filter(is_serving, view.tasks.by("service_id", row.id))
         oldest = min((task.spec_version for task in serving), default=0)
-        if oldest > row.proven_version and not (is_retry or _may_be_undone(before, old)):
+        replaces_unproven = oldest > row.proven_version and not is_retry
+        if replaces_unproven and not _may_be_undone(before, old):
             entry.kept_because = "the version before it had not succeeded"
     rollback.excluded.extend(exclusions(tx, before, revision))
 
@@ -279,11 +288,10 @@ def _repeats(revision: StackRevision, last: StackRevision, planned: StackPlan) -
         return False
     if planned.update_cron_jobs and revision.image_digests != last.image_digests:
         return False
-    is_same = (revision.spec_versions, revision.image_digests) == (
-        last.spec_versions,
-        last.image_digests,
-    )
-    return is_same or not (planned.update_services or planned.create_services)
+    if not (planned.update_services or planned.create_services):
+        return True
+    has_same_versions = revision.spec_versions == last.spec_versions
+    return has_same_versions and revision.image_digests == last.image_digests
 
 
 def _has_converged(view: View, services: list[Service], planned: StackPlan, now_ms: int) -> bool:

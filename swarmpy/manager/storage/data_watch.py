@@ -5,6 +5,7 @@ from __future__ import annotations
 from swarmpy.core.cluster.capabilities import DATA_WATCH
 from swarmpy.core.container.offline_restart import runs_once
 from swarmpy.core.model.pod import follows_kubernetes_rules
+from swarmpy.core.model.service import ignores_data_changes
 from swarmpy.core.status.fallback import final_changes
 from swarmpy.core.storage.model import written_keys
 from swarmpy.core.update.verdict import is_open, start_of
@@ -12,7 +13,6 @@ from swarmpy.manager.history.removed_services import writes_removed_data
 from swarmpy.manager.history.service_revisions import current_revision
 from swarmpy.manager.version_gate import may_use
 from swarmpy.pb.objects_pb2 import REVISION_OUTCOME_SUCCEEDED, Service, Task
-from swarmpy.pb.types_pb2 import FAILURE_ACTION_ROLLBACK
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
 
@@ -20,7 +20,7 @@ from swarmpy.store.view import View
 def watch_data(view: View, task: Task, now_ms: int) -> None:
     """Have a new task observed if its version can still fail, and another one could return."""
     service = _unproven_service(view, task)
-    if service is None or service.spec.update.failure_action == FAILURE_ACTION_ROLLBACK:
+    if service is None or ignores_data_changes(service):
         return
     revision = current_revision(view, service)
     if revision is None or not (is_open(revision.verdict, now_ms) and may_use(view, DATA_WATCH)):

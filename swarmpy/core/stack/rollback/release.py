@@ -106,10 +106,13 @@ def _source_of_service(
         if deployed is not None and any(is_same_version(deployed, one) for one in started):
             return row.number
         # Only `service rollback` returns a service to a version from before a settled revision.
-        is_settled |= is_good(row) or row.has_restored_data
-        if is_settled and not started:
+        if is_good(row) or row.has_restored_data:
+            is_settled = True
+        if not is_settled:
+            continue
+        if not started:
             return row.number if name in newest.spec_versions else newest.number
-        if is_settled and (row.has_restored_data or not is_restored(service)):
+        if row.has_restored_data or not is_restored(service):
             break
     return newest.number  # what runs is a user's own update, which may have converted the data
 

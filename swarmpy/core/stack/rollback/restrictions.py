@@ -48,8 +48,10 @@ def restricted_parts(
                 filters = _combined(filters, old)
         found.append((match, filters))
     stricter = [match for match, filters in found if filters != list(route.filters)]
+    if not stricter:
+        return []
     parts: dict[bytes, RouteSpec] = {}
-    for match, filters in found if stricter else ():
+    for match, filters in found:
         # An open path below a restricted one is a part too, so that it stays open.
         if serving_route([RouteSpec(matches=stricter, backends=route.backends)], match):
             part = RouteSpec(filters=filters)

@@ -27,6 +27,7 @@ from swarmpy.core.model.service import (
     PROBATION_MS,
     awaits_health,
     dependency_wait,
+    ignores_data_changes,
     is_job,
     is_restored,
     phase,
@@ -53,7 +54,8 @@ from swarmpy.core.storage.model import writes_data, written_keys
 from swarmpy.core.storage.writers import shared_source
 from swarmpy.core.update.migrations import accepts_connections
 from swarmpy.core.update.progress import DEFAULT_MONITOR_MS
-from swarmpy.core.update.verdict import has_failed_probation, revoked
+from swarmpy.core.update.status import version_after_rollback
+from swarmpy.core.update.verdict import has_earlier_proven_version, has_failed_probation, revoked
 from swarmpy.pb.objects_pb2 import (
     FAILURE_KIND_PAUSED,
     REVISION_OUTCOME_FAILED,
@@ -71,7 +73,7 @@ from swarmpy.pb.objects_pb2 import (
     Task,
 )
 from swarmpy.pb.specs_pb2 import ServiceSpec
-from swarmpy.pb.types_pb2 import FAILURE_ACTION_ROLLBACK, TASK_STATE_SHUTDOWN
+from swarmpy.pb.types_pb2 import TASK_STATE_SHUTDOWN
 
 RECENT_MS = 3 * PROBATION_MS
 """For this long after a failure, a further failure can extend its rollback."""
@@ -133,14 +135,7 @@ class Rollback:
                 self._status.restored.pop(entry.name, None)
             actions += steps
         left = [one for one in self._changed if self._is_left(*one)]
-        # A service that keeps its new version can force its dependencies to keep theirs.
-        while kept := [
-            (entry, why)
-            for entry, row in left
-            if not entry.kept_because and (why := self._obstacle(entry, row))
-        ]:
-            for entry, why in kept:
-                entry.kept_because = why
+        self._record_obstacles(left)
         for entry, service in left:
             if not entry.kept_because:
                 actions += self._roll_back(entry, service)
@@ -148,6 +143,16 @@ class Rollback:
                 actions.append(self._rollout(service, ROLLOUT_STATE_UPDATING, ""))
         self._status.restored.update(dict(self._restored()))
         return actions
+
+    def _record_obstacles(self, left: list[tuple[ChangedService, Service]]) -> None:
+        """Note why services must stay. One that stays can force its dependencies to stay too."""
+        while True:
+            candidates = ((entry, row) for entry, row in left if not entry.kept_because)
+            obstacles = [(entry, self._obstacle(entry, row)) for entry, row in candidates]
+            if not any(reason for _, reason in obstacles):
+                return
+            for entry, reason in obstacles:
+                entry.kept_because = reason
 
     def revocations(self) -> list[Action]:
         """Fail the restored releases with data that are flawed too, once the rollback has ended.
@@ -188,8 +193,11 @@ class Rollback:
             yield from ((name, target.source_of(name).number) for name in self._unchanged())
 
     def _is_failed_addition(self, entry: ChangedService, service: Service) -> bool:
-        is_new = entry.name not in self._target.source_of(entry.name).spec_versions
-        return is_new and bool(entry.kept_because) and self._is_failing(service)
+        return self._is_added(entry) and bool(entry.kept_because) and self._is_failing(service)
+
+    def _is_added(self, entry: ChangedService) -> bool:
+        """Return whether the service did not exist before the undone revisions."""
+        return entry.name not in self._target.source_of(entry.name).spec_versions
 
     def _has_failed_since(self, entry: ChangedService, service: Service) -> bool:
         """Return whether a service has a failure that the finished rollback has not handled."""
@@ -226,21 +234,22 @@ class Rollback:
         the changes to the data since then.
         """
         proven = self._stored(service, service.proven_version)
-        is_usable = proven.number and service.proven_version not in {0, service.spec_version}
         deployed = self._target.revoked_version(proven)
         if deployed is not None:
-            tasks = self._state.tasks[service.id]
-            is_bad = deployed.verdict.outcome == REVISION_OUTCOME_FAILED
             earlier = None if self._has_data(service) else self._target.version_before(proven)
-            if is_bad:
+            if deployed.verdict.outcome == REVISION_OUTCOME_FAILED:
                 return earlier
-            if earlier is not None and not any(task.may_migrate for task in tasks):
+            may_have_migrated = any(task.may_migrate for task in self._state.tasks[service.id])
+            if earlier is not None and not may_have_migrated:
                 return earlier
+        is_usable = proven.number and has_earlier_proven_version(service)
         return proven if is_usable else None
 
     def _has_data(self, service: Service) -> bool:
-        is_trusted = service.spec.update.failure_action == FAILURE_ACTION_ROLLBACK
-        return not is_trusted and any(map(writes_data, self._state.tasks[service.id]))
+        """Return whether the service has data that a rollback must protect."""
+        if ignores_data_changes(service):
+            return False
+        return any(map(writes_data, self._state.tasks[service.id]))
 
     def _versions_since(self, service: Service) -> int:
         return service.spec_version - self._revision.spec_versions[service.spec.name]
@@ -254,19 +263,27 @@ class Rollback:
         return is_paused or verdict.outcome == REVISION_OUTCOME_FAILED
 
     def _has_failed(self, entry: ChangedService, service: Service) -> bool:
+        """Return whether a service has failed by itself, and not only with its stack."""
         if self._versions_since(service):
-            if self._versions_since(service) > 1 and entry.name not in self._status.restored:
-                return False  # a user has updated it
-            fails_again = self._is_failing(service) and entry.name in self._status.restored
-            return reports_rollback(service) or (fails_again and not entry.was_healthy)
+            return self._has_failed_and_changed(entry, service)
+        if entry.was_healthy:
+            return False
         failure = self._revision.failure
-        is_named = entry.name == failure.service and failure.kind != FAILURE_KIND_PAUSED
-        is_own = self._is_failing(service) and not dependency_wait(service)
+        has_own_failure = self._is_failing(service) and not dependency_wait(service)
         if failure.kind == FAILURE_KIND_PAUSED:  # that verdict stays until the update succeeds
-            is_own &= service.rollout.state == ROLLOUT_STATE_PAUSED
-        return (is_named or is_own) and not entry.was_healthy
+            return has_own_failure and service.rollout.state == ROLLOUT_STATE_PAUSED
+        return has_own_failure or entry.name == failure.service
+
+    def _has_failed_and_changed(self, entry: ChangedService, service: Service) -> bool:
+        """Return whether a service has left the deployed version because of its own failure."""
+        is_recorded = entry.name in self._status.restored
+        if self._versions_since(service) > 1 and not is_recorded:
+            return False  # a user has updated it
+        fails_again = is_recorded and self._is_failing(service) and not entry.was_healthy
+        return reports_rollback(service) or fails_again
 
     def _is_left(self, entry: ChangedService, service: Service) -> bool:
+        """Return whether a service has yet to be rolled back, or to get a reason for staying."""
         if entry.kept_because:
             return False
         if not self._versions_since(service):
@@ -274,8 +291,9 @@ class Rollback:
         is_automatic = is_restored(service) and service.proven_version == service.spec_version
         if not is_automatic:
             return False
-        is_new = entry.name not in self._target.source_of(entry.name).spec_versions
-        return self._previous(service) is not None or (is_new and self._is_failing(service))
+        if self._previous(service) is not None:
+            return True
+        return self._is_added(entry) and self._is_failing(service)
 
     def _is_busy(self, entry: ChangedService, service: Service) -> bool:
         is_changing = service.rollout.state in {ROLLOUT_STATE_ROLLING_BACK, ROLLOUT_STATE_UPDATING}
@@ -338,8 +356,8 @@ class Rollback:
         has_failed = self._has_failed(entry, service)
         has_started = any(map(may_have_started, self._new_tasks(service)))
         if target is None:
-            has_one = service.proven_version not in {0, service.spec_version}
-            return _FAILED_TOO if has_one else "it has no previous version"
+            had_one = has_earlier_proven_version(service)
+            return _FAILED_TOO if had_one else "it has no previous version"
         if reason := self._recovery_obstacle(service):
             return reason
         if runs_to_completion(service):  # a restored migration does not run
@@ -355,24 +373,28 @@ class Rollback:
     def _conflict(self, service: Service, target: ServiceSpec) -> str:
         """Name the service that has taken over data or a port of the previous version, if any."""
         needed = self._claims(target, target) - self._claims(service.spec, service.spec)
-        for other in self._state.services.values() if needed else ():
+        if not needed:
+            return ""
+        for other in self._state.services.values():
+            if other is service:
+                continue
             if self._runs_base_version(other):
                 continue  # it has run beside the previous version
             returns = any(row is other and self._is_left(one, row) for one, row in self._changed)
             final = self._stored(other, other.proven_version).spec if returns else other.spec
-            if other is not service and (
-                claim := shared_source(needed, self._claims(other.spec, final))
-            ):
+            if claim := shared_source(needed, self._claims(other.spec, final)):
                 return f"{other.spec.name} uses {claim}"
         return ""
 
     def _runs_base_version(self, service: Service) -> bool:
+        """Return whether a service runs what it ran before the undone revisions."""
         name, target = service.spec.name, self._target
         if any(row is service and self._has_returned(one, row) for one, row in self._changed):
             restored = self._stored(service, service.spec_version)
             return target.revision_with(restored) is target.source_of(name)
         if name in target.base.rollback.restored and is_restored(service):
-            return service.spec_version == target.base.spec_versions.get(name, 0) + 1
+            deployed_version = target.base.spec_versions.get(name, 0)
+            return service.spec_version == version_after_rollback(deployed_version)
         return service.spec_version == target.base.spec_versions.get(name)
 
     def _claims(self, spec: ServiceSpec, final: ServiceSpec) -> set[str]:
@@ -382,34 +404,49 @@ class Rollback:
 
     def _danger(self, service: Service, target: ServiceSpec) -> str:
         """Return why the rollback of a healthy service could enlarge the failure, or ""."""
-        failed = self._state.services.get(self._revision.failure.service, Service())
-        if self._status.only_failed or any(
-            (phase(row).is_displaced and failed.id not in row.retirement.successors)
-            or takes_unserved_port(service, row)
-            for row in self._state.services.values()
-        ):
+        if self._status.only_failed or self._has_displaced_a_service(service):
             return "the deployment has migrated or removed what the previous version may need"
         if any(map(_is_working_server, self._migrating_tasks(service))):
             return "it works, and may have migrated its database"
         if service.spec.HasField("revisions_kept") and not service.spec.revisions_kept:
             return "it could not come back with revisions_kept: 0"
+        if partner := self._staying_partner(service, target):
+            return f"it must match {partner}"
+        return ""
+
+    def _has_displaced_a_service(self, service: Service) -> bool:
+        """Return whether a removed service has given way to `service` or another working one."""
+        failed = self._state.services.get(self._revision.failure.service, Service())
+        for row in self._state.services.values():
+            has_working_successor = failed.id not in row.retirement.successors
+            if phase(row).is_displaced and has_working_successor:
+                return True
+            if takes_unserved_port(service, row):
+                return True
+        return False
+
+    def _staying_partner(self, service: Service, target: ServiceSpec) -> str:
+        """Name a service that keeps its new version, and calls this one or shares its data."""
         leaves_network = networks_of([service.spec]) - networks_of([target])
         dependents = {entry.name for entry, _ in self._dependents(service)}
-        is_trusted = service.spec.update.failure_action == FAILURE_ACTION_ROLLBACK
-        data = set() if is_trusted else written_keys(target.task, self._find)
+        data = set() if ignores_data_changes(service) else written_keys(target.task, self._find)
         for entry, row in self._changed:
-            if not (entry.kept_because and row.proven_version) or runs_to_completion(row):
+            keeps_update = entry.kept_because and row.proven_version
+            if not keeps_update or runs_to_completion(row):
                 continue
+            if shared_source(data, written_keys(row.spec.task, self._find)):
+                return entry.name
             is_caller = leaves_network or entry.name in dependents
-            shares_data = shared_source(data, written_keys(row.spec.task, self._find))
-            if shares_data or (is_caller and any(map(is_serving, self._state.tasks[row.id]))):
-                return f"it must match {entry.name}"
+            if is_caller and any(map(is_serving, self._state.tasks[row.id])):
+                return entry.name
         return ""
 
     def _migrating_tasks(self, service: Service) -> list[Task]:
         """Return the new tasks that may migrate a database, unless they need a failed service."""
         tasks = [x for x in self._new_tasks(service) if x.may_migrate and should_run(x)]
-        needed = self._needed_by(service) if tasks else ()
+        if not tasks:
+            return []
+        needed = self._needed_by(service)
         if any(entry.name in needed and self._has_failed(entry, x) for entry, x in self._changed):
             return []
         return tasks
@@ -426,12 +463,8 @@ class Rollback:
             return  # until it is known whether the failed services stay, and this one works
         if self._is_undecided(entry, service):
             return
-        tasks, cause = self._state.tasks[service.id], ""
-        verdict = deepcopy(self._stored(service, service.spec_version).verdict)
-        if self._has_failed(entry, service):
-            is_paused = service.rollout.state == ROLLOUT_STATE_PAUSED
-            cause = service.rollout.message if is_paused else verdict.message
-            cause = cause or self._revision.outcome_message
+        tasks = self._state.tasks[service.id]
+        cause = self._own_failure(entry, service)
         if not runs_to_completion(service):
             data = assess(service, tasks, self._state.nodes)
             is_healthy = not cause and any(map(is_serving, self._new_tasks(service)))
@@ -440,20 +473,30 @@ class Rollback:
                 return
             if self._awaits_port(service):
                 return
-            entry.was_healthy |= not cause and bool(self._new_tasks(service))
-            is_trusted = service.spec.update.failure_action == FAILURE_ACTION_ROLLBACK
-            if may_still_write(service, tasks) and not is_trusted:
+            if not cause and self._new_tasks(service):
+                entry.was_healthy = True
+            if may_still_write(service, tasks) and not ignores_data_changes(service):
                 yield from self._stop_writers(entry, service, cause)
                 return
+        verdict = deepcopy(self._stored(service, service.spec_version).verdict)
         if cause and verdict.outcome != REVISION_OUTCOME_FAILED:
             verdict.outcome, verdict.message = REVISION_OUTCOME_FAILED, cause
             yield SetVerdict(service.id, verdict)
         previous = self._previous(service)
         assert previous is not None, "otherwise it has an obstacle"
         is_proven = previous.verdict.spec_version == service.proven_version
-        yield from self._restore(
-            service, service.proven_revision if is_proven else previous.number, cause
-        )
+        number = service.proven_revision if is_proven else previous.number
+        yield from self._restore(service, number, cause)
+
+    def _own_failure(self, entry: ChangedService, service: Service) -> str:
+        """Return why a service has failed, or "" if it only returns with its stack."""
+        if not self._has_failed(entry, service):
+            return ""
+        if service.rollout.state == ROLLOUT_STATE_PAUSED:
+            message = service.rollout.message
+        else:
+            message = self._stored(service, service.spec_version).verdict.message
+        return message or self._revision.outcome_message
 
     def _must_wait(self, service: Service) -> bool:
         """A healthy service follows its dependents, once it is known which services must stay."""
@@ -526,7 +569,7 @@ class Rollback:
             ROLLOUT_STATE_ROLLED_BACK if runs_to_completion(service) else ROLLOUT_STATE_ROLLING_BACK
         )
         status = self._rollout(service, state, cause or MANUAL_ROLLBACK).status
-        status.spec_version += 1
+        status.spec_version = version_after_rollback(service.spec_version)
         status.unplaceable = service.rollout.unplaceable if cause else ""
         yield SetRollout(service.id, status, number)
         message = f"rolling back: {cause or self._revision.outcome_message}"

@@ -126,8 +126,9 @@ def _routes(revision: StackRevision, sources: Mapping[str, StackRevision]) -> li
             routes[route.name] = route
             continue
         # It keeps what no other route serves, if its service is new or has replaced another one.
-        is_needed = not owners <= known or not unserved.isdisjoint(match_set([route]))
-        if is_needed and (rest := remainder(route, returned)):
+        has_new_service = not owners <= known
+        replaces_abandoned = not unserved.isdisjoint(match_set([route]))
+        if (has_new_service or replaces_abandoned) and (rest := remainder(route, returned)):
             routes[route.name] = rest
     return _merged(routes, returning, taken=match_set(routes.values()) - unserved)
 
@@ -210,9 +211,11 @@ class RollbackTarget:
     def revoked_version(self, version: Revision) -> Revision | None:
         """Return a version as it was deployed, if its release has failed and is being undone."""
         for row, deployed in self._deployments_of(version, self.undone[:-1]):
-            is_revoked = row.outcome == REVISION_OUTCOME_FAILED
+            if row.outcome != REVISION_OUTCOME_FAILED:
+                continue
             earlier = self.version_before(version)
-            if is_revoked and not (earlier and is_same_version(earlier, version)):
+            has_worked_before = earlier is not None and is_same_version(earlier, version)
+            if not has_worked_before:
                 return deployed
         return None
 
