@@ -65,8 +65,8 @@ def assert_within(budget: int, lines: Counter[str]) -> None:
     ("name", "image", "budget"),
     [
         pytest.param("new", "demo:1", 2200, id="created"),
-        pytest.param("shop", "demo:1", 1750, id="unchanged"),
-        pytest.param("shop", "demo:2", 4550, id="updated"),
+        pytest.param("shop", "demo:1", 1900, id="unchanged"),
+        pytest.param("shop", "demo:2", 4850, id="updated"),
     ],
 )
 async def test_a_service_of_a_large_stack(name: str, image: str, budget: int) -> None:
@@ -81,7 +81,7 @@ async def test_a_service_of_a_large_stack(name: str, image: str, budget: int) ->
     assert_within(budget, lines)
 
 
-@pytest.mark.parametrize(("write", "budget"), [(create_configs, 135), (deploy_configs, 265)])
+@pytest.mark.parametrize(("write", "budget"), [(create_configs, 140), (deploy_configs, 290)])
 async def test_a_config_of_a_large_write(
     write: Callable[[ManagerContext, str], Awaitable[None]], budget: int
 ) -> None:

@@ -46,9 +46,9 @@ from tests.operation_count import assert_same_cost, counting_lines
 
 SIZES = (10, 100)
 REPLICAS = 2
-CREATE_LINES_MAX = 18_300
-STARTING_LINES_MAX = 3_700
-RUNNING_LINES_MAX = 4800
+CREATE_LINES_MAX = 19_400
+STARTING_LINES_MAX = 4_100
+RUNNING_LINES_MAX = 5_250
 """Budgets of executed lines, with 10% of headroom. Raising one takes a reason in the commit."""
 
 

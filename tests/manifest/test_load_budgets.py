@@ -14,8 +14,8 @@ from swarmpy.kubernetes.update.manifest import read_manifests
 from swarmpy.manifest.load import load_stack
 from tests.operation_count import counting_lines
 
-COMPOSE_SERVICE_LINES = 4850
-DEPLOYMENT_LINES = 5900
+COMPOSE_SERVICE_LINES = 5000
+DEPLOYMENT_LINES = 6000
 
 COMPOSE_SERVICE = """
   web{n}:

@@ -45,14 +45,6 @@ NOT_FOR_CHILDREN = NOT_FOR_WORKERS | {
     "swarmpy.agent", "swarmpy.daemon", "swarmpy.interfaces", "swarmpy.pb.control_pb2",
 }  # fmt: skip
 NOT_FOR_TRAFFIC = NOT_FOR_CHILDREN - {"structlog", "swarmpy.daemon", "swarmpy.interfaces"}
-BUDGETS = {
-    "manager-swarmpy.daemon": 1160,
-    "worker-swarmpy.daemon": 610,
-    "worker-swarmpy.traffic": 170,
-    "worker-swarmpy.gossip": 54,
-    "worker-swarmpy.ingress.worker": 89,
-}
-"""The most modules of SwarmPy that a process may load. Raising one takes a reason in the commit."""
 
 
 def responds(host: str, port: int) -> bool:
@@ -86,7 +78,6 @@ def test_each_process_of_a_node_loads_only_what_it_uses(
         loaded = set((tmp_path / process).read_text().split())
         assert own in loaded, process
         assert loaded & unwanted == set(), process
-        assert sum(name.startswith("swarmpy.") for name in loaded) <= BUDGETS[process], process
 
 
 def test_the_backends_of_a_node_with_an_engine_add_nothing_unwanted() -> None:

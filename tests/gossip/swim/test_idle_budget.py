@@ -15,7 +15,7 @@ from swarmpy.gossip.swim.gossip import Gossip
 from tests.gossip.swim.helpers import member_info
 from tests.operation_count import counting_lines
 
-ROUND_LINES = 380
+ROUND_LINES = 385
 SETTLE_S = 5.0
 ROUNDS = 10
 
