@@ -62,6 +62,18 @@ def simulated(scenario):
     return test
 
 
+@pytest.mark.parametrize("pause_s", [65, pytest.param(200, marks=pytest.mark.long)])
+@simulated
+async def test_an_earlier_pause_in_traffic_delays_the_verdict_by_at_most_90_s(site, pause_s):
+    await site.release(app(1))
+    await site.swarm.run_for(pause_s)
+    await site.send(30)
+    await site.release(app(2), wait_s=110)
+    assert site.state() == ("succeeded", "web:2")
+    await site.send(45)
+    assert site.state() == ("failed", "web:1")
+
+
 @pytest.mark.parametrize(
     ("options", "reason"),
     [({"action": FAILURE_ACTION_ROLLBACK}, "RolledBack"), ({"data": True}, "RolloutPaused")],

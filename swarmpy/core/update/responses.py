@@ -25,6 +25,8 @@ FACTOR: Final = 4
 """A rate may change by this factor for reasons other than the release."""
 PAUSES: Final = 6
 """Successes must be gone for this multiple of the longest pause between earlier ones."""
+PAUSES_MAX_MS: Final = 90_000
+"""The most that pauses add to the wait."""
 UNOBSERVED_MAX_MS: Final = 20_000
 PROBLEM_SHARE: Final = 0.25
 RECOVERED_SHARE: Final = PROBLEM_SHARE / 2
@@ -88,7 +90,7 @@ def replacing_errors(windows: Sequence[Window], update: Replacement) -> Window |
     old, new = total(*before), total(*after)
     pause_ms = _longest_pause_ms(windows, before)
     during = [x for x in complete if old.end_ms < x.end_ms <= after[0].start_ms]
-    if new.duration_ms < CONFIRM_MS + PAUSES * pause_ms:
+    if new.duration_ms < CONFIRM_MS + min(PAUSES * pause_ms, PAUSES_MAX_MS):
         return None
     if _had_changed(before, total(*during), pause_ms) or _has_worked(windows, update):
         return None
