@@ -27,8 +27,6 @@ KNOWN_FAILURES: dict[str, str] = {
     "service-rollback-after-a-command": (
         "rollback-to-bad-version service updated|second-flaw-on-data"
     ),
-    "slow-new-service-removes-a-new-host": "silent-failure entry-removed others-start-slowly",
-    "slow-new-service-rolls-back-others": "no-recovery new-service others-rolled-back",
     "stop-during-a-rollback": "incomplete-rollback stack-stop only-new-services",
     "two-bad-releases-with-data": (
         "previous-version-down|incomplete-rollback|false-history second-flaw-on-data"

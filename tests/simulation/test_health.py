@@ -369,6 +369,47 @@ async def test_a_first_import_ends_and_the_deployment_recovers(scene, is_repeate
     assert ((await history(scene.client))[-1], scene.problems()) == ("succeeded", {})
 
 
+@pytest.mark.parametrize("is_removing", [False, pytest.param(True, marks=pytest.mark.long)])
+@simulated
+async def test_the_others_stay_while_a_new_service_starts_slowly(scene, is_removing):
+    unrelated = {"old": service("old:1")} if is_removing else {}
+    await scene.deploy(web=service(), **unrelated)
+    await scene.fail(web=service("web:2"), wiki=service("wiki:1", SHORT_IMPORT))
+    before = scene.runs(), scene.runs("wiki")
+    assert scene.served() == ["web:2"]
+    await scene.run_for(70)
+    assert (scene.runs(), scene.runs("wiki")) == before
+    assert (await history(scene.client), scene.problems()) == (["succeeded"] * 2, {})
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("keys", "is_dependency"),
+    [(DATA, False), ({"ports": ["8090:80"]}, False), ({}, True)],
+    ids=["data", "port", "depends_on"],
+)
+@simulated
+async def test_the_others_return_if_the_unhealthy_service_replaces_one(scene, keys, is_dependency):
+    def web(api):
+        return service(environment={"API": api}, depends_on=[api] if is_dependency else [])
+
+    await scene.deploy(web=web("api"), api=service("api:1", **keys))
+    await scene.fail(web=web("backend"), backend=service("api:2", WRONG_CHECK, **keys))
+    await scene.run_for(10)
+    assert [one.spec.environment["API"] for one in scene.running()] == ["api"]
+    assert len(scene.runs("api")) == 1
+
+
+@pytest.mark.long
+@simulated
+async def test_the_others_return_if_a_new_service_crashes(scene):
+    await scene.deploy(web=service())
+    crashes = {"exit_after_s": 8, "exit_code": 1, "healthy_after_s": 1e9}
+    await scene.fail(web=service("web:2"), wiki=service("wiki:1", crashes))
+    await scene.run_for(10)
+    assert scene.served() == ["web:1"]
+
+
 @simulated
 async def test_an_upgrade_that_has_changed_its_data_ends_and_its_dependents_follow(scene):
     writes(scene.swarm)

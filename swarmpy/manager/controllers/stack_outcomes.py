@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from copy import deepcopy
+from functools import partial
 from typing import ClassVar
 
 from swarmpy.core.model.actions import NO_ACTION, Action, Decision, SetRevisionOutcome
@@ -21,6 +22,7 @@ from swarmpy.core.update.verdict import Assessment
 from swarmpy.ids import IdSource
 from swarmpy.interfaces import Clock
 from swarmpy.manager.controllers.verdicts import OpenKeyController
+from swarmpy.manager.history.removed_services import is_successor
 from swarmpy.manager.history.restoration import Attempt, Part, Restoration, Restorer
 from swarmpy.manager.history.stack_revisions import revisions_of, state_of, verdicts_of
 from swarmpy.manager.queries.volumes import volume_finder
@@ -130,7 +132,9 @@ class StackOutcomeController(OpenKeyController):
     ) -> list[Action]:
         """Return the next actions, and update the report in the newest revision."""
         target = RollbackTarget(revisions, state.verdicts)
-        rollback = Rollback(target, state, volume_finder(view), now_ms)
+        rollback = Rollback(
+            target, state, volume_finder(view), now_ms, is_successor=partial(is_successor, view)
+        )
         report, key = target.newest.rollback, target.newest.stack_id
         if not rollback.begin():
             return rollback.revocations()

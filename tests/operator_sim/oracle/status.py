@@ -114,9 +114,6 @@ def _failing_requests(history: History, status: Command) -> Iterator[Violation]:
                     no_health_check=not service.has_health_check,
                     slow_start=service.start_s > 30,
                     entry_removed=before and before.serving(entry) is None,
-                    others_start_slowly=any(
-                        x.flaw == "slow-start" and x != service for x in states[-1].file.active
-                    ),
                     replaced_during_errors=_is_replaced_during_errors(
                         history, service, entry, at_s
                     ),

@@ -9,13 +9,13 @@ version. A rollback must not enlarge the failure. A service therefore keeps its 
 data forbids the previous one (status/fallback.py), or if that one would lack something. A healthy
 version comes back if its predecessor fails. Migrations are not undone.
 
-If the failed updates all keep running and may yet become healthy, the working ones stay too, so
-that the deployment can still succeed.
+If the failed services, updated or new, all keep running and may yet become healthy, the working
+ones stay too, so that the deployment can still succeed.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from copy import deepcopy
 
 from swarmpy.core.findings.causes import set_message
@@ -95,8 +95,16 @@ class Rollback:
     """Decides the next steps for a stack's failed newest revision, and updates its report."""
 
     def __init__(
-        self, target: RollbackTarget, state: StackState, find: VolumeLookup, now_ms: int
+        self,
+        target: RollbackTarget,
+        state: StackState,
+        find: VolumeLookup,
+        now_ms: int,
+        *,
+        is_successor: Callable[[Service], bool],
     ) -> None:
+        """`is_successor` tells whether a service has data, a port or a route of a removed one."""
+        self._is_successor = is_successor
         self._target = target
         self._state = state
         self._find = find
@@ -322,21 +330,34 @@ class Rollback:
             return
         names = self._needed_by(service)
         for entry, row in self._changed:
-            may_recover = awaits_health(row) or (self._is_failing(row) and not row.proven_version)
-            is_running = any(map(may_become_healthy, self._new_tasks(row)))
-            if entry.name in names and may_recover and is_running:
+            if entry.name in names and self._may_recover(row):
                 yield entry, row
 
+    def _may_recover(self, service: Service) -> bool:
+        """Return whether a failed update or first version only has to become healthy."""
+        is_failed_first_version = self._is_failing(service) and not service.proven_version
+        if not (awaits_health(service) or is_failed_first_version):
+            return False
+        return any(map(may_become_healthy, self._new_tasks(service)))
+
     def _recoverable_failures(self, service: Service) -> list[ChangedService]:
-        """Return the failed updates if the deployment needs only their tasks to become healthy."""
-        failed = [one for one in self._changed if self._has_failed(*one)]
-        may_recover = all(
-            awaits_health(row) and any(map(may_become_healthy, self._new_tasks(row)))
-            for _, row in failed
-        )
-        if not may_recover or self._is_failing(service):
+        """Return the failed services if the deployment needs only their tasks to become healthy."""
+        if self._is_failing(service):
             return []
-        return [entry for entry, _ in failed]
+        failed = [one for one in self._changed if self._has_failed(*one)]
+        if all(self._may_recover(row) and not self._is_replacement(row) for _, row in failed):
+            return [entry for entry, _ in failed]
+        return []
+
+    def _is_replacement(self, service: Service) -> bool:
+        """Return whether a new service may stand for a removed one, to which the stack returns."""
+        if service.proven_version:
+            return False
+        removed = set(self._serving_predecessors())
+        if not removed:
+            return False
+        needed = {one.service for old in self._target.previous.services for one in old.depends_on}
+        return not removed.isdisjoint(needed) or self._is_successor(service)
 
     def _recovery_obstacle(self, service: Service) -> str:
         """Name a failed service that stays, and with which this one completes the deployment."""
