@@ -138,7 +138,7 @@ class WaitCalls(StreamCalls, ServiceCalls, StackCalls):
             RolledBack: an update failed and was rolled back.
             TimedOut: the services have not converged after `timeout_s`, plus their canaries' time.
                 The default is also extended by the time that health checks allow for a start, and
-                by the progress deadline of a version that may migrate a database.
+                by the time for which a version that may migrate a database is awaited.
             StateConflict: another change replaced the deployment before it had succeeded.
             NotFound: a service was removed during the wait.
         """

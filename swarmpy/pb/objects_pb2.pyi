@@ -3073,8 +3073,8 @@ class Task(_message.Message):
     may_migrate: _builtins.bool
     """its version may migrate a database as it starts; set at creation"""
     migration_time_s: _builtins.float
-    """If set, it is starting while it listens on no port or only answers with 502. The value is its
-    service's progress deadline at its creation.
+    """If set, it is starting while it listens on no port or only answers with 502. The value limits
+    that wait, unless its service sets a progress deadline.
     """
     fallback_port: _builtins.int
     """copied from a RouteBackend of its service at creation"""

@@ -19,6 +19,8 @@ pytestmark = pytest.mark.slow
 
 DB = service("db:1", **DATA)
 NO_CHECK = {"healthcheck": {"disable": True}}
+QUICK_CHECK = {"healthcheck": {"test": "curl -f localhost", "interval": "3s", "timeout": "3s"}}
+BUILT = {"built_images": ["web:2"]}
 BAD_GATEWAY = "curl: (22) The requested URL returned error: 502"
 STEP = service("step:1", {"exit_after_s": 1}, restart="no")
 AWAITS_STEP = {"depends_on": {"step": {"condition": "service_completed_successfully"}}}
@@ -155,7 +157,11 @@ async def test_the_command_goes_back_during_the_wait(scene, keys):
         (service("web:2", migrates(1e6, listens_after_s=50)), {}, 50 + 3 + 30),
         (service("web:2", {"listens_after_s": 100, "ports": 81}, **NO_CHECK), {}, 100 + 60),
         (service("web:2", migrates(1e6, listens_after_s=0, health_output="after 502 ms")), {}, 10),
-        (service("web:2", migrates(1e6)), {"built_images": ["web:2"]}, 10),
+        (service("web:2", migrates(1e6), **QUICK_CHECK), BUILT, 120),
+        (service("web:2", migrates(1e6), **NO_CHECK), BUILT, 120),
+        (with_deadline(service("web:2", migrates(1e6)), "200s"), BUILT, 200),
+        (with_deadline(service("web:2", migrates(1e6)), "40s"), BUILT, 40),
+        (service("web:2", CRASHES), BUILT, 1),
         (
             service(
                 "web:2", migrates(1e6), deploy={"update_config": {"failure_action": "rollback"}}
@@ -165,7 +171,20 @@ async def test_the_command_goes_back_during_the_wait(scene, keys):
         ),
         (service("web:1", migrates(1e6)), {}, 10),
     ],
-    ids=["no port", "502", "listens", "wrong port", "no 502", "built", "rollback", "same image"],
+    ids=[
+        "no port",
+        "502",
+        "listens",
+        "wrong port",
+        "no 502",
+        "built",
+        "built without a check",
+        "built with a longer deadline",
+        "built with a shorter deadline",
+        "built and crashes",
+        "rollback",
+        "same image",
+    ],
 )
 @simulated
 async def test_when_a_version_fails_that_never_works(scene, web, options, took_s):
@@ -198,18 +217,86 @@ async def test_deploying_again_with_more_time_does_not_restart_it(scene, keys, a
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("reason", ["pushed", "never pulled", "no port before"])
+@pytest.mark.parametrize(
+    ("kind", "time_s"),
+    [("pulled", 600), ("pushed", 120), ("never pulled", 120), ("no port before", 0)],
+)
 @simulated
-async def test_only_a_pulled_server_gets_time_to_migrate(scene, reason):
-    behavior = {} if reason == "no port before" else {"ports": 80}
+async def test_how_long_a_new_image_may_migrate(scene, kind, time_s):
+    behavior = {} if kind == "no port before" else {"ports": 80}
     await scene.deploy(db=DB, web=service("app:1", behavior))
-    if reason == "pushed":
+    if kind == "pushed":
         image = PushedImage(id="i", namespace="shop", name="app:2", content_id=f"sha256:{'0' * 64}")
         await put(scene.swarm.stores()["m1"], pushed_images=[image])
-    policy = "never" if reason == "never pulled" else "missing"
+    policy = "never" if kind == "never pulled" else "missing"
     await begin(scene, service("app:2", behavior, pull_policy=policy))
     await scene.run_for(20)
-    assert (newest_task(scene).may_migrate, newest_task(scene).migration_time_s) == (True, 0)
+    assert (newest_task(scene).may_migrate, newest_task(scene).migration_time_s) == (True, time_s)
+
+
+@pytest.mark.parametrize(
+    ("web", "takes_s"),
+    [
+        (service("web:2", migrates(25), **QUICK_CHECK), 25),
+        long(service("web:2", migrates(110), **NO_CHECK), 110),
+        long(with_deadline(service("web:2", migrates(280), **QUICK_CHECK), "5m"), 280),
+        long(
+            service(
+                "web:2",
+                {"listens_after_s": 280, "healthy_after_s": 280},
+                healthcheck={"test": "curl -f localhost", "start_period": "5m"},
+            ),
+            280,
+        ),
+    ],
+    ids=["failing check", "no check", "progress_deadline", "start_period"],
+)
+@simulated
+async def test_a_built_image_is_not_stopped_during_its_migration(scene, web, takes_s):
+    await scene.deploy(db=DB, web=service())
+    response = await begin(scene, web, **BUILT)
+    await scene.run_for(takes_s - 5)
+    task_id = newest_task(scene).id
+    assert "MayBeMigrating" in await status(scene)
+    await scene.client.wait_done(response)
+    await scene.run_for(5)
+    assert (scene.runs(), scene.served()) == ({(task_id, 1)}, ["web:2"])
+
+
+@pytest.mark.long
+@simulated
+async def test_the_download_of_a_built_image_does_not_use_up_its_time(scene):
+    start_first = {"update_config": {"order": "start-first"}}
+    await scene.deploy(db=DB, web=service(deploy=start_first, **NO_CHECK))
+    web = service("web:2", migrates(100, prepare_s=100), deploy=start_first, **NO_CHECK)
+    started_s = now_s()
+    await scene.client.wait_done(await begin(scene, web, **BUILT))
+    assert now_s() - started_s > 200
+
+
+@pytest.mark.long
+@simulated
+async def test_a_built_image_gets_twice_as_long_as_a_slow_predecessor(scene):
+    await scene.deploy(db=DB, web=service(**NO_CHECK))
+    for image, takes_s in (("web:2", 100), ("web:3", 180)):
+        web = service(image, migrates(takes_s), **NO_CHECK)
+        await scene.client.wait_done(await begin(scene, web, built_images=[image]))
+    await scene.run_for(5)
+    assert scene.served() == ["web:3"]
+
+
+@pytest.mark.long
+@simulated
+async def test_a_built_image_gets_the_same_time_in_a_stack_that_was_stopped(scene):
+    await scene.deploy(db=DB, web=service(**NO_CHECK))
+    await scene.client.stop_services(stack="shop")
+    await scene.run_for(20)
+    started_s = now_s()
+    with pytest.raises((Unhealthy, RolledBack)):
+        await scene.client.wait_done(
+            await begin(scene, service("web:2", migrates(1e6), **NO_CHECK), **BUILT)
+        )
+    assert 119 <= now_s() - started_s < 140
 
 
 # --- behind its own proxy

@@ -17,7 +17,7 @@ tasks wait for a port that their predecessor had. That is a guess, so it never f
 A task that has passed a health check only reports its ports.
 
 A task with a migration time (update/migrations.py) waits without a limit while it listens on no
-port. The manager ends that wait at the progress deadline.
+port. The manager ends that wait.
 """
 
 from __future__ import annotations

@@ -51,6 +51,22 @@ def check_deadline_ms(task: Task) -> int:
     return since_ms(task) + int(task.status.check_time_s * 1000)
 
 
+def migration_limit_ms(task: Task, start_ms: int) -> int:
+    """Return when the migration time of a started task ends. It excludes the image's download."""
+    return max(start_ms, since_ms(task)) + int(task.migration_time_s * 1000)
+
+
+def default_deadline_ms(task: Task, start_ms: int, usual_ms: int) -> int:
+    """Return until when a task is awaited from `start_ms`, if its service sets no deadline.
+
+    That is `usual_ms`, or the end of a shorter migration time. Its health check can allow more.
+    """
+    limit_ms = usual_ms
+    if task.status.may_be_migrating:
+        limit_ms = min(limit_ms, migration_limit_ms(task, start_ms))
+    return max(limit_ms, check_deadline_ms(task))
+
+
 def may_be_changing_data(task: Task) -> bool:
     """Return whether a restart of an unhealthy task could interrupt an import or a migration."""
     return writes_data(task) or (task.may_migrate and not has_passed_check(task))

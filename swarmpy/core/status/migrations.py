@@ -8,11 +8,13 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import Final
 
+from swarmpy.core.health.deployment import check_deadline_ms, migration_limit_ms
 from swarmpy.core.model.events import format_utc_time
 from swarmpy.core.model.service import is_current_version
 from swarmpy.core.model.task import is_live, may_have_started, since_ms
 from swarmpy.core.status.problem import Problem
 from swarmpy.core.status.replicas import Replicas
+from swarmpy.core.update.update import deadline_ms
 from swarmpy.pb.monitoring_pb2 import SEVERITY_WARNING
 from swarmpy.pb.objects_pb2 import ROLLOUT_STATE_PAUSED, Service, Task, Verdict
 
@@ -24,13 +26,17 @@ RECENT_RESPONSE_MS: Final = 35_000
 
 def migration_deadline_ms(service: Service, tasks: Iterable[Task]) -> int:
     """Return until when these tasks may migrate, or 0. A user can change the deadline meanwhile."""
-    deadlines = []
-    for task in tasks:
-        if task.migration_time_s and is_live(task) and may_have_started(task):
-            start_ms = max(task.created_at_ms, task.start_after_ms, service.rollout.resumed_at_ms)
-            allowed_s = service.spec.update.progress_deadline_s or task.migration_time_s
-            deadlines.append(start_ms + int(allowed_s * 1000))
-    return max(deadlines, default=0)
+    started = (x for x in tasks if x.migration_time_s and is_live(x) and may_have_started(x))
+    return max((_deadline_ms(service, task) for task in started), default=0)
+
+
+def _deadline_ms(service: Service, task: Task) -> int:
+    start_ms = max(task.created_at_ms, task.start_after_ms, service.rollout.resumed_at_ms)
+    progress_deadline_ms = start_ms + deadline_ms(service.spec.update)
+    if service.spec.update.progress_deadline_s:
+        return progress_deadline_ms
+    limit_ms = min(progress_deadline_ms, migration_limit_ms(task, start_ms))
+    return max(limit_ms, check_deadline_ms(task))
 
 
 def migration_phase(replicas: Replicas) -> str:

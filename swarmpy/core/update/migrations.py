@@ -4,7 +4,7 @@ Most applications do, and their previous version may not work on the new schema.
 another service, so the comparison of a task's own files (status/fallback.py) does not show it.
 
     starts │ no port, or only 502: it may be migrating │ judged like any other version
-           └─────────────── at most until the progress deadline
+           └─────────────── for its migration time, or until an explicit progress deadline
 
 The node reports the first stage (health/observation.py), and status/migrations.py explains it.
 """
@@ -16,6 +16,7 @@ from typing import Final
 
 from swarmpy.core.container.images import new_images
 from swarmpy.core.container.offline_restart import runs_once
+from swarmpy.core.container.port_readiness import listen_limit_ms
 from swarmpy.core.model.references import networks_of
 from swarmpy.core.model.service import is_restored, rules_of
 from swarmpy.core.model.task import is_running, since_ms
@@ -24,10 +25,12 @@ from swarmpy.core.status.migrations import migration_deadline_ms
 from swarmpy.core.status.replicas import Replicas
 from swarmpy.core.storage.model import data_of, writes_data
 from swarmpy.core.update.responses import Window, total
-from swarmpy.core.update.update import deadline_ms
+from swarmpy.core.update.update import DEFAULT_PROGRESS_DEADLINE_S
 from swarmpy.pb.objects_pb2 import Revision, Service, Task, Verdict
 from swarmpy.pb.types_pb2 import FAILURE_ACTION_ROLLBACK, PULL_POLICY_NEVER
 
+BUILT_IMAGE_TIME_S: Final = 120.0
+"""Less than for a pulled image: if a user's own build does not start, a mistake is more likely."""
 VERDICT_TIME_MS: Final = 120_000
 """How long probation lasts after a migration's deadline, so that further errors can fail it."""
 
@@ -86,17 +89,19 @@ def accepts_connections(task: Task) -> bool:
 def migration_time_s(service: Service, task: Task, *, is_built: bool) -> float:
     """Return how long a new task that may migrate is awaited for that; 0 if it is not.
 
-    If the user's own build does not start, a mistake is more likely than a long migration.
+    An explicit progress deadline takes precedence, and is read when it is needed.
     """
     if service.spec.update.failure_action == FAILURE_ACTION_ROLLBACK:
-        return 0
-    if is_built or any(one.pull_policy == PULL_POLICY_NEVER for one in task.spec.containers):
         return 0
     previous = task.previous_listening
     expected_ports = task.awaited_ports or previous.other_ports
     if not previous.found or not expected_ports:
         return 0
-    return deadline_ms(service.spec.update) / 1000
+    is_local = any(one.pull_policy == PULL_POLICY_NEVER for one in task.spec.containers)
+    if is_built or is_local:
+        ordinary_start_s = listen_limit_ms(previous, has_started=False) / 1000
+        return max(BUILT_IMAGE_TIME_S, ordinary_start_s)
+    return DEFAULT_PROGRESS_DEADLINE_S
 
 
 def postpone_for_migration(

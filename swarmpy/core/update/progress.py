@@ -22,7 +22,7 @@ from dataclasses import dataclass, replace
 from enum import StrEnum
 
 from swarmpy.core.findings.causes import cause_of
-from swarmpy.core.health.deployment import check_deadline_ms, failure_due_ms, may_be_changing_data
+from swarmpy.core.health.deployment import default_deadline_ms, failure_due_ms, may_be_changing_data
 from swarmpy.core.model.pod import crash_loop_message, follows_kubernetes_rules
 from swarmpy.core.model.service import may_complete
 from swarmpy.core.model.slots import Slot, occupied_slots
@@ -121,7 +121,7 @@ class ProgressCriteria:
     is_stalled: bool = False
     """Whether new pods have been failing, so that being ready for a moment proves nothing."""
     has_explicit_deadline: bool = False
-    """The default deadline is extended by a health check that allows more time."""
+    """Only the default deadline adapts to a task's health check and migration time."""
 
 
 def progress_of(tasks: Iterable[Task], criteria: ProgressCriteria) -> UpdateProgress:
@@ -216,7 +216,7 @@ def _ready_deadline_ms(criteria: ProgressCriteria, task: Task) -> int:
         )
     limit_ms = start_ms + criteria.deadline_ms
     if not criteria.has_explicit_deadline:
-        limit_ms = max(limit_ms, check_deadline_ms(task))
+        limit_ms = default_deadline_ms(task, start_ms, limit_ms)
     unhealthy_ms = failure_due_ms(task, max(criteria.started_ms, criteria.calm_since_ms))
     return int(min(limit_ms, unhealthy_ms))
 

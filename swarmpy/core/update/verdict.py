@@ -19,7 +19,7 @@ from dataclasses import dataclass, replace
 from math import inf
 
 from swarmpy.core.findings.causes import coded
-from swarmpy.core.health.deployment import DEADLINE_REMEDY, check_deadline_ms, failure_due_ms
+from swarmpy.core.health.deployment import DEADLINE_REMEDY, default_deadline_ms, failure_due_ms
 from swarmpy.core.model import events
 from swarmpy.core.model.actions import NO_ACTION, Action, Decision, SetRollout, SetVerdict
 from swarmpy.core.model.events import format_ms_as_seconds, task_name
@@ -351,7 +351,7 @@ class Convergence:
         reason = task.pending_reason or f"{task_name(task)} is not ready"
         if replica.state is ReplicaState.READY:  # a running migration has no deadline
             return Assessment(REVISION_OUTCOME_IN_PROGRESS, reason, steady_at_ms)
-        return worst([self._health(task), self._waiting(reason, check_deadline_ms(task))])
+        return worst([self._health(task), self._waiting(reason, task)])
 
     def _health(self, task: Task) -> Assessment:
         """A version that has worked before gets time to recover, whenever its check has failed."""
@@ -419,19 +419,20 @@ class Convergence:
             return [Assessment(REVISION_OUTCOME_IN_PROGRESS, message, at_ms)]
         return [Assessment(REVISION_OUTCOME_FAILED, message, is_unplaceable=True)]
 
-    def _waiting(self, reason: str, allowed_until_ms: int = 0) -> Assessment:
+    def _waiting(self, reason: str, task: Task | None = None) -> Assessment:
         """Return "in progress" until the service's progress deadline, and "failed" after it.
 
-        The default deadline is not before `allowed_until_ms`.
+        The default deadline adapts to the `task` that is awaited.
         """
         service = self.replicas.service
-        name, limit_ms = service.spec.name, deadline_ms(service.spec.update)
-        at_ms = limit_ms + max(
+        name, config = service.spec.name, service.spec.update
+        start_ms = max(
             self.since_ms, service.rollout.completed_at_ms, service.dependencies.met_at_ms
         )
-        if not service.spec.update.progress_deadline_s and at_ms < allowed_until_ms:
-            limit_ms += allowed_until_ms - at_ms
-            at_ms = allowed_until_ms
+        at_ms = start_ms + deadline_ms(config)
+        if task is not None and not config.progress_deadline_s:
+            at_ms = default_deadline_ms(task, start_ms, at_ms)
+        limit_ms = at_ms - start_ms
         if self.now_ms < at_ms or service.paused:
             message = f"{name} was not ready yet: {reason}"
             requeue_at_ms = None if service.paused else at_ms

@@ -88,7 +88,7 @@ REASONS: Final = {one.code: one for one in (
     Reason("SlowStart", "warning", "A service that takes requests has had no ready replica for "
         "40 s. It is neither a notification nor a metric."),
     Reason("MayBeMigrating", "warning", "A new version listens on no port or answers only with "
-        "502, and [gets until its progress deadline](../guides/releases.md"
+        "502, and [is awaited for a limited time](../guides/releases.md"
         "#applications-that-migrate-as-they-start). It is neither a notification nor a metric."),
     Reason("DatabaseMayBeMigrated", "warning", "The previous version of a service fails, after a "
         "newer one that may have migrated its database. It [ends](../guides/releases.md"
