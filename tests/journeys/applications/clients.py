@@ -22,7 +22,9 @@ USER = "owner"
 PASSWORD = "a-password-for-this-test"
 
 
-class BusyboxClient(Client):
+class PlainTextClient(Client):
+    """The query is an order. Each response has the release, and then all orders."""
+
     def _read(self, connection: HTTPConnection) -> Page:
         return self._query(connection)[0]
 
@@ -216,7 +218,8 @@ def _wait_for_page(connection: HTTPConnection, path: str) -> None:
     until(answers, SET_UP_S, f"{connection.host} serves {path}")
 
 
-BUSYBOX = Application(PROJECTS / "busybox", BusyboxClient)
+BUSYBOX = Application(PROJECTS / "busybox", PlainTextClient)
+DJANGO = Application(PROJECTS / "django", PlainTextClient)
 RABBITMQ = Application(PROJECTS / "rabbitmq", RabbitMQClient)
 SYNAPSE = Application(PROJECTS / "synapse", SynapseClient)
 WORDPRESS = Application(PROJECTS / "wordpress", WordPressClient)

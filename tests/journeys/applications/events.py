@@ -75,6 +75,19 @@ def release_that_migrates(duration_s: float, *edits: Edit) -> Event:
     return event
 
 
+def release_with_migration_file(file: str, duration_s: float, *edits: Edit) -> Event:
+    """`file` is in the project with the suffix .next, and takes `duration_s` to apply."""
+
+    def event(site: Site) -> None:
+        (site.project / f"{file}.next").rename(site.project / file)
+        began_s = time.monotonic()
+        release(*edits)(site)
+        _wait_for_health(site, "web", "healthy")
+        assert time.monotonic() - began_s > duration_s, "the migration has not run"
+
+    return event
+
+
 # Failing checks
 
 

@@ -51,6 +51,8 @@ SYNAPSE = {
     },
 }
 IMAGES = {
+    # A base for `build:`. It is Python with what `pip install -r requirements.txt` would add.
+    "django:5": {"Cmd": ["python3"], "Entrypoint": None},
     "mariadb:10.11": {
         "Cmd": ["mariadbd"],
         "ExposedPorts": {"3306/tcp": {}},
@@ -112,7 +114,8 @@ def update_cache() -> None:
 
 def _fingerprint() -> str:
     checksum = hashlib.sha256(str(DEBIAN.stat().st_mtime_ns).encode())
-    inputs = (Path(__file__), *ROOTFS.rglob("*"), *TOOLS.glob("synapse-*/.packages"))
+    packages = (*TOOLS.glob("synapse-*/.packages"), TOOLS / "django/.packages")
+    inputs = (Path(__file__), *ROOTFS.rglob("*"), *packages)
     for path in sorted(filter(Path.is_file, inputs)):
         checksum.update(path.name.encode() + path.read_bytes())
     return checksum.hexdigest()
@@ -126,15 +129,22 @@ def _build(registry: Registry, root: Path) -> None:
         (root / name).symlink_to(target)
     run("chroot", str(root), "/sbin/ldconfig")
 
-    programs = {"wordpress:6": [_wordpress_layer(registry, root)]}
+    programs = {
+        "django:5": [_python_layer(registry, root, "django", "django.core.wsgi")],
+        "wordpress:6": [_wordpress_layer(registry, root)],
+    }
     for release in SYNAPSE_RELEASES:
-        programs[f"synapse:v{release}"] = [_synapse_layer(registry, root, release)]
+        layer = _python_layer(registry, root, f"synapse-{release}", "synapse.app.homeserver")
+        programs[f"synapse:v{release}"] = [layer]
     run("rm", "-r", *(str(path) for pattern in UNUSED for path in root.glob(pattern)))
     debian = registry.add_layer(root)
 
     for name, config in IMAGES.items():
-        files = registry.add_layer(ROOTFS / name.partition(":")[0])
-        registry.add_image(name, [debian, *programs.get(name, ()), files], DEFAULTS | config)
+        layers = [debian, *programs.get(name, ())]
+        files = ROOTFS / name.partition(":")[0]
+        if files.exists():
+            layers.append(registry.add_layer(files))
+        registry.add_image(name, layers, DEFAULTS | config)
 
 
 def _add_system_files(root: Path) -> None:
@@ -157,12 +167,13 @@ def _wordpress_layer(registry: Registry, root: Path) -> Descriptor:
     return _take_layer(registry, root)
 
 
-def _synapse_layer(registry: Registry, root: Path, release: str) -> Descriptor:
+def _python_layer(registry: Registry, root: Path, environment: str, module: str) -> Descriptor:
+    """Return a layer with the packages in .tools/`environment`."""
     packages = "layer/usr/local/lib/python3.11/dist-packages"
-    _link_tree(TOOLS / f"synapse-{release}", root / packages)
+    _link_tree(TOOLS / environment, root / packages)
     # The import writes the byte code, which the server's user could not do.
     python = ("env", "-i", f"PYTHONPATH=/{packages}", "/usr/bin/python3")
-    run("chroot", str(root), *python, "-cimport synapse.app.homeserver", timeout_s=STEP_TIMEOUT_S)
+    run("chroot", str(root), *python, f"-cimport {module}", timeout_s=STEP_TIMEOUT_S)
     return _take_layer(registry, root)
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 from tests.journeys.applications import events
-from tests.journeys.applications.clients import BUSYBOX, RABBITMQ, SYNAPSE, WORDPRESS
+from tests.journeys.applications.clients import BUSYBOX, DJANGO, RABBITMQ, SYNAPSE, WORDPRESS
 from tests.journeys.applications.images import SYNAPSE_RELEASES
 from tests.journeys.events import crash, reboot
 from tests.journeys.journey import WEB_ROUTE, Edit, Journey, Promise
@@ -49,6 +49,16 @@ MIGRATES_SLOWLY: Edit = (
     "httpd -f -h /www",
     f"sh -c 'touch /migrating; httpd -f -h /www & sleep {MIGRATION_S}; rm /migrating; wait'",
 )
+
+DJANGO_MIGRATION = "shop/migrations/0002_order_total.py"
+DJANGO_RELEASE: list[Edit] = [
+    (
+        "shop/models.py",
+        "TextField()\n",
+        "TextField()\n    total = models.IntegerField(null=True)\n",
+    ),
+    ("shop/urls.py", "RELEASE = 1", "RELEASE = 2"),
+]
 
 SLOW_WAL_ARCHIVE = """
 cd "$PGDATA"
@@ -151,6 +161,14 @@ JOURNEYS = [
         compose=replace(RECOVERS, release=2),
         cause="shop_worker",
         edits=[worker("postgres:15")],
+    ),
+    Journey(
+        "django-built-with-long-migration",
+        events.release_with_migration_file(DJANGO_MIGRATION, 60, *DJANGO_RELEASE),
+        Promise.DEPLOYMENTS | Promise.DATA,
+        application=DJANGO,
+        swarmpy=replace(RECOVERS, release=2),
+        compose=replace(RECOVERS, release=2),
     ),
     Journey(
         "rabbitmq-crash",

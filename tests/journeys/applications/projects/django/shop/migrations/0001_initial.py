@@ -1,0 +1,10 @@
+from django.db import migrations, models
+
+
+class Migration(migrations.Migration):
+    initial = True
+    operations = (
+        migrations.CreateModel(
+            "Order", [("id", models.BigAutoField(primary_key=True)), ("name", models.TextField())]
+        ),
+    )
