@@ -34,7 +34,7 @@ def check_context(*stacks: str) -> None:
 
     try:
         stack = stack_name(paths, os.environ)
-        allowed = _declared_contexts(paths[0], stack, os.environ)
+        allowed = _declared_contexts(paths, stack, os.environ)
     except InvalidInput:  # a broken file must not prevent a rollback
         return
     if stack in stacks:

@@ -1,7 +1,4 @@
-"""Reads the origin of a deployment from the local project, and compares it with a stack's.
-
-Git is optional, and never uses the network here.
-"""
+"""Reads the origin of a deployment from the local project, and compares it with a stack's."""
 
 from __future__ import annotations
 
@@ -9,26 +6,23 @@ import asyncio
 import getpass
 import os
 import re
-import subprocess
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+from swarmpy.client._git import git, has_changes, is_ancestor, sample_changes
 from swarmpy.core.findings.catalogue import origin as codes
 from swarmpy.core.stack.origin import (
-    COMMIT_PATTERN,
     describe_deployer,
     describe_files,
     describe_project,
+    has_other_profiles,
+    recorded_profiles,
     repository_name,
     without_credentials,
 )
 from swarmpy.pb.findings_pb2 import Finding
 from swarmpy.pb.objects_pb2 import DeploymentOrigin, StackRevision
-
-GIT_TIMEOUT_S = 30.0
-_HOOK_VARIABLES = frozenset({"GIT_DIR", "GIT_WORK_TREE", "GIT_INDEX_FILE"})
-"""In a Git hook, they select a repository that need not be the project's."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,17 +36,29 @@ class Checkout:
     urls: Sequence[str]
     """Those of all remotes, and the root, by which a local clone knows this repository."""
 
-    async def compare(self, stack: str, running: StackRevision) -> list[Finding]:
-        """Return the signs that this checkout is not meant to replace a revision."""
+    async def compare_project(self, stack: str, previous: DeploymentOrigin) -> list[Finding]:
+        """Return `ProjectChanged` if a stack came from another project, and otherwise nothing."""
+        if await self._is_same_project(previous):
+            return []
+        before, after = describe_project(previous), describe_project(self.origin)
+        return [codes.PROJECT_CHANGED(stack, previous=before, current=after)]
+
+    async def compare(
+        self, stack: str, running: StackRevision, *, is_partial: bool
+    ) -> list[Finding]:
+        """Return the signs that this checkout is not meant to replace a revision.
+
+        A deployment of some services removes nothing, so its profiles do not matter.
+        """
         previous, current = running.origin, self.origin
-        if not await self._is_same_project(previous):
-            before, after = describe_project(previous), describe_project(current)
-            return [codes.PROJECT_CHANGED(stack, previous=before, current=after)]
-        findings = []
-        before, after = describe_files(previous), describe_files(current)
-        if before != after:
+        if findings := await self.compare_project(stack, previous):
+            return findings
+        has_other_files = previous.compose_files != current.compose_files
+        has_other_files |= previous.env_files != current.env_files
+        if has_other_files or (has_other_profiles(previous, current) and not is_partial):
+            before, after = describe_files(previous), describe_files(current)
             findings.append(codes.FILES_CHANGED(stack, previous=before, current=after))
-        if await self._lacks(previous.commit):
+        if await self._lacks(previous):
             user = describe_deployer(running)
             findings.append(codes.STALE_CHECKOUT(stack, commit=previous.commit[:7], user=user))
         return findings
@@ -76,25 +82,23 @@ class Checkout:
         # A common commit is not enough, because two projects can start from one template.
         same_name = old.path.rpartition("/")[2] == new.path.rpartition("/")[2]
         may_be_alias = same_name or not (old.host and new.host)
-        return may_be_alias and await self._is_ancestor(previous.commit, self.origin.commit)
+        return may_be_alias and await self._has_changes(previous)
 
-    async def _lacks(self, commit: str) -> bool:
-        """Return whether the checked-out history is known not to have a commit."""
+    async def _has_changes(self, previous: DeploymentOrigin) -> bool:
+        return self.root is not None and await has_changes(self.root, self.origin.commit, previous)
+
+    async def _lacks(self, previous: DeploymentOrigin) -> bool:
+        """Return whether the checkout is known not to have the changes of a deployed commit."""
         head = self.origin.commit
-        if not (commit and head) or await self._is_ancestor(commit, head):
+        if not (previous.commit and head) or await self._has_changes(previous):
             return False
-        is_complete = await _git(self.directory, "rev-parse", "--is-shallow-repository") == "false"
-        return is_complete or await self._is_ancestor(head, commit)
-
-    async def _is_ancestor(self, older: str, newer: str) -> bool:
-        if not all(re.fullmatch(COMMIT_PATTERN, commit) for commit in (older, newer)):
-            return False
-        if older == newer:
-            return True
-        return await _git(self.directory, "merge-base", "--is-ancestor", older, newer) is not None
+        is_complete = await git(self.directory, "rev-parse", "--is-shallow-repository") == "false"
+        return is_complete or await is_ancestor(self.directory, head, previous.commit)
 
 
-async def read_checkout(compose_files: Sequence[Path], env_files: Sequence[Path]) -> Checkout:
+async def read_checkout(
+    compose_files: Sequence[Path], env_files: Sequence[Path], profiles: Iterable[str] = ()
+) -> Checkout:
     """Describe the project of these files. That of a pipe is in the current directory."""
     first = compose_files[0]
     directory = Path.cwd() if _is_stream(first) else first.parent.resolve()
@@ -104,20 +108,23 @@ async def read_checkout(compose_files: Sequence[Path], env_files: Sequence[Path]
         path=_text(directory),
         compose_files=[_file_name(path, directory, root) for path in compose_files],
         env_files=[] if env_names == [".env"] else env_names,
+        profiles=recorded_profiles(profiles),
         user=_local_user(),
     )
     if root is None:
         return Checkout(origin, directory, None, ())
     remotes, commit, changes = await asyncio.gather(
-        _git(root, "remote", "--verbose"),
-        _git(root, "rev-parse", "--verify", "HEAD"),
-        _git(root, "status", "--porcelain"),
+        git(root, "remote", "--verbose"),
+        git(root, "rev-parse", "--verify", "HEAD"),
+        git(root, "status", "--porcelain"),
     )
     by_name = dict(re.findall(r"^(\S+)\t(.+) \(fetch\)", _text(remotes or ""), re.MULTILINE))
     urls = [*by_name.values(), _text(root)]
     origin.repository = without_credentials(by_name.get("origin", urls[0]))
     origin.path = _text("/".join(directory.relative_to(root).parts))
-    origin.commit = commit or ""
+    if commit:
+        origin.commit = commit
+        origin.changes.CopyFrom(await sample_changes(root, commit))
     origin.has_changes = changes != ""
     return Checkout(origin, directory, root, urls)
 
@@ -125,27 +132,9 @@ async def read_checkout(compose_files: Sequence[Path], env_files: Sequence[Path]
 async def _working_tree(directory: Path) -> Path | None:
     for candidate in (directory, *directory.parents):
         if _exists(candidate / ".git"):
-            is_readable = await _git(candidate, "rev-parse", "--is-inside-work-tree") == "true"
+            is_readable = await git(candidate, "rev-parse", "--is-inside-work-tree") == "true"
             return candidate if is_readable else None
     return None
-
-
-async def _git(directory: Path, *arguments: str) -> str | None:
-    """Return the output of a Git command, or None if it fails."""
-    environment = {key: value for key, value in os.environ.items() if key not in _HOOK_VARIABLES}
-    environment["GIT_ALLOW_PROTOCOL"] = ""  # a partial clone would fetch a missing commit
-    try:
-        output = await asyncio.to_thread(
-            subprocess.check_output,
-            ["git", "--no-optional-locks", "-C", str(directory), *arguments],
-            env=environment,
-            stdin=subprocess.DEVNULL,
-            stderr=subprocess.DEVNULL,
-            timeout=GIT_TIMEOUT_S,
-        )
-    except (OSError, subprocess.SubprocessError):
-        return None
-    return output.decode(errors="replace").strip()
 
 
 def _exists(path: Path) -> bool:

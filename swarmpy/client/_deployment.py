@@ -19,6 +19,7 @@ from swarmpy.core.findings.policy import (
     refuse,
     refuse_for_stack,
     threshold,
+    unaccepted,
     unsilenced,
 )
 from swarmpy.errors import InUse, InvalidInput, TimedOut, WrongState
@@ -27,7 +28,8 @@ from swarmpy.pb.control_pb2 import (
     DeployStackResponse,
     GetCapabilitiesRequest,
 )
-from swarmpy.pb.findings_pb2 import Finding
+from swarmpy.pb.findings_pb2 import FINDING_SEVERITY_UNSPECIFIED, Finding
+from swarmpy.pb.objects_pb2 import DeploymentOrigin
 from swarmpy.rpc.call_warnings import reported_to, warn
 
 _MIGRATION_POLL_S = 1.0
@@ -43,6 +45,7 @@ _KNOWN_BEFORE_BUILD = frozenset(
         "LessProtection",
         "MountMoved",
         "RemovedWithData",
+        "RouteExposed",
         "StartsEmpty",
     }
 )
@@ -77,7 +80,10 @@ class Deployment:
         self.request = request
         self.checkout: Checkout | None = None
         self.findings: list[Finding] = []
-        """Those of the client, and those of the plans so far."""
+        """Those of the client and of the plans so far, unless they are silenced or accepted."""
+        self.is_printed: Callable[[Finding], bool] | None = None
+        """Set by a caller that prints the findings, so that a refusal does not repeat them."""
+        self._leader_would_refuse_accepted = False
         self._stack_fail_on: Sequence[str] = ()
         self._connection = connection
         self._limit = threshold(fail_on)
@@ -92,7 +98,7 @@ class Deployment:
         if self.request.dry_run:
             return await self.plan()
         has_checks = self._limit or self.checkout or self.findings or self.request.keep_content
-        if has_checks or self._on_finding:
+        if has_checks or self.request.accept or self._on_finding:
             await self.plan()
         return await self.commit(migration_timeout_s)
 
@@ -111,20 +117,34 @@ class Deployment:
         if not request.HasField("base_revision") and not request.revision:
             request.base_revision = planned.base_revision
         found = list(planned.findings)
+        has_accepted = any(one.code in request.accept for one in found)
+        self._leader_would_refuse_accepted = has_accepted and not planned.knows_accept
         if before_build:
             found = [one for one in found if one.code in _KNOWN_BEFORE_BUILD]
         if self.checkout and planned.HasField("running"):
-            mismatches = await self.checkout.compare(request.spec.name, planned.running)
-            is_stale = any(one.code == origin.STALE_CHECKOUT.code for one in mismatches)
-            if is_stale and request.services:  # the other services still run the newer commit
-                request.origin.commit = planned.running.origin.commit
-                request.origin.has_changes = True
+            mismatches = await self.checkout.compare(
+                request.spec.name, planned.running, is_partial=bool(request.services)
+            )
+            if request.services:
+                self._keep_origin_of_others(planned.running.origin, mismatches)
             mismatches = unsilenced(mismatches, request.spec.silence)
             found += mismatches
             planned.findings.extend(mismatches)
         self._pass_on([one for one in found if is_final or self._can_stop(one)])
         self.check(found)
         return planned
+
+    def _keep_origin_of_others(
+        self, running: DeploymentOrigin, mismatches: Sequence[Finding]
+    ) -> None:
+        """Record what still runs after a deployment of only some services."""
+        recorded = self.request.origin
+        recorded.ClearField("profiles")
+        if running.HasField("profiles"):
+            recorded.profiles = running.profiles
+        if any(one.code == origin.STALE_CHECKOUT.code for one in mismatches):
+            recorded.commit, recorded.has_changes = running.commit, True
+            recorded.changes.CopyFrom(running.changes)
 
     async def _adapt_to_leader(self) -> None:
         """Withdraw the file's proposed gateways if the leader is too old to settle them."""
@@ -166,6 +186,9 @@ class Deployment:
 
     async def commit(self, migration_timeout_s: float) -> DeployStackResponse:
         await self._adapt_to_leader()
+        if self._leader_would_refuse_accepted:  # before 0.7; `plan` has checked the other findings
+            self.request.fail_on = FINDING_SEVERITY_UNSPECIFIED
+            self.request.overrides_fail_on = True
         response = await self._send(self.request, migration_timeout_s)
         self._stack_fail_on = ()  # a later finding cannot undo the commit
         self._pass_on(response.findings)
@@ -176,13 +199,15 @@ class Deployment:
         kept = unsilenced(findings, self.request.spec.silence)
         for one in kept:
             (self._on_finding or warn)(one)
+        self._seen.update(identities(kept))
         self.check(kept)
 
     def check(self, findings: Iterable[Finding]) -> None:
         """Like `report`, for findings that the caller shows."""
-        self.findings += unsilenced(findings, self.request.spec.silence)
+        request = self.request
+        self.findings += unaccepted(unsilenced(findings, request.spec.silence), request.accept)
         refuse(self.findings, self._limit)
-        refuse_for_stack(self.findings, self._stack_fail_on)
+        refuse_for_stack(self.findings, self._stack_fail_on, self.is_printed)
 
     def _pass_on(self, findings: Sequence[Finding]) -> None:
         for one in findings:

@@ -15,6 +15,7 @@ from swarmpy.client.dependencies import DependencyCalls
 from swarmpy.client.loaded_stacks import _DEFAULT_MODE, LoadedStackCalls
 from swarmpy.client.stacks import MIGRATION_TIMEOUT_S
 from swarmpy.client.wait import WAIT_S, Asked, Outcome, WaitCalls
+from swarmpy.core.findings.catalogue import accepted_codes
 from swarmpy.core.findings.finding import identities, merged, uncoded
 from swarmpy.core.findings.policy import at_least, unsilenced
 from swarmpy.core.model.service import can_restart, phase, restarted_with
@@ -52,6 +53,7 @@ class StackCommandCalls(DependencyCalls, WaitCalls, LoadedStackCalls, CronJobCal
         no_rollback: bool = False,
         ignore_stored: bool = False,
         fail_on: str | None = None,
+        accept: Sequence[str] = (),
         on_finding: Callable[[Finding], None] | None = None,
     ) -> DeployStackResponse:
         """Load Compose files, build and push their images, and deploy them as the stack `name`.
@@ -92,7 +94,6 @@ class StackCommandCalls(DependencyCalls, WaitCalls, LoadedStackCalls, CronJobCal
                     if on_finding:
                         on_finding(one)
 
-        report(*merged(loaded.findings))
         request = DeployStackRequest(
             dry_run=dry_run,
             reason=reason,
@@ -104,8 +105,11 @@ class StackCommandCalls(DependencyCalls, WaitCalls, LoadedStackCalls, CronJobCal
             rollback_on_failure=not no_rollback,
             ignore_stored=ignore_stored,
             services=services,
+            accept=accepted_codes(accept),
         )
-        deployment = await self._prepare(loaded, request, fail_on, report)
+        deployment = await self._prepare(
+            loaded, request, fail_on, report, lambda: report(*merged(loaded.findings))
+        )
         if loaded.builds:
             await deployment.plan(before_build=True)
         builder = inspect_builder_in_background() if build and loaded.builds else None

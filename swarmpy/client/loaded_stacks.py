@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Protocol
 from swarmpy.client._stack_variables import StackVariableCalls
 from swarmpy.client.images import ImageCalls
 from swarmpy.client.stacks import MIGRATION_TIMEOUT_S, StackCalls
+from swarmpy.core.findings.catalogue import accepted_codes
 from swarmpy.errors import InvalidInput, NotFound, PermissionDenied, WrongState
 from swarmpy.pb.binds_pb2 import BindSource
 from swarmpy.pb.control_pb2 import (
@@ -23,6 +24,7 @@ from swarmpy.pb.findings_pb2 import Finding
 from swarmpy.pb.specs_pb2 import StackSpec
 
 if TYPE_CHECKING:
+    from swarmpy.client._checkout import Checkout
     from swarmpy.client._deployment import Deployment
     from swarmpy.core.container.images import ImageBuild
     from swarmpy.core.stack.builds import BuiltImages
@@ -65,6 +67,8 @@ class _LoadedStack(Protocol):
     def env_files(self) -> Sequence[Path]: ...
     @property
     def contexts(self) -> Sequence[str]: ...
+    @property
+    def profiles(self) -> frozenset[str]: ...
 
 
 class LoadedStackCalls(StackVariableCalls, ImageCalls, StackCalls):
@@ -87,6 +91,7 @@ class LoadedStackCalls(StackVariableCalls, ImageCalls, StackCalls):
         built: BuiltImages | None = None,
         services: Sequence[str] = (),
         fail_on: str | None = None,
+        accept: Sequence[str] = (),
         on_finding: Callable[[Finding], None] | None = None,
     ) -> DeployStackResponse:
         """Deploy the result of `load_stack` as `swarmpy stack deploy` does, without waiting.
@@ -110,6 +115,7 @@ class LoadedStackCalls(StackVariableCalls, ImageCalls, StackCalls):
             rollback_on_failure=not no_rollback,
             ignore_stored=ignore_stored,
             services=services,
+            accept=accepted_codes(accept),
         )
         deployment = await self._prepare(loaded, request, fail_on, on_finding)
         await self._resolve_images(deployment, loaded, built, resolve_image)
@@ -129,19 +135,27 @@ class LoadedStackCalls(StackVariableCalls, ImageCalls, StackCalls):
         request: DeployStackRequest,
         fail_on: str | None,
         on_finding: Callable[[Finding], None] | None,
+        show_file_findings: Callable[[], None] = lambda: None,
     ) -> Deployment:
-        """Add a loaded file to a request that has the caller's options."""
+        """Add a loaded file to a request that has the caller's options.
+
+        A wrong context or project can cause the file's findings, so those are shown afterwards.
+        """
         from swarmpy.client._checkout import read_checkout  # noqa: PLC0415
         from swarmpy.client._deployment import require_context  # noqa: PLC0415
 
         deployment = self._deployment(request, fail_on, on_finding)
+        request.spec.CopyFrom(loaded.spec)
         if loaded.compose_files:  # a text, as from the dashboard, has neither context nor origin
             require_context(loaded.spec.name, self._connection.context_name, loaded.contexts)
-            deployment.checkout = await read_checkout(loaded.compose_files, loaded.env_files)
-            request.origin.CopyFrom(deployment.checkout.origin)
+            checkout = await read_checkout(loaded.compose_files, loaded.env_files, loaded.profiles)
+            deployment.checkout = checkout
+            request.origin.CopyFrom(checkout.origin)
+            if on_finding:
+                deployment.report(await self._compare_project(loaded.spec.name, checkout))
+        show_file_findings()
         if not request.ignore_stored:
             await self._refuse_stored(loaded)
-        request.spec.CopyFrom(loaded.spec)
         request.keep_content.extend(ObjectName(kind=kind, name=name) for kind, name in loaded.kept)
         request.bind_sources.extend(loaded.bind_sources)
         request.rollback_on_failure &= loaded.rollback_on_failure
@@ -150,6 +164,16 @@ class LoadedStackCalls(StackVariableCalls, ImageCalls, StackCalls):
         deployment.check(loaded.findings)
         deployment.report(loaded.local_findings)
         return deployment
+
+    async def _compare_project(self, stack: str, checkout: Checkout) -> list[Finding]:
+        """Return `ProjectChanged` if it applies. Unlike a plan, this needs no valid file."""
+        from swarmpy.core.stack.origin import running_revision  # noqa: PLC0415
+
+        try:
+            running = running_revision(await self.stack_revisions(stack))
+        except (NotFound, PermissionDenied):
+            return []
+        return await checkout.compare_project(stack, running.origin) if running else []
 
     async def _resolve_images(
         self,

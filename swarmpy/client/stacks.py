@@ -7,6 +7,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from swarmpy.client.calls import Calls
+from swarmpy.core.findings.catalogue import accepted_codes
 from swarmpy.errors import NotFound, PermissionDenied
 from swarmpy.pb.binds_pb2 import BindSource
 from swarmpy.pb.control_pb2 import (
@@ -58,6 +59,7 @@ class StackCalls(Calls):
         services: Sequence[str] = (),
         ignore_stored: bool = False,
         fail_on: str | None = None,
+        accept: Sequence[str] = (),
         on_finding: Callable[[Finding], None] | None = None,
     ) -> DeployStackResponse:
         """Create or update a stack atomically so that it matches `spec`.
@@ -78,6 +80,7 @@ class StackCalls(Calls):
 
         With `fail_on` ("risk" or "warning"), a finding that severe raises StateConflict, and
         nothing changes. It overrides the stack's `x-swarmpy.fail_on`, and "none" refuses nothing.
+        Neither of the two refuses the findings whose codes are in `accept`.
         `on_finding` receives each finding once, and the risks before the commit.
         Without it, findings are logged as warnings or returned in the response's notes.
 
@@ -106,6 +109,7 @@ class StackCalls(Calls):
             services=services,
             ignore_stored=ignore_stored,
             reads_outcome=True,
+            accept=accepted_codes(accept),
         )
         return await self._deployment(request, fail_on, on_finding).run(migration_timeout_s)
 
@@ -133,6 +137,7 @@ class StackCalls(Calls):
         services: Sequence[str] = (),
         ignore_stored: bool = False,
         fail_on: str | None = None,
+        accept: Sequence[str] = (),
         on_finding: Callable[[Finding], None] | None = None,
     ) -> DeployStackResponse:
         """Return what `deploy` would change and where new tasks would run, without deploying.
@@ -152,6 +157,7 @@ class StackCalls(Calls):
             services=services,
             ignore_stored=ignore_stored,
             reads_outcome=True,
+            accept=accepted_codes(accept),
         )
         request.keep_content.extend(ObjectName(kind=kind, name=name) for kind, name in keep_content)
         return await self._deployment(request, fail_on, on_finding).plan()
@@ -220,6 +226,7 @@ class StackCalls(Calls):
         take_over: bool = False,
         migration_timeout_s: float = MIGRATION_TIMEOUT_S,
         fail_on: str | None = None,
+        accept: Sequence[str] = (),
         on_finding: Callable[[Finding], None] | None = None,
     ) -> DeployStackResponse:
         """Roll back a stack to a revision, including its configs, secrets and image digests.
@@ -238,6 +245,7 @@ class StackCalls(Calls):
             dry_run=dry_run,
             take_over=take_over,
             reads_outcome=True,
+            accept=accepted_codes(accept),
         )
         return await self._deployment(request, fail_on, on_finding).run(migration_timeout_s)
 

@@ -23,7 +23,13 @@ from swarmpy.core.model.volumes import mount_sources
 from swarmpy.core.stack.builds import BuiltImages, apply_lookups, disable_pinning, lookup_request
 from swarmpy.core.stack.git_source import content_hash, short_id, title
 from swarmpy.core.stack.image_choice import keepable_images, with_digests
-from swarmpy.core.stack.origin import describe_files, describe_project, repository_name
+from swarmpy.core.stack.origin import (
+    describe_files,
+    describe_project,
+    has_other_profiles,
+    recorded_profiles,
+    repository_name,
+)
 from swarmpy.core.stack.selection import selected
 from swarmpy.errors import InvalidInput, InvalidManifest, NotFound, SwarmPyError
 from swarmpy.gitops.builds.inputs import resolve_builds, without_documents
@@ -145,6 +151,7 @@ class GitDeployer:
             commit.images.pop(image, None)
         findings = [*ignored, *_without_referenced(loaded.findings, fixed.names)]
         origin = _origin(source, commit, root, paths)
+        origin.profiles = recorded_profiles(loaded.profiles)
         return _ComposeCommit(
             calls, loaded, inputs, commit, findings, spec.silence[:], unbuilt, origin
         )
@@ -200,7 +207,7 @@ def _mismatches(stack: str, old: DeploymentOrigin, new: DeploymentOrigin) -> Ite
     """Compare a commit's origin with the running one. A commit has no env files to compare."""
     if repository_name(old.repository) != repository_name(new.repository) or old.path != new.path:
         yield PROJECT_CHANGED(stack, previous=describe_project(old), current=describe_project(new))
-    elif old.compose_files != new.compose_files:
+    elif old.compose_files != new.compose_files or has_other_profiles(old, new):
         yield FILES_CHANGED(stack, previous=describe_files(old), current=describe_files(new))
 
 

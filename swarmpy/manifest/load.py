@@ -20,6 +20,7 @@ from swarmpy.errors import InvalidInput, InvalidManifest
 from swarmpy.manifest.characters import name_characters
 from swarmpy.manifest.compose.context import Context
 from swarmpy.manifest.compose.file import check_spec, read_stack
+from swarmpy.manifest.compose.merge import merge, remove_merge_tags
 from swarmpy.manifest.compose.project import read_project
 from swarmpy.manifest.compose.project_files import describe_sources
 from swarmpy.manifest.compose.service.build import link_bases
@@ -84,6 +85,10 @@ class LoadedStack:
     """The value of `x-swarmpy.context`."""
     local_findings: Sequence[Finding] = ()
     """Notes about values from the shell or `.env`, if the stack has stored variables."""
+    profiles: frozenset[str] = frozenset()
+    """The active profiles."""
+    service_names: frozenset[str] = frozenset()
+    """The keys of `services`, including those whose profiles are not active."""
 
     @property
     def important_warnings(self) -> list[str]:
@@ -287,6 +292,8 @@ def _read(
         unset_variables=frozenset(problems.unset_variables),
         findings=problems.findings,
         contexts=context.allowed_contexts,
+        profiles=context.profiles,
+        service_names=frozenset(context.service_names),
     )
 
 
@@ -314,18 +321,23 @@ def _declared_name(
     return name if _NAME.fullmatch(name) else _normalized(name)
 
 
-def _declared_contexts(path: Path, stack: str, environment: Mapping[str, str]) -> list[str]:
+def _declared_contexts(
+    paths: Sequence[Path], stack: str, environment: Mapping[str, str]
+) -> list[str]:
     """Return `x-swarmpy.context` without loading the rest; [] if one of its variables is unset."""
     sources = Sources(Problems())
     shell = _decoded(environment) | {NAME_VARIABLE: stack}
-    variables = sources.with_default_env_file(path.absolute().parent, shell)
+    variables = sources.with_default_env_file(paths[0].absolute().parent, shell)
+    documents = (document for path in paths for document in sources.parse(path))
+    merged: Value | None = None
+    for document in documents:
+        if extension := child(document, EXTENSION):
+            merged = remove_merge_tags(merge(merged, extension) if merged else extension)
+    if (value := child(merged, "context")) is None:
+        return []
     problems = Problems()
-    contexts: list[str] = []
-    for document in sources.parse(path):
-        extension = child(document, EXTENSION)
-        if extension and (value := child(extension, "context")):
-            names = scalars_in(interpolate(value, variables, problems))
-            contexts += (name.text for name in names if name.text)
+    names = scalars_in(interpolate(value, variables, problems))
+    contexts = [name.text for name in names if name.text]
     return contexts if problems.is_clean and not problems.unset_variables else []
 
 

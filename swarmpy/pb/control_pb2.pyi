@@ -2567,6 +2567,7 @@ class DeployStackRequest(_message.Message):
     READS_FINDINGS_FIELD_NUMBER: _builtins.int
     FAIL_ON_FIELD_NUMBER: _builtins.int
     OVERRIDES_FAIL_ON_FIELD_NUMBER: _builtins.int
+    ACCEPT_FIELD_NUMBER: _builtins.int
     ORIGIN_FIELD_NUMBER: _builtins.int
     BASE_REVISION_FIELD_NUMBER: _builtins.int
     IGNORE_STORED_FIELD_NUMBER: _builtins.int
@@ -2629,6 +2630,10 @@ class DeployStackRequest(_message.Message):
         """Change only these services or cron jobs of spec, and what they need. Nothing is removed."""
 
     @_builtins.property
+    def accept(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """codes that neither fail_on refuses in this request"""
+
+    @_builtins.property
     def origin(self) -> _objects_pb2.DeploymentOrigin: ...
     @_builtins.property
     def keepable_images(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
@@ -2658,6 +2663,7 @@ class DeployStackRequest(_message.Message):
         reads_findings: _builtins.bool = ...,
         fail_on: _findings_pb2.FindingSeverity.ValueType = ...,
         overrides_fail_on: _builtins.bool = ...,
+        accept: _abc.Iterable[_builtins.str] | None = ...,
         origin: _objects_pb2.DeploymentOrigin | None = ...,
         base_revision: _builtins.int | None = ...,
         ignore_stored: _builtins.bool = ...,
@@ -2666,7 +2672,7 @@ class DeployStackRequest(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_base_revision", b"_base_revision", "base_revision", b"base_revision", "origin", b"origin", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_base_revision", b"_base_revision", "backup_first", b"backup_first", "base_revision", b"base_revision", "bind_sources", b"bind_sources", "check_index", b"check_index", "dry_run", b"dry_run", "fail_on", b"fail_on", "ignore_stored", b"ignore_stored", "image_digests", b"image_digests", "keep_content", b"keep_content", "keepable_images", b"keepable_images", "knows_stack_variables", b"knows_stack_variables", "origin", b"origin", "overrides_fail_on", b"overrides_fail_on", "reads_findings", b"reads_findings", "reads_outcome", b"reads_outcome", "reason", b"reason", "refuse_emptied_secrets", b"refuse_emptied_secrets", "remove_now", b"remove_now", "revision", b"revision", "rollback_on_failure", b"rollback_on_failure", "services", b"services", "spec", b"spec", "take_over", b"take_over", "waiting_since_ms", b"waiting_since_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_base_revision", b"_base_revision", "accept", b"accept", "backup_first", b"backup_first", "base_revision", b"base_revision", "bind_sources", b"bind_sources", "check_index", b"check_index", "dry_run", b"dry_run", "fail_on", b"fail_on", "ignore_stored", b"ignore_stored", "image_digests", b"image_digests", "keep_content", b"keep_content", "keepable_images", b"keepable_images", "knows_stack_variables", b"knows_stack_variables", "origin", b"origin", "overrides_fail_on", b"overrides_fail_on", "reads_findings", b"reads_findings", "reads_outcome", b"reads_outcome", "reason", b"reason", "refuse_emptied_secrets", b"refuse_emptied_secrets", "remove_now", b"remove_now", "revision", b"revision", "rollback_on_failure", b"rollback_on_failure", "services", b"services", "spec", b"spec", "take_over", b"take_over", "waiting_since_ms", b"waiting_since_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__base_revision: _TypeAlias = _typing.Literal["base_revision"]  # noqa: Y015
     _WhichOneofArgType__base_revision: _TypeAlias = _typing.Literal["_base_revision", b"_base_revision"]  # noqa: Y015
@@ -2923,6 +2929,7 @@ class DeployStackResponse(_message.Message):
     REVISION_FIELD_NUMBER: _builtins.int
     AWAITED_VOLUMES_FIELD_NUMBER: _builtins.int
     FAIL_ON_FIELD_NUMBER: _builtins.int
+    KNOWS_ACCEPT_FIELD_NUMBER: _builtins.int
     BASE_REVISION_FIELD_NUMBER: _builtins.int
     RUNNING_FIELD_NUMBER: _builtins.int
     FINDINGS_FIELD_NUMBER: _builtins.int
@@ -2939,6 +2946,8 @@ class DeployStackResponse(_message.Message):
     """the leader's time; 0 for a dry run and from an older leader"""
     revision: _builtins.int
     """the stack revision that it added or repeated; 0 from an older leader"""
+    knows_accept: _builtins.bool
+    """the leader applies the request's accept; one before 0.7 does not"""
     base_revision: _builtins.int
     """the newest revision before the call; 0 if there was none"""
     has_findings: _builtins.bool
@@ -3004,6 +3013,7 @@ class DeployStackResponse(_message.Message):
         revision: _builtins.int = ...,
         awaited_volumes: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
         fail_on: _abc.Iterable[_builtins.str] | None = ...,
+        knows_accept: _builtins.bool = ...,
         base_revision: _builtins.int = ...,
         running: _objects_pb2.StackRevision | None = ...,
         findings: _abc.Iterable[_findings_pb2.Finding] | None = ...,
@@ -3011,7 +3021,7 @@ class DeployStackResponse(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["running", b"running", "stack", b"stack"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["awaited_volumes", b"awaited_volumes", "base_revision", b"base_revision", "bind_notes", b"bind_notes", "changes", b"changes", "deployed_at_ms", b"deployed_at_ms", "fail_on", b"fail_on", "findings", b"findings", "forecasts", b"forecasts", "has_findings", b"has_findings", "image_digests", b"image_digests", "index", b"index", "kept_content", b"kept_content", "needs_restore_point", b"needs_restore_point", "node_digests", b"node_digests", "planned_binds", b"planned_binds", "revision", b"revision", "running", b"running", "services", b"services", "stack", b"stack", "volume_notes", b"volume_notes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["awaited_volumes", b"awaited_volumes", "base_revision", b"base_revision", "bind_notes", b"bind_notes", "changes", b"changes", "deployed_at_ms", b"deployed_at_ms", "fail_on", b"fail_on", "findings", b"findings", "forecasts", b"forecasts", "has_findings", b"has_findings", "image_digests", b"image_digests", "index", b"index", "kept_content", b"kept_content", "knows_accept", b"knows_accept", "needs_restore_point", b"needs_restore_point", "node_digests", b"node_digests", "planned_binds", b"planned_binds", "revision", b"revision", "running", b"running", "services", b"services", "stack", b"stack", "volume_notes", b"volume_notes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -3727,6 +3727,8 @@ class DeploymentOrigin(_message.Message):
     COMPOSE_FILES_FIELD_NUMBER: _builtins.int
     ENV_FILES_FIELD_NUMBER: _builtins.int
     USER_FIELD_NUMBER: _builtins.int
+    PROFILES_FIELD_NUMBER: _builtins.int
+    CHANGES_FIELD_NUMBER: _builtins.int
     repository: _builtins.str
     """a URL without credentials; the directory of a repository without remotes"""
     path: _builtins.str
@@ -3736,6 +3738,8 @@ class DeploymentOrigin(_message.Message):
     """the working tree differed from the commit"""
     user: _builtins.str
     """the login name on the client's machine"""
+    profiles: _builtins.str
+    """the active ones, sorted and comma-separated; absent before 0.7"""
     @_builtins.property
     def compose_files(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """relative to the project's directory; "-" for a pipe"""
@@ -3744,6 +3748,8 @@ class DeploymentOrigin(_message.Message):
     def env_files(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """those that replaced the project's .env"""
 
+    @_builtins.property
+    def changes(self) -> Global___CommitChanges: ...
     def __init__(
         self,
         *,
@@ -3754,14 +3760,71 @@ class DeploymentOrigin(_message.Message):
         compose_files: _abc.Iterable[_builtins.str] | None = ...,
         env_files: _abc.Iterable[_builtins.str] | None = ...,
         user: _builtins.str = ...,
+        profiles: _builtins.str | None = ...,
+        changes: Global___CommitChanges | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_profiles", b"_profiles", "changes", b"changes", "profiles", b"profiles"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_profiles", b"_profiles", "changes", b"changes", "commit", b"commit", "compose_files", b"compose_files", "env_files", b"env_files", "has_changes", b"has_changes", "path", b"path", "profiles", b"profiles", "repository", b"repository", "user", b"user"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__profiles: _TypeAlias = _typing.Literal["profiles"]  # noqa: Y015
+    _WhichOneofArgType__profiles: _TypeAlias = _typing.Literal["_profiles", b"_profiles"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__profiles) -> _WhichOneofReturnType__profiles | None: ...
+
+Global___DeploymentOrigin: _TypeAlias = DeploymentOrigin  # noqa: Y015
+
+@_typing.final
+class CommitChanges(_message.Message):
+    """Lets a clone that does not have a commit find out whether it has the same changes."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    TREE_FIELD_NUMBER: _builtins.int
+    SAMPLES_FIELD_NUMBER: _builtins.int
+    tree: _builtins.str
+    """the commit's tree ID"""
+    @_builtins.property
+    def samples(self) -> _containers.RepeatedCompositeFieldContainer[Global___ChangeSample]:
+        """since its parent, and since it left the default branch"""
+
+    def __init__(
+        self,
+        *,
+        tree: _builtins.str = ...,
+        samples: _abc.Iterable[Global___ChangeSample] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["commit", b"commit", "compose_files", b"compose_files", "env_files", b"env_files", "has_changes", b"has_changes", "path", b"path", "repository", b"repository", "user", b"user"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["samples", b"samples", "tree", b"tree"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
-Global___DeploymentOrigin: _TypeAlias = DeploymentOrigin  # noqa: Y015
+Global___CommitChanges: _TypeAlias = CommitChanges  # noqa: Y015
+
+@_typing.final
+class ChangeSample(_message.Message):
+    """Some of the lines that were added or removed since a commit."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    BASE_FIELD_NUMBER: _builtins.int
+    LINE_HASHES_FIELD_NUMBER: _builtins.int
+    base: _builtins.str
+    line_hashes: _builtins.bytes
+    """a big-endian CRC-32 for each; client/_git.py defines them"""
+    def __init__(
+        self,
+        *,
+        base: _builtins.str = ...,
+        line_hashes: _builtins.bytes = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["base", b"base", "line_hashes", b"line_hashes"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ChangeSample: _TypeAlias = ChangeSample  # noqa: Y015
 
 @_typing.final
 class RemovedServices(_message.Message):

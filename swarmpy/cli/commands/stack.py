@@ -20,6 +20,7 @@ from swarmpy.cli.flags.base import (
     with_flags,
 )
 from swarmpy.cli.flags.stack import (
+    AcceptOption,
     EnvFilesOption,
     FailOnOption,
     FilesOption,
@@ -30,6 +31,7 @@ from swarmpy.cli.flags.stack import (
     VerboseOption,
     has_project,
     load_compose_files,
+    show_file_warnings,
     stack_or_project,
 )
 from swarmpy.cli.guard import Guard
@@ -284,7 +286,8 @@ def config(
     from swarmpy.manifest.export.stack import export_with_warnings  # noqa: PLC0415
 
     printer = FindingPrinter(verbose=verbose)
-    loaded = load_compose_files(files, name, profiles, env_files, printer=printer)
+    loaded = load_compose_files(files, name, profiles, env_files)
+    show_file_warnings(loaded, printer)
     printer.show(loaded.findings)
     render.echo_document(export_with_warnings(loaded.spec, render.warn).rstrip())
 
@@ -315,6 +318,7 @@ def rollback(  # noqa: PLR0913  one for each flag
     take_over: TakeOverOption = False,
     *,
     fail_on: FailOnOption = None,
+    accept: AcceptOption = None,
     verbose: VerboseOption = False,
     yes: YesOption = False,
     flags: WaitFlags,
@@ -335,6 +339,7 @@ def rollback(  # noqa: PLR0913  one for each flag
                 reason=reason or f"back to {number}",
                 take_over=take_over,
                 fail_on=fail_on,
+                accept=accept or (),
                 on_finding=printer,
                 migration_timeout_s=flags.timeout,
             )

@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Self
 
 from swarmpy import SyncClient
+from swarmpy.cli.commands.stack_target import check_target_of_invalid_files, mistaken_service_name
 from swarmpy.cli.flags import unsupported
 from swarmpy.cli.flags.base import (
     Format,
@@ -26,8 +27,10 @@ from swarmpy.cli.flags.stack import (
     NameArgument,
     PlanFlags,
     ProfilesOption,
+    compose_paths,
     load_compose_files,
     may_have_builds,
+    show_file_warnings,
 )
 from swarmpy.cli.guard import Guard
 from swarmpy.cli.lazy import command_app
@@ -40,6 +43,8 @@ from swarmpy.cli.output.volumes import (
     stacks_with_same_volumes,
 )
 from swarmpy.client._deployment import Deployment, needs_confirmation
+from swarmpy.core.findings.catalogue import accepted_codes
+from swarmpy.core.findings.catalogue.origin import PROJECT_CHANGED
 from swarmpy.core.findings.catalogue.storage import STACK_MAY_BE_RENAMED
 from swarmpy.core.findings.finding import identities
 from swarmpy.core.findings.policy import is_refused
@@ -184,9 +189,11 @@ def _load(
     builder = _inspect_builder() if not flags.no_build and may_have_builds(files) else None
     with _Swarm() as swarm:
         stored = None if flags.ignore_stored else swarm.stored_values
-        loaded = load_compose_files(
-            files, name, profiles, flags.env_files, printer=printer, stored=stored
-        )
+        try:
+            loaded = load_compose_files(files, name, profiles, flags.env_files, stored=stored)
+        except InvalidManifest:
+            check_target_of_invalid_files(swarm.client, name, compose_paths(files), printer)
+            raise
         from swarmpy.client._builds import with_builds_of  # noqa: PLC0415  slow to import
 
         loaded = with_builds_of(loaded, flags.services or ())
@@ -269,8 +276,14 @@ def _resolve(command: Command) -> Deployment:
         rollback_on_failure=not flags.no_rollback,
         ignore_stored=flags.ignore_stored,
         services=flags.services,
+        accept=accepted_codes(flags.accept or ()),
     )
-    deployment = client.run(sdk._prepare(loaded, request, flags.fail_on, command.printer))
+    show_warnings = partial(show_file_warnings, loaded, command.printer)
+    deployment = client.run(
+        sdk._prepare(loaded, request, flags.fail_on, command.printer, show_warnings)
+    )
+    deployment.is_printed = command.printer.has_printed
+    deployment.report(mistaken_service_name(client, loaded))
     _check_before_build(command, deployment)
     push = partial(push_with_progress, sdk)
     built = client.run(
@@ -279,8 +292,10 @@ def _resolve(command: Command) -> Deployment:
     deployment.check(command.printer.findings)  # a build can add warnings
     client.run(sdk._resolve_images(deployment, loaded, built, flags.resolve_image))
     for moved in client.run(sdk._moved_tags(request, loaded)):
-        if moved.image not in request.keepable_images or _wants_upgrade(command, moved):
-            deployment.report([moved.finding()])
+        finding = moved.finding()
+        is_settled = moved.image not in request.keepable_images or finding.code in request.accept
+        if is_settled or _wants_upgrade(command, moved):
+            deployment.report([finding])
         elif moved.running_digest:
             request.image_digests[moved.image] = moved.running_digest
         else:  # without a digest, each service keeps what it runs
@@ -304,7 +319,9 @@ def _wants_upgrade(command: Command, moved: MovedTag) -> bool:
 def _check_before_build(command: Command, deployment: Deployment) -> None:
     """Find the errors and ask the questions that do not need the images."""
     flags, loaded = command.flags, command.loaded
-    if not (loaded.builds or loaded.is_named_after_directory or not flags.prune):
+    is_other_project = any(one.code == PROJECT_CHANGED.code for one in deployment.findings)
+    asks_early = bool(loaded.builds) or is_other_project
+    if not (asks_early or loaded.is_named_after_directory or not flags.prune):
         return
     planned = command.client.run(deployment.plan(before_build=True))
     if not flags.prune:
@@ -313,7 +330,7 @@ def _check_before_build(command: Command, deployment: Deployment) -> None:
         if not flags.dry_run:
             _refuse_to_remove(planned)
         _warn_if_renamed(command.client, deployment, planned)
-    if loaded.builds:
+    if asks_early:
         _confirm(command, deployment)
 
 

@@ -71,6 +71,15 @@ FailOnOption = Annotated[
         "Overrides x-swarmpy.fail_on.",
     ),
 ]
+AcceptOption = Annotated[
+    list[str] | None,
+    typer.Option(
+        "--accept",
+        metavar="CODE",
+        help="Neither refuse the findings with this code, nor ask about them. Can be repeated, "
+        "or list codes with commas.",
+    ),
+]
 ReasonOption = Annotated[
     str,
     typer.Option(help="Reason to record in the history of the stack and of each changed service."),
@@ -106,6 +115,7 @@ class DeployFlags(WaitFlags):
     services: ServiceOption = None
     reason: ReasonOption = ""
     fail_on: FailOnOption = None
+    accept: AcceptOption = None
     yes: YesOption = False
     check_index: Annotated[
         int,
@@ -152,6 +162,7 @@ class PlanFlags:
     """Flags of `stack plan` and `stack diff`."""
 
     services: ServiceOption = None
+    accept: AcceptOption = None
     resolve_image: ResolveImageOption = None
     no_build: NoBuildOption = False
     ignore_stored: IgnoreStoredOption = False
@@ -184,10 +195,9 @@ def load_compose_files(
     profiles: list[str] | None,
     env_files: list[Path] | None = None,
     *,
-    printer: FindingPrinter,
     stored: Callable[[str], Mapping[str, str | None]] | None = None,
 ) -> LoadedStack:
-    """Load the Compose files and print their warnings. The notes are left to the caller."""
+    """Load the Compose files. Pass the result to `show_file_warnings`."""
     from swarmpy.manifest.load import load_stack  # noqa: PLC0415
 
     loaded = load_stack(
@@ -201,11 +211,16 @@ def load_compose_files(
     )
     if not name:
         render.note(f"stack: {loaded.spec.name}")
+    return loaded
+
+
+def show_file_warnings(loaded: LoadedStack, printer: FindingPrinter) -> None:
+    """Print the warnings about the Compose files. The notes are left to the caller."""
+    printer.flush()  # the notes that are waiting may be their cause
     printer.silence = loaded.spec.silence
     printer.show(
         x for x in loaded.findings if printer.verbose or x.severity > FINDING_SEVERITY_NOTE
     )
-    return loaded
 
 
 def has_project() -> bool:
@@ -232,13 +247,18 @@ def stack_or_project(name: str | None) -> str:
 
 def may_have_builds(files: list[Path] | None) -> bool:
     """Guess from the text of the Compose files whether a service has a build section."""
-    for path in _given_paths(files) or default_file():
+    for path in compose_paths(files):
         with suppress(OSError):
             if path.is_file():  # a pipe can be read only once
                 with path.open("rb") as file:
                     if _BUILD_KEY.search(file.read(PEEK_BYTES)):
                         return True
     return False
+
+
+def compose_paths(files: list[Path] | None) -> list[Path]:
+    """Return the paths of the Compose files, without checking them."""
+    return _given_paths(files) or default_file()
 
 
 def _given_paths(files: list[Path] | None) -> list[Path]:

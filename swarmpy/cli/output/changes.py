@@ -8,7 +8,7 @@ from collections.abc import Iterable, Sequence
 from swarmpy.cli.output import render
 from swarmpy.cli.output.messages import escape_controls
 from swarmpy.cli.output.serialize import plain
-from swarmpy.core.stack.masking import masked
+from swarmpy.core.stack.masking import masked, without_passwords
 from swarmpy.core.stack.spec_diff import moved_tag
 from swarmpy.pb.control_pb2 import FieldChange, StackChange
 
@@ -21,12 +21,17 @@ def show_changes(changes: Iterable[StackChange], *, show_values: bool) -> bool:
     found = [change for change in changes if change.action in SIGNS]
     for change in found:
         render.echo(f"{SIGNS[change.action]} {change.kind} {change.name}")
-        for field in change.fields if show_values else map(masked, change.fields):
+        for field in _shown_fields(change, show_values=show_values):
             before, after = field.before or "nothing", field.after or "nothing"
             why = " (the tag has moved)" if moved_tag(field) else ""
             render.echo(escape_controls(f"    {field.field}: {before} -> {after}{why}"))
     note_deferred(found)
     return bool(found)
+
+
+def _shown_fields(change: StackChange, *, show_values: bool) -> Iterable[FieldChange]:
+    fields = map(without_passwords, change.fields)  # a leader before 0.7 sends them
+    return fields if show_values else map(masked, fields)
 
 
 def show_deployed(changes: Sequence[StackChange]) -> None:
@@ -55,7 +60,7 @@ def _reason(change: FieldChange) -> str:
 
 
 def plain_change(change: StackChange, *, show_values: bool) -> dict[str, object]:
-    fields = change.fields if show_values else map(masked, change.fields)
+    fields = _shown_fields(change, show_values=show_values)
     return plain(change) | {"fields": list(map(plain, fields)), "reasons": reasons(change)}
 
 

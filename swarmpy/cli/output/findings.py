@@ -55,6 +55,11 @@ class FindingPrinter:
         self._add(findings)
         self.flush()
 
+    def has_printed(self, finding: Finding) -> bool:
+        """Return whether a finding of this kind has been printed, or waits for `flush`."""
+        printed = (one for one in self.findings if self.verbose or not one.verbose)
+        return any(one.code == finding.code for one in printed)
+
     def flush(self) -> None:
         """Print the notes that are waiting."""
         notes, self._notes = merged(self._notes), []

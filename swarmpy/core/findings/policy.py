@@ -1,8 +1,8 @@
-"""Applies a user's choices to findings: the silenced codes, and those that are refused."""
+"""Applies a user's choices to findings: the codes that are silenced, refused or accepted."""
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable
+from collections.abc import Callable, Collection, Iterable, Sequence
 
 from swarmpy.core.findings.finding import is_risk
 from swarmpy.errors import InvalidInput, StateConflict
@@ -36,6 +36,11 @@ def unsilenced(findings: Iterable[Finding], silence: Collection[str]) -> list[Fi
     return [one for one in findings if is_risk(one) or one.code not in silence]
 
 
+def unaccepted(findings: Iterable[Finding], accept: Collection[str]) -> list[Finding]:
+    """Return the findings that can stop a command which has these codes in --accept."""
+    return [one for one in findings if one.code not in accept]
+
+
 def threshold(fail_on: str | None) -> FindingSeverity.ValueType:
     """Parse the value of --fail-on. Raises InvalidInput."""
     if fail_on is None:
@@ -53,17 +58,8 @@ def at_least(findings: Iterable[Finding], severity: FindingSeverity.ValueType) -
 def refuse(findings: Iterable[Finding], fail_on: FindingSeverity.ValueType) -> None:
     """Raise StateConflict, with the field `codes`, if a finding reaches the threshold."""
     if found := at_least(findings, fail_on):
-        codes = list(dict.fromkeys(one.code for one in found if one.code))
-        accept = (
-            "deploy once with --fail-on none"
-            if any(is_risk(one) or not one.code for one in found)
-            else "list the codes under x-swarmpy.silence"
-        )
-        raise StateConflict(
-            f"nothing was deployed: --fail-on refuses {', '.join(codes) or found[0].message}",
-            remedy=f"correct the file, or {accept}; swarmpy stack plan shows all findings",
-            fields={"codes": " ".join(codes)},
-        )
+        reason = "" if any(one.code for one in found) else found[0].message
+        raise _refusal("--fail-on", "the command", found, reason)
 
 
 def is_refused(finding: Finding, fail_on: Collection[str]) -> bool:
@@ -73,13 +69,25 @@ def is_refused(finding: Finding, fail_on: Collection[str]) -> bool:
     return any(at_least([finding], THRESHOLDS[name]) for name in fail_on if name in THRESHOLDS)
 
 
-def refuse_for_stack(findings: Iterable[Finding], fail_on: Collection[str]) -> None:
-    """Like `refuse`, for a stack's setting. Its client may not have shown the findings."""
+def refuse_for_stack(
+    findings: Iterable[Finding],
+    fail_on: Collection[str],
+    is_printed: Callable[[Finding], bool] | None = None,
+) -> None:
+    """Like `refuse`, for a stack's setting. The error has a reason that was not printed yet."""
     if found := [one for one in findings if is_refused(one, fail_on)]:
-        codes = list(dict.fromkeys(one.code for one in found if one.code))
-        raise StateConflict(
-            "nothing was deployed: the stack's x-swarmpy.fail_on refuses "
-            f"{', '.join(codes) or 'a warning'}: {found[0].message}",
-            remedy="if this is intended, add --fail-on none to swarmpy stack deploy (since 0.6)",
-            fields={"codes": " ".join(codes)},
-        )
+        reasons = (one.message for one in found if not (is_printed and is_printed(one)))
+        setting = "the stack's x-swarmpy.fail_on"
+        raise _refusal(setting, "swarmpy stack deploy", found, next(reasons, ""))
+
+
+def _refusal(setting: str, command: str, found: Sequence[Finding], reason: str) -> StateConflict:
+    codes = list(dict.fromkeys(one.code for one in found if one.code))
+    message = f"nothing was deployed: {setting} refuses {', '.join(codes) or 'a warning'}"
+    # A warning without a code, such as one from a webhook, cannot be named.
+    flag = f"--accept {','.join(codes)}" if codes else "--fail-on risk"
+    return StateConflict(
+        f"{message}: {reason}" if reason else message,
+        remedy=f"if this is intended, add {flag} to {command}",
+        fields={"codes": " ".join(codes)},
+    )

@@ -1,13 +1,18 @@
-"""Hides the values of environment variables in plans and histories, but not which ones changed."""
+"""Hides passwords and the values of variables in plans and histories, but not which ones changed.
+
+A user can ask for the values of variables. The passwords of routes are always hidden.
+"""
 
 from __future__ import annotations
 
 import re
 from collections import defaultdict
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
+from copy import deepcopy
 
 from swarmpy.core.model.pod import all_containers
 from swarmpy.pb.control_pb2 import FieldChange
+from swarmpy.pb.http_pb2 import HttpFilter, HttpMatch, RouteSpec
 from swarmpy.pb.objects_pb2 import Revision, StackRevision
 
 HIDDEN = "(hidden)"
@@ -16,6 +21,61 @@ _VARIABLE = re.compile(r"(^|\.)environment\[|\.env\[\d+\]\.value$")
 """The path of a variable's value in a spec, or in a Kubernetes object."""
 _INLINE = re.compile(r"""\benvironment: \{(?:'(?:\\.|[^'\\])*'|"(?:\\.|[^"\\])*"|[^}'"])*(\}|.*)""")
 """The variables in the text of a whole container, which may be truncated."""
+_PASSWORD_HASH = re.compile(r"""(\$+(2[abxy]?|apr1|[156])\$|\{SHA\})[^\s,'"\]}]*""")
+"""A hash in one of the formats of htpasswd, which may be truncated."""
+_CREDENTIAL_HEADER = "auth|cookie|key|password|secret|token"
+_CREDENTIAL_LABEL = re.compile(
+    rf"\[traefik\..*(auth\.users|customrequestheaders\..*({_CREDENTIAL_HEADER}).*)\]$",
+    re.IGNORECASE,
+)
+"""The path of a label from which a route gets a password."""
+
+
+def without_passwords(change: FieldChange) -> FieldChange:
+    """Return a workload's change without the passwords that its labels give to routes."""
+    if _CREDENTIAL_LABEL.search(change.field):
+        before, after = change.before and "(old value)", change.after and "(new value)"
+    else:
+        before, after = (_PASSWORD_HASH.sub(HIDDEN, text) for text in (change.before, change.after))
+    return FieldChange(field=change.field, before=before, after=after)
+
+
+def masked_routes(*routes: RouteSpec) -> list[RouteSpec]:
+    """Return copies in which each password is replaced with its number among those of all."""
+    numbers: dict[str, int] = {}
+
+    def hidden(value: str) -> str:
+        return f"(hidden value {numbers.setdefault(value, len(numbers) + 1)})"
+
+    copies = list(map(deepcopy, routes))
+    for route in copies:
+        _mask_matches(route.matches, hidden)
+        for item in route.filters:
+            _mask_filter(item, hidden)
+    return copies
+
+
+def _mask_matches(matches: Iterable[HttpMatch], hidden: Callable[[str], str]) -> None:
+    for match in matches:
+        _mask_matches(match.unless, hidden)
+        for header in match.headers:
+            if _is_credential(header.name):
+                header.value = hidden(header.value)
+
+
+def _mask_filter(item: HttpFilter, hidden: Callable[[str], str]) -> None:
+    for index, user in enumerate(item.basic_auth.users):
+        name, _, password = user.partition(":")
+        item.basic_auth.users[index] = f"{name}:{hidden(password)}"
+    for header in sorted(filter(_is_credential, item.headers.request)):
+        item.headers.request[header] = hidden(item.headers.request[header])
+    url, _, query = item.forward_auth.address.partition("?")
+    if query:
+        item.forward_auth.address = f"{url}?{hidden(query)}"
+
+
+def _is_credential(header: str) -> bool:
+    return bool(re.search(_CREDENTIAL_HEADER, header, re.IGNORECASE))
 
 
 def masked(change: FieldChange) -> FieldChange:

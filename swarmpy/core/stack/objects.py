@@ -10,6 +10,8 @@ from dataclasses import dataclass, field
 from typing import Any, TypeAlias
 
 from swarmpy.core.model.actions import DeleteRow
+from swarmpy.core.stack.masking import masked_routes
+from swarmpy.core.stack.spec_diff import differences
 from swarmpy.errors import AlreadyExists
 from swarmpy.pb.control_pb2 import StackChange
 from swarmpy.pb.objects_pb2 import (
@@ -124,4 +126,8 @@ def _not_in_manifest(
 
 def _change(table: str, name: str, obj: StackObject | None, desired: Any) -> StackChange:
     action = "created" if obj is None else "unchanged" if obj.spec == desired else "updated"
-    return StackChange(kind=NOUNS[table], name=name, action=action)
+    change = StackChange(kind=NOUNS[table], name=name, action=action)
+    if action == "updated" and isinstance(obj, Route):
+        before, after = masked_routes(obj.spec, desired)
+        change.fields.extend(differences(before, after, {}))
+    return change

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import posixpath
 import re
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
 from swarmpy.errors import InvalidInput
@@ -28,10 +28,19 @@ def without_credentials(url: str) -> str:
     """Return a Git URL without user, password and query. Each of them can be a token."""
     scheme, separator, rest = url.partition("://")
     if separator and scheme != "file":
-        return f"{scheme}://{re.split('[?#]', rest.rpartition('@')[2])[0]}"
+        return f"{scheme}://{re.split('[?#]', _after_user(rest))[0]}"
     if helper := re.match(r"\w+::", url):  # a remote helper takes arbitrary arguments
         return helper[0]
     return re.sub(r"^[^/]*@(?=[^/]*:)", "", url)
+
+
+def _after_user(address: str) -> str:
+    """Return a URL's text from its host on. An `@` after a valid host belongs to the path."""
+    authority = re.split("[/?#]", address)[0]
+    user, separator, host = authority.rpartition("@")
+    if re.fullmatch(rf"{_HOST}(:\d+)?", host):
+        return address.removeprefix(user + separator)
+    return address.rpartition("@")[2]  # the password has a character that should be escaped
 
 
 def repository_name(url: str) -> RepositoryName:
@@ -69,7 +78,20 @@ def describe_project(origin: DeploymentOrigin) -> str:
 
 
 def describe_files(origin: DeploymentOrigin) -> str:
-    return ", ".join((*origin.compose_files, *origin.env_files))
+    """Return "compose.yaml, live.env, profile prod"."""
+    profiles = (f"profile {name}" for name in origin.profiles.split(",") if name)
+    return ", ".join((*origin.compose_files, *origin.env_files, *profiles))
+
+
+def recorded_profiles(profiles: Iterable[str]) -> str:
+    """Return the value of `DeploymentOrigin.profiles`."""
+    return ",".join(sorted(filter(None, profiles)))
+
+
+def has_other_profiles(previous: DeploymentOrigin, current: DeploymentOrigin) -> bool:
+    """Return whether both origins have recorded their profiles, and these differ."""
+    are_recorded = previous.HasField("profiles") and current.HasField("profiles")
+    return are_recorded and previous.profiles != current.profiles
 
 
 def describe_commit(origin: DeploymentOrigin) -> str:

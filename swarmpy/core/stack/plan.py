@@ -17,6 +17,7 @@ from swarmpy.core.model.file_versions import File, family_of
 from swarmpy.core.model.references import NameIndex, files_of, networks_of, resolve_references
 from swarmpy.core.model.service import is_one_off
 from swarmpy.core.stack.files import FilePlan, plan_files
+from swarmpy.core.stack.masking import without_passwords
 from swarmpy.core.stack.networks import plan_networks, reject_removal_if_used
 from swarmpy.core.stack.objects import ObjectPlan, StackObject, plan_objects
 from swarmpy.core.stack.services import (
@@ -258,6 +259,6 @@ def _fields(
         return NO_FIELDS
     by_id, display_names = {obj.id: obj.spec for obj in objects}, names.by_id()
     return {
-        spec.name: list(differences(by_id[object_id], spec, display_names))
+        spec.name: list(map(without_passwords, differences(by_id[object_id], spec, display_names)))
         for object_id, spec in updates
     }

@@ -10,6 +10,7 @@ from google.protobuf.message import Message
 from swarmpy.core.model.enums import enum_value_name
 from swarmpy.core.model.fields import is_map
 from swarmpy.pb.control_pb2 import FieldChange
+from swarmpy.pb.http_pb2 import HttpFilter
 
 TEXT_MAX = 200
 """Maximum number of characters shown for one value."""
@@ -76,13 +77,17 @@ def _diff_lists(old: Any, new: Any, names: Mapping[str, str], path: str) -> Iter
 
 def _by_name(items: Any, names: Mapping[str, str]) -> dict[str, Message]:
     """Return the items by name, or by index if their names are missing or not unique."""
-    keys = [
-        next((str(v) for n in ITEM_KEY_FIELDS if (v := getattr(item, n, None))), "")
-        for item in items
-    ]
+    keys = list(map(_item_key, items))
     if "" in keys or len({*keys}) < len(keys):
         keys = [str(number) for number in range(len(keys))]
     return {names.get(name, name): item for name, item in zip(keys, items, strict=True)}
+
+
+def _item_key(item: Message) -> str:
+    if isinstance(item, HttpFilter):
+        return item.WhichOneof("filter") or ""
+    values = (getattr(item, name, None) for name in ITEM_KEY_FIELDS)
+    return str(next(filter(None, values), ""))
 
 
 def _format_value(value: Any, names: Mapping[str, str]) -> str:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple, TypeAlias
 
@@ -37,6 +37,8 @@ class DataChange:
     """The services whose tasks are replaced. Specs cannot tell: a file's names are unresolved."""
     overlapping: Collection[str] = ()
     """The cron jobs whose runs may overlap after the change."""
+    has_other_users: Callable[[Volume], bool] = lambda _: False
+    """Whether a workload that is not a part of the change mounts a volume or host path."""
 
     def where(self, volume: Volume) -> str:
         names = [node_name(self.nodes.get(key), key) for key in volume.node_ids[:5]]
@@ -74,7 +76,7 @@ def data_warnings(change: DataChange) -> Iterator[Finding]:
     written = {
         x.data.key for mounts in before.values() for x in mounts.values() if x.data.is_written
     }
-    reported = set()
+    reported: set[str] = set()
     for name, mounts in before.items():
         for target, old in mounts.items():
             heirs = [name] if name in after else _heirs(change, name, target, before, after)
@@ -88,6 +90,7 @@ def data_warnings(change: DataChange) -> Iterator[Finding]:
         renamed = (x for x in new if _programs(change.after[x]) == _programs(change.before[name]))
         for heir in [name] if name in after else renamed:
             yield from _moved(change, name, heir, mounts, after[heir])
+    yield from _left_behind(change, before, after, reported)
     for row in change.kept:
         if data_kind(row).is_anonymous:
             found = _anonymous_left(change, row, new, after)
@@ -198,6 +201,33 @@ def _count_users(mount: _Mounted, workloads: _MountsByName) -> int:
     return sum(
         any(_is_same(mount, one) for one in mounts.values()) for mounts in workloads.values()
     )
+
+
+def _left_behind(
+    change: DataChange, before: _MountsByName, after: _MountsByName, reported: Collection[str]
+) -> Iterator[Finding]:
+    """Yield a risk for each volume or directory of a removed workload that nothing uses."""
+    remaining = [one for found in after.values() for one in found.values()]
+    for name in sorted(before.keys() - after.keys()):
+        for target, old in before[name].items():
+            if old.data.key in reported or not (old.data.is_written and _has_data(old)):
+                continue
+            if any(_shares_data(old, one) for one in remaining):
+                continue
+            if old.row is not None and change.has_other_users(old.row):
+                continue
+            place = _name(old) + (change.where(old.row) if old.row else "")
+            yield storage.REMOVED_WITH_DATA(
+                name, path=target, volume=old.data.key, place_text=place
+            )
+
+
+def _shares_data(old: _Mounted, other: _Mounted) -> bool:
+    """A monitoring agent's mount of a system directory, such as /, does not use the data in it."""
+    if other.data.location is Location.NOWHERE:
+        return other.data.key == old.data.key
+    is_same_owner = old.identity[2] == other.identity[2]  # slot volumes belong to one workload
+    return is_same_owner and overlaps(old.data.key, other.data.key)
 
 
 def _parent(target: str, mounts: Mapping[str, _Mounted]) -> _Mounted | None:
@@ -327,7 +357,10 @@ def _anonymous_left(
         )
     elif old is not None:
         yield storage.REMOVED_WITH_DATA(
-            one.workload, path=path, volume=row.spec.name, nodes_text=where
+            one.workload,
+            path=path,
+            volume=row.spec.name,
+            place_text=f"volume {row.spec.name}{where}",
         )
 
 

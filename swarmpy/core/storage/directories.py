@@ -44,10 +44,11 @@ def _paths(spec: TaskSpec) -> dict[str, str]:
 def is_database(spec: TaskSpec, target: str) -> bool:
     """Return whether a mount path has the files of a well-known database server."""
     names = (repository_of(image).rpartition("/")[2] for image in images_of(spec))
+    is_generic_path = overlaps(target, "/data") or target == "/bitnami"
     return bool(
         re.fullmatch(_DATABASE_PATH, target)
         or any(overlaps(target, _paths(spec).get(name, "")) for name in ("PGDATA", "--dbpath"))
-        or (overlaps(target, "/data") and any(re.fullmatch(_DATABASES, name) for name in names))
+        or (is_generic_path and any(re.fullmatch(_DATABASES, name) for name in names))
     )
 
 

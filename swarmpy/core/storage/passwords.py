@@ -11,14 +11,43 @@ from swarmpy.core.storage.directories import is_database
 from swarmpy.pb.specs_pb2 import ContainerSpec, TaskSpec
 from swarmpy.pb.types_pb2 import FileReference
 
-_POSTGRES: Final = "postg|pgsql|pgdata|pgvecto|timescale"
-_PASSWORDS: Final = (
-    (_POSTGRES, ("POSTGRES_PASSWORD", "POSTGRESQL_PASSWORD")),
-    ("mysql|mariadb", ("MARIADB_ROOT_PASSWORD", "MYSQL_ROOT_PASSWORD")),
-    ("mysql|mariadb", ("MARIADB_PASSWORD", "MYSQL_PASSWORD")),
-    ("mongo", ("MONGO_INITDB_ROOT_PASSWORD", "MONGODB_ROOT_PASSWORD")),
-)
-"""A pattern for the server's image or data path, and the names of one of its passwords.
+_PASSWORDS: Final = {
+    "postg|pgsql|pgdata|pgvecto|timescale": (
+        ("POSTGRES_PASSWORD", "POSTGRESQL_PASSWORD"),
+        ("POSTGRESQL_POSTGRES_PASSWORD", "POSTGRES_POSTGRES_PASSWORD"),
+        ("POSTGRESQL_REPLICATION_PASSWORD", "POSTGRES_REPLICATION_PASSWORD"),
+    ),
+    "mysql|mariadb": (
+        ("MARIADB_ROOT_PASSWORD", "MYSQL_ROOT_PASSWORD"),
+        ("MARIADB_PASSWORD", "MYSQL_PASSWORD"),
+        ("MARIADB_REPLICATION_PASSWORD", "MYSQL_REPLICATION_PASSWORD"),
+        ("MARIADB_MASTER_ROOT_PASSWORD", "MYSQL_MASTER_ROOT_PASSWORD"),
+        ("MARIADB_ROOT_PASSWORD_HASH",),
+        ("MARIADB_PASSWORD_HASH",),
+        ("MARIADB_REPLICATION_PASSWORD_HASH",),
+    ),
+    "mongo": (
+        ("MONGO_INITDB_ROOT_PASSWORD", "MONGODB_INITDB_ROOT_PASSWORD", "MONGODB_ROOT_PASSWORD"),
+        ("MONGODB_PASSWORD",),
+        ("MONGODB_EXTRA_PASSWORDS",),
+    ),
+    "influxdb": (
+        ("DOCKER_INFLUXDB_INIT_PASSWORD",),
+        ("DOCKER_INFLUXDB_INIT_ADMIN_TOKEN", "INFLUXDB_ADMIN_USER_TOKEN"),
+        ("INFLUXDB_ADMIN_PASSWORD", "INFLUXDB_ADMIN_USER_PASSWORD"),
+        ("INFLUXDB_USER_PASSWORD",),
+        ("INFLUXDB_READ_USER_PASSWORD",),
+        ("INFLUXDB_WRITE_USER_PASSWORD",),
+    ),
+    "rabbitmq": (("RABBITMQ_DEFAULT_PASS", "RABBITMQ_PASSWORD"),),
+    "neo4j": (("NEO4J_AUTH",), ("NEO4J_PASSWORD",)),
+    "cassandra": (("CASSANDRA_PASSWORD",),),
+    "mssql": (("MSSQL_SA_PASSWORD", "SA_PASSWORD"),),
+}
+"""A pattern for the server's image or data path -> the alternative names of each of its passwords.
+
+They are those of the official and the Bitnami images. Servers that apply a password at every start,
+such as Redis and ClickHouse, are not listed.
 
 The variable alone says nothing, because a common env file gives it to the clients too.
 """
@@ -37,13 +66,17 @@ def changed_passwords(old: Version, new: Version, data_paths: Iterable[str]) -> 
     if not paths:
         return
     for before, after in zip(old.task.containers, new.task.containers, strict=False):
-        for server, names in _PASSWORDS:
-            if not any(re.search(server, text) for text in (repository_of(before.image), *paths)):
-                continue
+        for names in _passwords_of(before, paths):
             _, old_value = _password(old, before, names)
             variable, new_value = _password(new, after, names)
             if old_value and new_value is not None and new_value != old_value:
                 yield variable
+
+
+def _passwords_of(container: ContainerSpec, paths: Sequence[str]) -> Iterator[Sequence[str]]:
+    for server, passwords in _PASSWORDS.items():
+        if any(re.search(server, text) for text in (repository_of(container.image), *paths)):
+            yield from passwords
 
 
 def _password(

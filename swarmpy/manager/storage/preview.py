@@ -295,9 +295,14 @@ class Preview:
         after = {name: row for name, row in self._after.items() if name in names}
         kept, nodes = self._kept(), self._view.nodes.by_id()
         states = self._before, after, self._stored, self.find
-        change = DataChange(*states, kept, nodes, self._updated, self._overlapping)
+        change = DataChange(
+            *states, kept, nodes, self._updated, self._overlapping, self._has_other_users
+        )
         yield from _data_findings(self._view, change)
         yield from _password_findings(self._view, change, self._spec.secrets)
+
+    def _has_other_users(self, row: Volume) -> bool:
+        return not all(map(self._is_replaced, workloads_mounting(self._view, row)))
 
     def _kept(self) -> list[Volume]:
         """Return the stack's anonymous volumes, and its other data that no other stack uses."""
@@ -310,7 +315,7 @@ class Preview:
                 is_own = row.stack_id in self._stack_ids or (
                     bool(is_orphan) and row.spec.name.startswith(f"{self._stack}_")
                 )
-            is_used = is_own and not all(map(self._is_replaced, workloads_mounting(view, row)))
+            is_used = is_own and self._has_other_users(row)
             is_other_kind = is_slot_volume(row) or row.standalone or row.HasField("claim")
             if is_own and row.node_ids and not (row.removing or is_used or is_other_kind):
                 found.append(row)

@@ -62,6 +62,8 @@ class Context:
     """("config" or "secret", name) of each file that keeps its deployed content."""
     allowed_contexts: list[str] = field(default_factory=list)
     """The value of `x-swarmpy.context`."""
+    service_names: set[str] = field(default_factory=set)
+    """The keys of `services`, including those whose profiles are not active."""
     pausing: set[str] = field(default_factory=set)
     """The services with an explicit `failure_action: pause`."""
     paths: set[Path] = field(default_factory=set)

@@ -146,6 +146,7 @@ def read_stack(file: Reader, context: Context) -> StackSpec:
     networks = read_networks(file, context)
     volume_names, volumes = read_volumes(file, context)
     sections = dict(file.sections("services"))
+    context.service_names.update(sections)
     inactive = {
         name: profiles
         for name, item in sections.items()

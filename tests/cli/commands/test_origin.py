@@ -87,9 +87,10 @@ def test_the_history_and_messages_have_the_origin(run, swarm, shop, deploy, monk
     deploy(*flags)
     assert run("stack", "rollback", "shop").exit_code == 0
     first, second, rollback = origins(run)
+    assert second.pop("changes")["tree"] == git(shop, "rev-parse", "HEAD^{tree}")
     assert second == {
         "repository": URL, "path": "deploy", "commit": head, "has_changes": True,
-        "compose_files": ["app.yaml"], "env_files": ["../live.env"], "user": "ann",
+        "compose_files": ["app.yaml"], "env_files": ["../live.env"], "user": "ann", "profiles": "",
     }  # fmt: skip
     assert not first["has_changes"]
     assert rollback == first | {"user": ""}
@@ -181,6 +182,13 @@ def test_twenty_ordinary_deployments_ask_nothing(run, deploy, person, tmp_path, 
         ("mysql:8", "data:/var/lib/mysql", "MYSQL_ROOT_PASSWORD", True),
         ("own:1", "data:/var/lib/mysql", "MARIADB_PASSWORD", True),
         ("mongo:8", "/data/db", "MONGO_INITDB_ROOT_PASSWORD", True),
+        ("mariadb:11", "data:/var/lib/mysql", "MARIADB_ROOT_PASSWORD_HASH", True),
+        ("bitnami/postgresql", "data:/bitnami/postgresql", "POSTGRESQL_POSTGRES_PASSWORD", True),
+        ("bitnami/mongodb", "data:/bitnami", "MONGODB_PASSWORD", True),
+        ("influxdb:2", "data:/var/lib/influxdb2", "DOCKER_INFLUXDB_INIT_PASSWORD", True),
+        ("rabbitmq:4", "data:/var/lib/rabbitmq", "RABBITMQ_DEFAULT_PASS", True),
+        ("neo4j:5", "data:/data", "NEO4J_AUTH", True),
+        ("bitnami/redis", "data:/bitnami/redis/data", "REDIS_PASSWORD", False),
         ("redis:7", "data:/data", "POSTGRES_PASSWORD", False),
         ("postgres:17", "data:/backups", "POSTGRES_PASSWORD", False),
     ],
@@ -259,6 +267,73 @@ def test_the_stack_keeps_its_fail_on(run, shop, deploy):
     assert deploy(code=6) == {"NoEffect"}
     deploy("--fail-on", "none")
     deploy()
+
+
+def test_other_profiles_are_other_files(shop, deploy, person, monkeypatch):
+    edit("services:", "services:\n  worker: {image: 'web:1', profiles: [prod]}")
+    deploy("shop", "--profile", "prod", "--profile", "eu")
+    assert deploy("shop", code=6) == {"FilesChanged"}
+    edit("port: 80", "port: 81")
+    assert deploy("shop", "--service", "web") == set()
+    assert deploy("shop", code=6) == {"FilesChanged"}
+    monkeypatch.setenv("COMPOSE_PROFILES", "eu,prod")
+    assert deploy("shop") == set()
+
+
+def test_a_service_name_is_not_silently_taken_for_a_new_stack(run, deploy, person):
+    edit("services:", "services:\n  shop: {image: 'web:1'}\n  tool: {image: a, profiles: [x]}")
+    assert deploy("shop") == set()
+    for name in ("web", "tool"):
+        refused = run("stack", "deploy", name)
+        assert (refused.exit_code, f"--service {name}" in refused.stderr) == (6, True)
+    assert run("stack", "ls", "-q").stdout.split() == ["shop"]
+    assert "StackNamedLikeService" in deploy("web", "--yes")
+    assert "StackNamedLikeService" not in deploy("web")
+
+
+def test_accept_lets_only_the_named_findings_pass_once(run, shop, deploy, person, monkeypatch):
+    edit("services:", "x-swarmpy: {fail_on: [risk, FilesChanged]}\nservices:")
+    commit(shop, {"live.env": "SITE=new.test\nPASSWORD=two"})
+    deploy()
+    live = ("--env-file", "live.env", "--accept", "FilesChanged,LastHostRemoved")
+    refused = run("stack", "deploy", *live)
+    assert refused.exit_code == 6
+    assert "add --accept InitialPasswordChanged to" in refused.stderr
+    assert refused.stderr.count("keeps its password") == 1
+    live += ("--accept", "InitialPasswordChanged")
+    assert "would fail" not in run("stack", "plan", *live).stderr
+    assert deploy(*live) == {"FilesChanged", "LastHostRemoved", "InitialPasswordChanged"}
+    deploy("--yes", code=6)
+    rollback = ("stack", "rollback", "--fail-on", "risk", "--accept", "LastHostRemoved")
+    assert run(*rollback).exit_code == 6
+    assert run(*rollback, "--accept", "InitialPasswordChanged").exit_code == 0
+    unknown = run("stack", "deploy", "--accept", "stalechekout")
+    assert (unknown.exit_code, "did you mean 'StaleCheckout'" in unknown.stderr) == (2, True)
+
+
+def test_the_sdk_accepts_a_finding_and_gives_the_reason_of_a_refusal(shop, deploy):
+    edit("services:", "x-swarmpy: {fail_on: risk}\nservices:")
+    deploy()
+    edit("shop.test", "new.test")
+    with SyncClient.connect() as client:
+        with pytest.raises(StateConflict, match="loses its last working host"):
+            client.deploy_stack("shop", "compose.yaml", accept=["RouteExposed"])
+        assert client.deploy_stack("shop", "compose.yaml", accept=["LastHostRemoved"]).revision == 2
+
+
+@pytest.mark.parametrize("variable", ["${KEY}", "${KEY:?}"])
+def test_a_wrong_context_or_project_is_reported_first(run, deploy, person, tmp_path, variable):
+    deploy()
+    text = f"services: {{web: {{image: 'web:1', environment: {{KEY: '{variable}'}}}}}}\n"
+    wiki = repository(tmp_path / "wiki", URL.replace("shop", "wiki"), {"compose.yaml": text})
+    shown = run("stack", "deploy", "-c", str(wiki / "compose.yaml"), "shop").stderr
+    assert shown.count("[ProjectChanged]") == 1
+    assert shown.index("[ProjectChanged]") < shown.index("KEY")
+    Path("compose.yaml").write_text(text + "x-swarmpy: {context: default}")
+    Path("live.yaml").write_text("x-swarmpy: {context: live}")
+    shown = run("stack", "deploy", "-c", "compose.yaml,live.yaml", "shop").stderr
+    assert "allows only live" in shown
+    assert "KEY" not in shown
 
 
 @pytest.mark.parametrize("use", ["environment: [KEY, NEW]", "env_file: .env"])

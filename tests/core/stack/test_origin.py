@@ -28,6 +28,12 @@ def test_every_spelling_has_one_name_and_no_credentials(url):
     [
         ("file:///srv/a@b/shop.git", ("", "/srv/a@b/shop")),
         ("/srv/a@b/shop/.git", ("", "/srv/a@b/shop")),
+        ("https://git.example/@team/shop.git", ("git.example", "@team/shop")),
+        ("https://ann:token@git.example:8443/a@b/shop@2", ("git.example", "a@b/shop@2")),
+        ("https://ann@example.com:token@git.example/a@b/shop", ("git.example", "a@b/shop")),
+        ("https://git.example/shop?user=ann@example.com", ("git.example", "shop")),
+        ("ssh://git@[::1]/a@b/shop", ("[::1]", "a@b/shop")),
+        ("git@git.example:a@b/shop.git", ("git.example", "a@b/shop")),
         ("C:/code/shop", ("", "c:/code/shop")),
         ("ssh://[::1]:22/shop", ("[::1]", "shop")),
     ],

@@ -106,7 +106,7 @@ def test_production_keeps_serving_through_each_mistake(swarm, tmp_path):
         assert "released" in page()
 
     mistake(PRODUCTION, "[StaleCheckout]")
-    mistake(STAGING, "[StaleCheckout]", answer="")
+    assert "[StaleCheckout]" not in bob.run(STAGING)
     git(bob.project, "pull", "-q", alice.project, "main")
     mistake(PRODUCTION.replace("--context production-alice", ""), "only production-*", code=2)
     mistake(PRODUCTION.replace("-c production.yaml", ""), "only staging-*", code=2)

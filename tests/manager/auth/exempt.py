@@ -307,8 +307,11 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
             "failed_history job resume"
         ),
         "DeleteObjectsRequest": "dry_run",
-        "DeploymentOrigin": "repository path commit has_changes compose_files env_files user",
-        "DeployStackRequest": "origin base_revision overrides_fail_on "
+        "DeploymentOrigin": "repository path commit has_changes compose_files env_files user "
+        "profiles changes",
+        "CommitChanges": "tree samples",
+        "ChangeSample": "base line_hashes",
+        "DeployStackRequest": "origin base_revision overrides_fail_on accept "
         "reason check_index dry_run backup_first refuse_emptied_secrets "
         "remove_now take_over waiting_since_ms services reads_outcome reads_findings fail_on "
         "ignore_stored keepable_images knows_stack_variables rollback_on_failure",

@@ -13,7 +13,7 @@ PROJECT_CHANGED = note(
 FILES_CHANGED = note(
     "FilesChanged",
     "{object} was deployed with {previous}, and this deployment has {current}",
-    "check the flags that name Compose and env files",
+    "check the flags that name Compose files, env files and profiles",
 )
 TAG_MOVED_SINCE_REMOVAL = note(
     "TagMovedSinceRemoval",
@@ -22,8 +22,14 @@ TAG_MOVED_SINCE_REMOVAL = note(
 )
 STALE_CHECKOUT = note(
     "StaleCheckout",
-    "{object} runs commit {commit}, deployed by {user}, and the checked-out branch lacks it",
-    "pull or merge that commit to keep its changes",
+    "{object} runs commit {commit}, deployed by {user}, and this checkout lacks its changes",
+    "pull or merge that commit to keep them",
+)
+STACK_NAMED_LIKE_SERVICE = note(
+    "StackNamedLikeService",
+    "{object} is a service of the file, but this command creates a new stack of that name, with "
+    "all services and its own volumes",
+    "to deploy only that service, run swarmpy stack deploy --service {object}",
 )
 CONCURRENT_DEPLOYMENT = note(
     "ConcurrentDeployment",
@@ -48,6 +54,7 @@ CODES = frozenset(
         PROJECT_CHANGED,
         FILES_CHANGED,
         STALE_CHECKOUT,
+        STACK_NAMED_LIKE_SERVICE,
         TAG_MOVED_SINCE_REMOVAL,
         CONCURRENT_DEPLOYMENT,
         VARIABLE_OVERRIDDEN,

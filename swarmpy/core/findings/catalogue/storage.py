@@ -54,7 +54,9 @@ SUCCESSOR_STARTS_EMPTY = risk(
 )
 REMOVED_WITH_DATA = risk(
     "RemovedWithData",
-    "{object} is removed; its data at {path} stays in volume {volume}{nodes_text}",
+    "{object} is removed; its data at {path} stays in {place_text}, which no service uses",
+    meaning="A service is removed, and nothing uses its volume or directory afterwards. The data "
+    "is kept.",
 )
 EARLIER_DATA_UNUSED = risk(
     "EarlierDataUnused",

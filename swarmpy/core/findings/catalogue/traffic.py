@@ -56,6 +56,13 @@ LAST_HOST_REMOVED = risk(
     "route {object} loses its last working host, so requests for {hosts} will fail",
     "check the file's variables; to move to a new host, first deploy with both",
 )
+ROUTE_EXPOSED = risk(
+    "RouteExposed",
+    "route {object} now {effect_text}",
+    "check that the file has not lost a line",
+    meaning="A route loses its last access restriction (`basic_auth`, `forward_auth` or `allow`), "
+    "or its TLS.",
+)
 HOST_RELEASED = warning(
     "HostReleased",
     "{owner} also has a route for {objects}; once this stack's route is removed, a rollback does "

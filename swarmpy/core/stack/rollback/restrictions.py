@@ -63,10 +63,10 @@ def distinct_matches(
     route: RouteSpec, stored: Sequence[RouteSpec], others: Iterable[RouteSpec]
 ) -> list[HttpMatch]:
     """Return a route's matches with one host each, and those of `others` that it would serve."""
-    matches = list(_single_matches(route))
+    matches = list(single_matches(route))
     for other in (one for one in others if one.backends):
         if rest := remainder(other, match_set([RouteSpec(matches=matches)])):
-            matches += (one for one in _single_matches(rest) if serving_route(stored, one) == route)
+            matches += (one for one in single_matches(rest) if serving_route(stored, one) == route)
     return matches
 
 
@@ -80,7 +80,8 @@ def with_restrictions(route: Route) -> Iterator[RouteSpec]:
         yield spec
 
 
-def _single_matches(route: RouteSpec) -> Iterator[HttpMatch]:
+def single_matches(route: RouteSpec) -> Iterator[HttpMatch]:
+    """Yield a route's matches with one host each."""
     for host, match in patterns_of(route):
         single = deepcopy(match)
         single.hosts[:] = [] if host == ANY_HOST else [host]

@@ -14,7 +14,13 @@ from typing import Any, Protocol
 from swarmpy.core.allocator.gateways import settle_gateways
 from swarmpy.core.findings.catalogue.rollout import KUBERNETES_OBJECT_REPLACED
 from swarmpy.core.findings.finding import merged
-from swarmpy.core.findings.policy import NOTHING, refuse, refuse_for_stack, unsilenced
+from swarmpy.core.findings.policy import (
+    NOTHING,
+    refuse,
+    refuse_for_stack,
+    unaccepted,
+    unsilenced,
+)
 from swarmpy.core.model.file_versions import newest_of
 from swarmpy.core.stack.image_choice import with_digests
 from swarmpy.core.stack.manual_changes import undone_scales, with_suspensions
@@ -47,6 +53,7 @@ from swarmpy.manager.api.stack.stack_warnings import (
     ignored_route_options,
     immediate_removals,
     lost_hosts,
+    lost_protection,
     missing_trusted_proxy,
     released_hosts,
     shared_hosts,
@@ -126,7 +133,7 @@ class ApiCall:
 
     def confirm(self) -> None:
         if not self.request.dry_run:
-            findings = unsilenced(self.findings, self.silence)
+            findings = unaccepted(unsilenced(self.findings, self.silence), self.request.accept)
             refuse(findings, self.request.fail_on)
             refuse_for_stack(findings, self.stack_fail_on)
 
@@ -175,7 +182,7 @@ async def deploy(
         else:
             response = await commit(ctx, broker, intent)
     response.findings.extend(merged(unsilenced(origin.findings, origin.silence)))
-    response.has_findings = response.planned_binds = True
+    response.has_findings = response.planned_binds = response.knows_accept = True
     response.kept_content = bool(request.keep_content)
     return response
 
@@ -392,6 +399,7 @@ def _apply(
         *shared_hosts(tx, spec, stack.id, changes.ctx.now_ms),
         *released_hosts(tx, stack.id),
         *lost_hosts(tx, whole, stack.id),
+        *lost_protection(tx, previous, stack.id),
         *ignored_route_options(view, spec),
         *missing_trusted_proxy(view, spec),
         *concurrent_deployment(request, revisions, planned),

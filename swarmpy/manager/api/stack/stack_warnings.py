@@ -24,10 +24,12 @@ from swarmpy.core.routes.hosts.host_claims import (
 )
 from swarmpy.core.routes.reports.status import match_keys, shadowed_matches
 from swarmpy.core.routes.role import is_ingress_node
+from swarmpy.core.stack.exposure import exposed_routes
 from swarmpy.core.stack.files import check_empty_secret
 from swarmpy.core.stack.origin import describe_deployer
 from swarmpy.core.stack.plan import StackPlan
 from swarmpy.core.stack.reruns import is_running_migration
+from swarmpy.core.stack.rollback.restrictions import with_restrictions
 from swarmpy.errors import InUse, StateConflict
 from swarmpy.manager.api.lookup import caller_may
 from swarmpy.manager.auth.namespaces import Namespaces, name_of
@@ -38,6 +40,7 @@ from swarmpy.manager.queries.stack_ownership import removed_undeclared
 from swarmpy.pb.access_pb2 import AccessQuestion
 from swarmpy.pb.control_pb2 import DeployStackRequest
 from swarmpy.pb.findings_pb2 import Finding
+from swarmpy.pb.http_pb2 import RouteSpec
 from swarmpy.pb.objects_pb2 import Route, Stack, StackRevision
 from swarmpy.pb.specs_pb2 import StackSpec
 from swarmpy.rpc.call_warnings import warn
@@ -125,6 +128,19 @@ def lost_hosts(tx: Transaction, spec: StackSpec, stack_id: str) -> Iterator[Find
         covering = {wider for host in hosts for wider in covering_patterns(host)}
         if hosts and hosts.isdisjoint(narrowed) and covering.isdisjoint(kept):
             yield traffic.LAST_HOST_REMOVED(row.spec.name, hosts=", ".join(sorted(hosts)))
+
+
+def lost_protection(tx: Transaction, previous: StackSpec, stack_id: str) -> Iterator[Finding]:
+    """Yield `exposed_routes` for a deployment. `previous` is the newest revision's spec."""
+    before: list[RouteSpec] = []
+    for row in tx.view.routes.by("stack_id", stack_id):
+        if row.retiring:
+            continue
+        if row.spec in previous.routes:
+            before.append(row.spec)
+        else:  # after an automatic rollback, it keeps the restrictions of the failed release
+            before += with_restrictions(row)
+    return exposed_routes(before, [row.spec for row in _declared_routes(tx, stack_id)])
 
 
 def _is_working(view: View, route: Route, host: str) -> bool:

@@ -15,7 +15,7 @@ from swarmpy.core.findings.catalogue.protection import (
     UPGRADE_WITHOUT_REPOSITORY,
 )
 from swarmpy.core.findings.finding import demoted
-from swarmpy.core.findings.policy import at_least, unsilenced
+from swarmpy.core.findings.policy import at_least, unaccepted, unsilenced
 from swarmpy.core.model.pod import all_containers
 from swarmpy.core.model.service import phase
 from swarmpy.core.model.task import is_serving
@@ -76,7 +76,8 @@ async def make_point(backups: LeaderBackups, request: DeployStackRequest) -> Res
     Raises NotLeader, or StateConflict if the request's `fail_on` refuses that warning.
     """
     point, finding = await _wait_for_point(backups, request.spec.name)
-    if at_least(unsilenced([finding], request.spec.silence), request.fail_on):
+    refusable = unaccepted(unsilenced([finding], request.spec.silence), request.accept)
+    if at_least(refusable, request.fail_on):
         # No plan shows this finding, so the error has to give its text.
         raise StateConflict(
             f"nothing was deployed: --fail-on refuses {finding.code}: {finding.message}",
