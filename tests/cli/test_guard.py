@@ -194,6 +194,16 @@ def test_silence_never_deletes_what_a_removal_has_kept(shell, person, keeps_vari
     assert person.silent_answers == []
 
 
+def test_a_rollback_that_drops_a_routes_restriction_needs_an_answer(shell, person):
+    site = GUARD + "services: {web: {image: web:1, x-swarmpy: {ingress: {host: a.test, %s}}}}"
+    deploy(shell, site % "port: 80")
+    deploy(shell, site % "port: 80, allow: [10.0.0.0/8]")
+    person.answer = False
+    assert "open access to route shop_web" in shell("stack rollback shop -d", code=6).stderr
+    shell("stack rollback shop -d --accept RouteExposed")
+    assert len(person.silent_answers) == 1
+
+
 def test_a_target_that_becomes_removable_during_the_command_is_asked_about(shell, person):
     deploy(shell, SHOP + GUARD)
     reader = "services: {app: {image: web:1, volumes: ['shop_data:/data:ro']}}\n"

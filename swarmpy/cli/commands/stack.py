@@ -331,15 +331,13 @@ def rollback(  # noqa: PLR0913  one for each flag
     guard = Guard(stack, yes=yes)
     with SyncClient.connect() as client:
         number = to or _last_good(client, stack)
-        guard.confirm(guard.effects(partial(client.rollback_stack, stack, number)))
+        roll_back = partial(client.rollback_stack, stack, number, accept=accept or ())
+        guard.confirm(guard.effects(roll_back))
         with FindingPrinter(verbose=verbose) as printer:
-            response = client.rollback_stack(
-                stack,
-                number,
+            response = roll_back(
                 reason=reason or f"back to {number}",
                 take_over=take_over,
                 fail_on=fail_on,
-                accept=accept or (),
                 on_finding=printer,
                 migration_timeout_s=flags.timeout,
             )

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from typing import Any, TypeAlias
 
+from swarmpy.core.findings.policy import unaccepted
 from swarmpy.core.model.events import port_name
 from swarmpy.core.model.file_versions import family_of
 from swarmpy.core.model.guard import effect_on, effect_on_data, effect_on_overwritten
@@ -21,6 +22,7 @@ from swarmpy.core.model.volumes import data_kind, describe, is_dispensable, is_s
 from swarmpy.core.network.loopback import loopback_address
 from swarmpy.core.storage.policy_changes import keeps_less
 from swarmpy.manager.api.lookup import caller_may
+from swarmpy.manager.api.stack.stack_warnings import lost_protection
 from swarmpy.manager.git.interface import GitBackend
 from swarmpy.manager.queries.selectors import selected_tasks
 from swarmpy.pb.access_pb2 import AccessQuestion
@@ -33,7 +35,7 @@ from swarmpy.pb.effects_pb2 import (
 )
 from swarmpy.pb.git_pb2 import GitSource
 from swarmpy.pb.objects_pb2 import CronJob, LoadBalancer, Service, Stack, Volume
-from swarmpy.pb.specs_pb2 import VOLUME_RETENTION_DELETE
+from swarmpy.pb.specs_pb2 import VOLUME_RETENTION_DELETE, StackSpec
 from swarmpy.pb.stack_variables_pb2 import StackVariables, UpdateStackVariablesRequest
 from swarmpy.pb.types_pb2 import PUBLISH_MODE_ROUTED
 from swarmpy.store.transaction import TableWriter, Transaction
@@ -55,6 +57,7 @@ def effects_of(tx: Transaction, request: Any, git: Callable[[], GitBackend]) -> 
         *_lost_repository_passwords(tx),
         *_ended_workloads(tx),
         *_published_ports(tx),
+        *_exposed_routes(tx, accepted=getattr(request, "accept", ())),
         *_removed_network_policies(tx),
     ]
 
@@ -272,6 +275,16 @@ def _balanced_stacks(view: View, balancer: LoadBalancer) -> list[Stack]:
     """Return the stacks whose tasks a load balancer selects."""
     names = {task.stack_name for task in selected_tasks(view, balancer)}
     return [row for row in view.stacks if row.name in names]
+
+
+def _exposed_routes(tx: Transaction, accepted: Collection[str]) -> Iterator[Effect]:
+    stack_ids = {row.stack_id for _, row in tx.routes.written()}
+    stack_ids.update(row.stack_id for row in tx.routes.removed())
+    for stack in filter(None, map(tx.view.stacks.find, sorted(stack_ids))):
+        routes = (row.spec for row in tx.view.routes.by("stack_id", stack.id))
+        findings = lost_protection(tx, StackSpec(routes=routes), stack.id)
+        for finding in unaccepted(findings, accepted):
+            yield effect_on(EFFECT_KIND_OPENS_ACCESS, f"route {finding.objects[0]}", stack)
 
 
 def _removed_network_policies(tx: Transaction) -> Iterator[Effect]:
