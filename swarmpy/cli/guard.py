@@ -9,12 +9,14 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import partial
-from typing import TypeAlias, TypeVar
+from typing import TYPE_CHECKING, TypeAlias, TypeVar
 
+from swarmpy import SyncClient
 from swarmpy.cli.output import render
 from swarmpy.cli.questions import Questions
 from swarmpy.cli.stack_context import check_context
 from swarmpy.client._preview import effects_of
+from swarmpy.core.findings.finding import identities
 from swarmpy.errors import StateConflict, SwarmPyError, WrongState
 from swarmpy.pb.effects_pb2 import (
     EFFECT_KIND_DELETES_DATA,
@@ -26,6 +28,9 @@ from swarmpy.pb.effects_pb2 import (
 )
 from swarmpy.rpc.call_warnings import reported_to
 from swarmpy.rpc.grpc_errors import UNSUPPORTED_CALL
+
+if TYPE_CHECKING:
+    from swarmpy.client._deployment import Deployment
 
 T = TypeVar("T")
 R = TypeVar("R")
@@ -68,7 +73,8 @@ class Guard:
         """Raises InvalidInput if one of `stacks` is the current project, in a wrong context."""
         check_context(*stacks)
         self.questions = Questions(assume_yes=yes)
-        self._confirmed: list[Effect] = []
+        self._confirmed_effects: list[Effect] = []
+        self._confirmed_findings = identities(())
 
     def run(self, call: Callable[[], R], estimate: Estimate = tuple) -> R:
         """Make an SDK call, after a question if it needs one. Raises as `confirm`."""
@@ -104,25 +110,38 @@ class Guard:
                 raise
         return list(estimate())
 
-    def confirm(
-        self, effects: Iterable[Effect], question: str = "Continue?", *, has_risk: bool = False
-    ) -> bool:
-        """Ask if the effects need it, or if the command has printed a risk. Return whether it has.
+    def confirm(self, effects: Iterable[Effect]) -> None:
+        """Ask if the effects need it. Raises StateConflict if the answer is no."""
+        decision = self._decide(effects)
+        if decision.reasons:
+            self._ask("Continue?", decision)
 
-        Raises:
-            StateConflict: the answer is no.
+    def confirm_deployment(self, client: SyncClient, deployment: Deployment) -> bool:
+        """Ask about a planned deployment's effects, and about its findings, which are printed.
+
+        Returns whether it has asked. Raises as `confirm`.
         """
-        decision = decide(one for one in effects if one not in self._confirmed)
-        if not (decision.reasons or has_risk) or not self.questions.can_ask:
+        if not self.questions.can_ask:
             return False
+        findings = identities(deployment.findings_to_confirm())
+        decision = self._decide(self.effects(lambda: client.run(deployment.commit(0))))
+        if not decision.reasons and findings <= self._confirmed_findings:
+            return False
+        self._ask(f"Deploy {deployment.request.spec.name} anyway?", decision)
+        self._confirmed_findings |= findings
+        return True
+
+    def _decide(self, effects: Iterable[Effect]) -> Decision:
+        return decide(one for one in effects if one not in self._confirmed_effects)
+
+    def _ask(self, question: str, decision: Decision) -> None:
         _show(decision.reasons)
         if not self.questions.ask(question, on_silence=decision.continues_on_silence):
             raise StateConflict(
                 "cancelled, because the answer was not yes",
                 remedy="to continue without this question, as in a script, add --yes",
             )
-        self._confirmed += decision.reasons
-        return True
+        self._confirmed_effects += decision.reasons
 
 
 def _show(effects: Sequence[Effect]) -> None:

@@ -146,6 +146,10 @@ class Deployment:
             recorded.commit, recorded.has_changes = running.commit, True
             recorded.changes.CopyFrom(running.changes)
 
+    def findings_to_confirm(self) -> list[Finding]:
+        """Return the findings so far that a person is asked about, on any stack."""
+        return list(filter(needs_confirmation, self.findings))
+
     async def _adapt_to_leader(self) -> None:
         """Withdraw the file's proposed gateways if the leader is too old to settle them."""
         spec = self.request.spec

@@ -128,6 +128,38 @@ class StackCommandCalls(DependencyCalls, WaitCalls, LoadedStackCalls, CronJobCal
             warn(one)
         return response
 
+    async def apply_stack_variables(  # noqa: PLR0913  the flags of `stack env apply`
+        self,
+        stack: str,
+        *,
+        dry_run: bool = False,
+        reason: str = "",
+        migration_timeout_s: float = MIGRATION_TIMEOUT_S,
+        fail_on: str | None = None,
+        accept: Sequence[str] = (),
+        on_finding: Callable[[Finding], None] | None = None,
+    ) -> DeployStackResponse:
+        """Deploy a stack again with its stored variables, as `swarmpy stack env apply` does.
+
+        It needs no checkout: the stack keeps its images, its files and the variables that came from
+        a shell or an env file. Pass the response to `wait_outcome` or `wait_done`.
+
+        Raises:
+            InvalidManifest: the stack's Compose file cannot be resolved without its checkout.
+            WrongState: the stack follows Git, or its last deployment has not recorded enough.
+            StateConflict: `fail_on` refuses a finding, or the stack has changed in the meantime.
+        """
+        from swarmpy.client._variable_deployments import plan_variables, read_running_stack
+        from swarmpy.manifest.load import load_running_stack
+
+        running = await read_running_stack(self, stack, await self._labels())
+        loaded = await asyncio.to_thread(load_running_stack, running)
+        request = DeployStackRequest(dry_run=dry_run, reason=reason, accept=accepted_codes(accept))
+        deployment = await plan_variables(
+            self, running, loaded, request, fail_on=fail_on, on_finding=on_finding
+        )
+        return await (deployment.plan() if dry_run else deployment.commit(migration_timeout_s))
+
     async def _labels(self) -> list[dict[str, str]]:
         """Return the merged service and container labels in the swarm; [] if they are unknown."""
         from swarmpy.manifest.traefik.routers import deployed_labels

@@ -21,6 +21,7 @@ from swarmpy.pb.control_pb2 import (
     ResolveImagesResponse,
 )
 from swarmpy.pb.findings_pb2 import Finding
+from swarmpy.pb.objects_pb2 import StackInputs
 from swarmpy.pb.specs_pb2 import StackSpec
 
 if TYPE_CHECKING:
@@ -69,6 +70,8 @@ class _LoadedStack(Protocol):
     def contexts(self) -> Sequence[str]: ...
     @property
     def profiles(self) -> frozenset[str]: ...
+    @property
+    def inputs(self) -> StackInputs | None: ...
 
 
 class LoadedStackCalls(StackVariableCalls, ImageCalls, StackCalls):
@@ -156,6 +159,8 @@ class LoadedStackCalls(StackVariableCalls, ImageCalls, StackCalls):
         show_file_findings()
         if not request.ignore_stored:
             await self._refuse_stored(loaded)
+        if loaded.inputs is not None:
+            request.inputs.CopyFrom(loaded.inputs)
         request.keep_content.extend(ObjectName(kind=kind, name=name) for kind, name in loaded.kept)
         request.bind_sources.extend(loaded.bind_sources)
         request.rollback_on_failure &= loaded.rollback_on_failure

@@ -263,6 +263,7 @@ class SyncClient:
     stack_variables = _blocking(Client.stack_variables)
     read_stack_variables = _blocking(Client.read_stack_variables)
     update_stack_variables = _blocking(Client.update_stack_variables)
+    apply_stack_variables = _blocking(Client.apply_stack_variables)
     add_receiver = _blocking(Client.add_receiver)
     receivers = _blocking(Client.receivers)
     test_receiver = _blocking(Client.test_receiver)

@@ -8,7 +8,8 @@ Source: https://github.com/compose-spec/compose-spec/blob/main/12-interpolation.
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
+from typing import Self
 
 from swarmpy.manifest.compose.typed_scalars import canonical_form
 from swarmpy.manifest.limits import ExpansionBudget
@@ -37,6 +38,26 @@ class InterpolationError(Exception):
     """A string has invalid variable syntax, or a required variable is not set."""
 
 
+class TracedText(str):  # noqa: SLOT000  a subclass of str can have no slots
+    """The value of a traced variable, or a text into which such values were substituted."""
+
+    variables: frozenset[str]
+
+    def __new__(cls, text: str, variables: Iterable[str]) -> Self:
+        traced = super().__new__(cls, text)
+        traced.variables = frozenset(variables)
+        return traced
+
+
+def traced(values: Mapping[str, str]) -> dict[str, str]:
+    """Return variables whose names appear in the position of each scalar that depends on them."""
+    return {name: TracedText(value, [name]) for name, value in values.items()}
+
+
+def traced_variables(text: str | None) -> frozenset[str]:
+    return text.variables if isinstance(text, TracedText) else frozenset()
+
+
 class Expander:
     """Substitutes variables in strings. Warnings about unset variables go to `problems`."""
 
@@ -46,19 +67,21 @@ class Expander:
         self._variables = variables
         self._problems = problems
         self._budget = budget
+        self._traced: set[str] = set()
 
     def expand(self, text: str, place: SourcePosition, path: str) -> str:
-        """Return `text` with its variables substituted.
+        """Return `text` with its variables substituted, as a `TracedText` if one of them is.
 
         Raises:
             InterpolationError: invalid syntax, or a required variable is not set.
             InvalidManifest: the budget is exhausted.
         """
         unset: dict[str, None] = {}
+        self._traced.clear()
         expanded = self._expand(text, place, unset, 0)
         for name in unset:
             self._problems.unset_variable(place, path, name, ", using an empty string")
-        return expanded
+        return TracedText(expanded, self._traced) if self._traced else expanded
 
     def _expand(self, text: str, place: SourcePosition, unset: dict[str, None], depth: int) -> str:
         if depth > NESTING_MAX:
@@ -94,6 +117,8 @@ class Expander:
 
     def _lookup(self, name: str, place: SourcePosition) -> str | None:
         value = self._variables.get(name)
+        if isinstance(value, TracedText):
+            self._traced |= value.variables
         self._budget.charge(place, 1, len(value or ""))
         if value and not is_unicode(value):
             raise InterpolationError(f"the value of variable {name} is not UTF-8")
@@ -183,10 +208,11 @@ class _TreeInterpolator:
         match value:
             case Scalar(place, text):
                 try:
-                    return Scalar(place, self._expander.expand(text, place, path), plain=False)
+                    text = self._expander.expand(text, place, path)
                 except InterpolationError as error:
                     self._problems.add(place, path, str(error))
                     return value
+                return Scalar(place.depending_on(traced_variables(text)), str(text), plain=False)
             case SequenceNode(place, items):
                 visited = (
                     self.visit(item, f"{path}[{index}]", typed=typed)

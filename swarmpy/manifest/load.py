@@ -6,7 +6,7 @@ import os
 import posixpath
 import re
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 
@@ -14,15 +14,24 @@ from swarmpy.core.container.images import ImageBuild, used_builds
 from swarmpy.core.findings.catalogue.manifest import SOURCE_NOT_STORED
 from swarmpy.core.findings.policy import unsilenced
 from swarmpy.core.model.binds import bind_mounts
+from swarmpy.core.stack.running_stack import RunningStack
 from swarmpy.core.storage.binds.sources import workloads_of
 from swarmpy.core.validation.stack import SOURCE_MAX_BYTES
 from swarmpy.errors import InvalidInput, InvalidManifest
 from swarmpy.manifest.characters import name_characters
+from swarmpy.manifest.checkout import CHECKOUT
 from swarmpy.manifest.compose.context import Context
 from swarmpy.manifest.compose.file import check_spec, read_stack
+from swarmpy.manifest.compose.local_inputs.builds import add_build_inputs
+from swarmpy.manifest.compose.local_inputs.deployed import (
+    describe_inputs,
+    placeholders,
+    relevant_findings,
+    without_local_inputs,
+)
 from swarmpy.manifest.compose.merge import merge, remove_merge_tags
 from swarmpy.manifest.compose.project import read_project
-from swarmpy.manifest.compose.project_files import describe_sources
+from swarmpy.manifest.compose.project_files import delivered_files, describe_sources
 from swarmpy.manifest.compose.service.build import link_bases
 from swarmpy.manifest.compose.sources import Scope, Sources
 from swarmpy.manifest.compose.stored_variables import (
@@ -33,7 +42,7 @@ from swarmpy.manifest.compose.stored_variables import (
     unused_variables,
 )
 from swarmpy.manifest.dotenv import layered, load_dotenv
-from swarmpy.manifest.interpolate import interpolate
+from swarmpy.manifest.interpolate import interpolate, traced, traced_variables
 from swarmpy.manifest.limits import gc_paused
 from swarmpy.manifest.node_paths import client_path, node_path
 from swarmpy.manifest.problems import Problems, as_lines, printable
@@ -44,6 +53,7 @@ from swarmpy.manifest.traefik.routers import DeployedLabels
 from swarmpy.manifest.tree import Scalar, Value, child, scalars_in
 from swarmpy.pb.binds_pb2 import BindSource
 from swarmpy.pb.findings_pb2 import Finding
+from swarmpy.pb.objects_pb2 import StackInputs
 from swarmpy.pb.specs_pb2 import StackSpec
 
 _NAME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_-]{0,62}")
@@ -89,6 +99,8 @@ class LoadedStack:
     """The active profiles."""
     service_names: frozenset[str] = frozenset()
     """The keys of `services`, including those whose profiles are not active."""
+    inputs: StackInputs | None = None
+    """What came from this machine. A deployment records it, for `apply_stack_variables`."""
 
     @property
     def important_warnings(self) -> list[str]:
@@ -120,7 +132,8 @@ def load_stack(  # noqa: PLR0913  keyword options
 
     Later files override earlier ones. Variables come from `environment`, `env_files`, `stored`,
     and without `env_files` from the `.env` next to the first file, in this order. `stored` returns
-    the variables of the named stack, with None for a value that cannot be read.
+    the variables of the named stack, with None for a value that cannot be read. A stored value may
+    not select a private file or variable of this machine, unless the caller supplies it too.
 
     `name` overrides `stack_name`. A service with profiles
     is included only if one of them is in `profiles` or, by default, in COMPOSE_PROFILES.
@@ -136,11 +149,14 @@ def load_stack(  # noqa: PLR0913  keyword options
     sources = Sources(Problems())
     directory = paths[0].absolute().parent
     shell = RecordedLookups(_decoded(environment))
-    with gc_paused(), _naming_characters(sources):
+    with gc_paused(), _naming_characters(sources), sources.local_uses.checked():
         declared = name or _declared_name(paths, shell, env_files, sources)
         stack = declared or _directory_name(paths)
         values = stored(stack) if stored and _NAME.fullmatch(stack) else {}
-        supplied = sources.with_env_files(env_files, shell, readable(values))
+        if readable(values) and not CHECKOUT.get():  # a commit can read only its own files
+            own = _own_values(directory, shell.data, env_files, sources)
+            sources.local_uses.protect(stack, directory, readable(values), own, env_files)
+        supplied = sources.with_env_files(env_files, shell, traced(readable(values)))
         variables = supplied if env_files else sources.with_default_env_file(directory, supplied)
         variables = layered({NAME_VARIABLE: stack}, variables)
         tree = read_project(paths, Scope(directory, variables), sources)
@@ -154,6 +170,10 @@ def load_stack(  # noqa: PLR0913  keyword options
             sources.problems,
             elsewhere,
             stored=overrides,
+            local_uses=sources.local_uses,
+            profiles_chosen_by=traced_variables(
+                None if profiles else variables.get(PROFILES_VARIABLE)
+            ),
             secret_variables=sources.secret_variables,
         )
         loaded = _read(tree, sources, context, shell, paths[0])
@@ -165,6 +185,7 @@ def load_stack(  # noqa: PLR0913  keyword options
     used -= {path.absolute() for path in (*paths, *env_files)}
     return replace(
         loaded,
+        inputs=_inputs(tree, context, loaded, shell.names, variables),
         compose_files=tuple(paths),
         env_files=tuple(env_files),
         local_findings=local_variables(stack, readable(values), shell, from_dotenv),
@@ -174,6 +195,26 @@ def load_stack(  # noqa: PLR0913  keyword options
             posixpath.relpath(node_path(x), node_path(directory)) for x in used
         ),
     )
+
+
+def _own_values(
+    directory: Path, shell: Mapping[str, str], env_files: Sequence[Path], sources: Sources
+) -> dict[str, str]:
+    """Return the variables that the project would have without stored ones."""
+    with suppress(InvalidManifest):  # an env file may require a stored variable
+        return dict(_without_stored(directory, shell, env_files, sources))
+    return {}
+
+
+def _without_stored(
+    directory: Path, shell: Mapping[str, str], env_files: Sequence[Path], sources: Sources
+) -> Mapping[str, str]:
+    """Env files may refer to stored variables, so their findings are left to a second pass."""
+    first_pass = Sources(Problems())
+    first_pass.env_texts = sources.env_texts
+    if env_files:
+        return first_pass.with_env_files(env_files, shell)
+    return first_pass.with_default_env_file(directory, shell)
 
 
 def stack_name(paths: Sequence[Path], environment: Mapping[str, str]) -> str:
@@ -208,7 +249,7 @@ def load_stack_text(
     problems = Problems(is_strict=True)
     sources = Sources(problems, text)
     fixed = RecordedLookups({NAME_VARIABLE: name})
-    values = readable(stored or {})
+    values = traced(readable(stored or {}))
     supplied = layered(fixed, values)
     reject_encrypted(variables.encode(errors="replace"), VARIABLES_NAME)
     with _naming_characters(sources):
@@ -224,6 +265,7 @@ def load_stack_text(
             problems,
             elsewhere,
             deployed=deployed,
+            profiles_chosen_by=traced_variables(values.get(PROFILES_VARIABLE)),
             stored=StoredVariables(stored or (), supplied),
             secret_variables=sources.secret_variables,
         )
@@ -231,7 +273,75 @@ def load_stack_text(
         # Any other variable that is not set is an error, or keeps a secret's content.
         optional = frozenset(re.findall(r"\$\{(\w+):?[-+]", text.replace("$$", "")))
         implicit = optional.difference(values) | context.stored.not_overridden
-        return replace(loaded, implicit_variables=implicit)
+        inputs = _inputs(tree, context, loaded, fixed.names, supplied)
+        return replace(loaded, implicit_variables=implicit, inputs=inputs)
+
+
+def load_running_stack(running: RunningStack) -> LoadedStack:
+    """Return a deployed stack with the stored variables of today. Nothing is read or built.
+
+    What its deployment took from a checkout keeps the value that runs.
+
+    Raises:
+        InvalidManifest: that is not possible, or the text is invalid with these variables.
+    """
+    inputs = running.revision.inputs
+    try:
+        loaded = _read_running(running)
+    except InvalidManifest as error:
+        raise InvalidManifest(
+            f"cannot apply the variables of {running.revision.spec.name} to its stored Compose "
+            f"text:\n{error.message}",
+            remedy="nothing has changed; correct the variables, or run swarmpy stack deploy in "
+            "the checkout",
+        ) from None
+    running.copy_image_settings(loaded.spec)
+    # The leader describes the project's bind sources only if the request describes none.
+    binds = () if inputs.binds else loaded.bind_sources
+    findings = list(relevant_findings(loaded.findings))
+    return replace(loaded, inputs=inputs, bind_sources=binds, findings=findings)
+
+
+def _read_running(running: RunningStack) -> LoadedStack:
+    previous, inputs, stored = running.revision.spec, running.revision.inputs, running.stored
+    sources = Sources(Problems(), previous.source)
+    fixed = RecordedLookups({NAME_VARIABLE: previous.name})
+    supplied = layered(fixed, traced(stored))
+    variables = layered(supplied, placeholders(inputs))
+    tree = read_project([Path(TEXT_NAME)], Scope(Path(), variables), sources)
+    context = Context(
+        previous.name,
+        sources.scopes,
+        sources.budget,
+        frozenset(inputs.profiles) or _profiles(stored),
+        sources.problems,
+        lambda: running.labels,
+        deployed={
+            "configs": {one.name for one in previous.configs},
+            "secrets": {one.name for one in previous.secrets},
+        },
+        stored=StoredVariables(stored, supplied),
+        secret_variables=sources.secret_variables,
+    )
+    tree = without_local_inputs(tree, running, context)
+    sources.problems.raise_if_any()  # the placeholders would cause further errors
+    return _read(tree, sources, context, fixed)
+
+
+def _inputs(
+    tree: Value,
+    context: Context,
+    loaded: LoadedStack,
+    used: Collection[str],
+    variables: Mapping[str, str],
+) -> StackInputs:
+    found = {name: variables[name] for name in set(used).intersection(variables) - {NAME_VARIABLE}}
+    local = {name: value for name, value in found.items() if name not in traced_variables(value)}
+    delivered = {one.path for one in loaded.bind_sources if one.name}
+    inputs = describe_inputs(tree, context, local, delivered)
+    if context.profiles != _profiles({}) and not context.profiles_chosen_by:
+        inputs.profiles[:] = sorted(context.profiles)
+    return inputs
 
 
 def _check_name(stack: str) -> None:
@@ -275,6 +385,12 @@ def _read(
     builds = used_builds(context.builds, spec)
     mounted = {one.source for item in workloads_of(spec).values() for one in bind_mounts(item.task)}
     binds = describe_sources(context.binds, mounted, compose_file)
+    if context.local_uses.is_recording:
+        context.local_uses.delivered.update(
+            {client_path(x.path): delivered_files(x) for x in binds}
+        )
+        for build in builds:
+            add_build_inputs(build, context)
     sources.paths |= context.paths | {client_path(one.path) for one in binds if one.name}
     available = set(context.stored.names).intersection(context.stored.supplied)
     used = {NAME_VARIABLE, PROFILES_VARIABLE, *lookups.names}
@@ -300,17 +416,8 @@ def _read(
 def _declared_name(
     paths: Sequence[Path], shell: Mapping[str, str], env_files: Sequence[Path], sources: Sources
 ) -> str:
-    """Return the variable, or else the last top-level `name`.
-
-    The stored variables depend on the name, and env files may refer to them. The findings of the
-    env files are therefore left to a second pass.
-    """
-    first_pass = Sources(Problems())
-    first_pass.env_texts = sources.env_texts
-    if env_files:
-        variables = first_pass.with_env_files(env_files, shell)
-    else:
-        variables = first_pass.with_default_env_file(paths[0].absolute().parent, shell)
+    """Return the variable, or else the last top-level `name`. The stored variables depend on it."""
+    variables = _without_stored(paths[0].absolute().parent, shell, env_files, sources)
     if name := variables.get(NAME_VARIABLE, ""):
         return name
     for path in paths:

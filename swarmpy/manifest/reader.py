@@ -22,6 +22,7 @@ from swarmpy.manifest.tree import (
     Value,
     canonical_text,
     describe_value,
+    scalars_in,
 )
 from swarmpy.pb.types_pb2 import Budget
 
@@ -208,6 +209,13 @@ class Reader:
                 pairs[name] = item_value if equals else None
             return pairs
         return Reader(value, self.path_of(key), self.problems).texts_by_key()
+
+    def pair_positions(self, key: str) -> dict[str, SourcePosition]:
+        """Return the position of each of the `pairs`."""
+        value = self.value(key)
+        if isinstance(value, MappingNode):
+            return {name: entry.value.place for name, entry in value.entries.items()}
+        return {item.text.partition("=")[0]: item.place for item in scalars_in(value)}
 
     def entries(self) -> Mapping[str, Entry]:
         """Return the raw entries, without marking any key as known."""

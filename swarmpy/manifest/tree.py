@@ -5,8 +5,8 @@ Aliases share nodes, so their fields are `Final`. Frozen dataclasses would be sl
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
+from collections.abc import Collection, Iterator, Mapping
+from dataclasses import dataclass, field, replace
 from typing import Final, TypeAlias
 
 RESET = "!reset"
@@ -22,6 +22,11 @@ class SourcePosition:
     file: Final[str]
     line: Final[int]
     column: Final[int]
+    variables: Final[frozenset[str]] = field(default=frozenset(), compare=False, repr=False)
+    """The traced variables that have decided the scalar here, or that it is used at all."""
+
+    def depending_on(self, names: Collection[str]) -> SourcePosition:
+        return replace(self, variables=self.variables.union(names)) if names else self
 
     def __str__(self) -> str:
         return f"{self.file}:{self.line}:{self.column}"
@@ -116,6 +121,29 @@ def scalars_in(value: Value | None) -> Iterator[Scalar]:
                 yield from scalars_in(entry.value)
         case None:
             pass
+
+
+def variables_in(value: Value | None) -> frozenset[str]:
+    """Return the traced variables on which the scalars of a tree depend."""
+    return frozenset(name for scalar in scalars_in(value) for name in scalar.place.variables)
+
+
+def chosen_by(names: Collection[str], value: Value) -> Value:
+    """Return a tree in which every position also depends on these variables."""
+    if not names:
+        return value
+    place = value.place.depending_on(names)
+    match value:
+        case Scalar():
+            return replace(value, place=place)
+        case SequenceNode():
+            return SequenceNode(place, tuple(chosen_by(names, item) for item in value))
+        case MappingNode():
+            entries = {
+                key: replace(entry, value=chosen_by(names, entry.value))
+                for key, entry in value.entries.items()
+            }
+            return MappingNode(place, entries)
 
 
 class TreeSizes:

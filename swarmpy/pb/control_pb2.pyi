@@ -2569,6 +2569,8 @@ class DeployStackRequest(_message.Message):
     OVERRIDES_FAIL_ON_FIELD_NUMBER: _builtins.int
     ACCEPT_FIELD_NUMBER: _builtins.int
     ORIGIN_FIELD_NUMBER: _builtins.int
+    INPUTS_FIELD_NUMBER: _builtins.int
+    APPLIES_VARIABLES_FIELD_NUMBER: _builtins.int
     BASE_REVISION_FIELD_NUMBER: _builtins.int
     IGNORE_STORED_FIELD_NUMBER: _builtins.int
     KNOWS_STACK_VARIABLES_FIELD_NUMBER: _builtins.int
@@ -2603,6 +2605,10 @@ class DeployStackRequest(_message.Message):
     """change nothing if a finding is at least this severe"""
     overrides_fail_on: _builtins.bool
     """ignore the stack's fail_on, even if the request has none"""
+    applies_variables: _builtins.bool
+    """spec is the source of a revision with these inputs, resolved with the stored variables of today.
+    It keeps the project's files, and also needs the permissions of the source's author.
+    """
     base_revision: _builtins.int
     """From the command's first plan. A newer revision is reported as a concurrent deployment."""
     ignore_stored: _builtins.bool
@@ -2636,6 +2642,8 @@ class DeployStackRequest(_message.Message):
     @_builtins.property
     def origin(self) -> _objects_pb2.DeploymentOrigin: ...
     @_builtins.property
+    def inputs(self) -> _objects_pb2.StackInputs: ...
+    @_builtins.property
     def keepable_images(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The images of image_digests whose newest version nobody has asked for. If one is the first to use
         existing data, it gets the digest that its tag has on that data's node.
@@ -2665,14 +2673,16 @@ class DeployStackRequest(_message.Message):
         overrides_fail_on: _builtins.bool = ...,
         accept: _abc.Iterable[_builtins.str] | None = ...,
         origin: _objects_pb2.DeploymentOrigin | None = ...,
+        inputs: _objects_pb2.StackInputs | None = ...,
+        applies_variables: _builtins.bool = ...,
         base_revision: _builtins.int | None = ...,
         ignore_stored: _builtins.bool = ...,
         knows_stack_variables: _builtins.bool = ...,
         keepable_images: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_base_revision", b"_base_revision", "base_revision", b"base_revision", "origin", b"origin", "spec", b"spec"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_base_revision", b"_base_revision", "base_revision", b"base_revision", "inputs", b"inputs", "origin", b"origin", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_base_revision", b"_base_revision", "accept", b"accept", "backup_first", b"backup_first", "base_revision", b"base_revision", "bind_sources", b"bind_sources", "check_index", b"check_index", "dry_run", b"dry_run", "fail_on", b"fail_on", "ignore_stored", b"ignore_stored", "image_digests", b"image_digests", "keep_content", b"keep_content", "keepable_images", b"keepable_images", "knows_stack_variables", b"knows_stack_variables", "origin", b"origin", "overrides_fail_on", b"overrides_fail_on", "reads_findings", b"reads_findings", "reads_outcome", b"reads_outcome", "reason", b"reason", "refuse_emptied_secrets", b"refuse_emptied_secrets", "remove_now", b"remove_now", "revision", b"revision", "rollback_on_failure", b"rollback_on_failure", "services", b"services", "spec", b"spec", "take_over", b"take_over", "waiting_since_ms", b"waiting_since_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_base_revision", b"_base_revision", "accept", b"accept", "applies_variables", b"applies_variables", "backup_first", b"backup_first", "base_revision", b"base_revision", "bind_sources", b"bind_sources", "check_index", b"check_index", "dry_run", b"dry_run", "fail_on", b"fail_on", "ignore_stored", b"ignore_stored", "image_digests", b"image_digests", "inputs", b"inputs", "keep_content", b"keep_content", "keepable_images", b"keepable_images", "knows_stack_variables", b"knows_stack_variables", "origin", b"origin", "overrides_fail_on", b"overrides_fail_on", "reads_findings", b"reads_findings", "reads_outcome", b"reads_outcome", "reason", b"reason", "refuse_emptied_secrets", b"refuse_emptied_secrets", "remove_now", b"remove_now", "revision", b"revision", "rollback_on_failure", b"rollback_on_failure", "services", b"services", "spec", b"spec", "take_over", b"take_over", "waiting_since_ms", b"waiting_since_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__base_revision: _TypeAlias = _typing.Literal["base_revision"]  # noqa: Y015
     _WhichOneofArgType__base_revision: _TypeAlias = _typing.Literal["_base_revision", b"_base_revision"]  # noqa: Y015

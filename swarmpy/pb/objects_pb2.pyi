@@ -3567,6 +3567,7 @@ class StackRevision(_message.Message):
     STACK_ID_FIELD_NUMBER: _builtins.int
     NUMBER_FIELD_NUMBER: _builtins.int
     ORIGIN_FIELD_NUMBER: _builtins.int
+    INPUTS_FIELD_NUMBER: _builtins.int
     SPEC_FIELD_NUMBER: _builtins.int
     CONFIG_IDS_FIELD_NUMBER: _builtins.int
     SECRET_IDS_FIELD_NUMBER: _builtins.int
@@ -3610,6 +3611,10 @@ class StackRevision(_message.Message):
     @_builtins.property
     def origin(self) -> Global___DeploymentOrigin:
         """a rollback has that of its target, without the user"""
+
+    @_builtins.property
+    def inputs(self) -> Global___StackInputs:
+        """unset if they are not known"""
 
     @_builtins.property
     def spec(self) -> _specs_pb2.StackSpec:
@@ -3659,6 +3664,7 @@ class StackRevision(_message.Message):
         stack_id: _builtins.str = ...,
         number: _builtins.int = ...,
         origin: Global___DeploymentOrigin | None = ...,
+        inputs: Global___StackInputs | None = ...,
         spec: _specs_pb2.StackSpec | None = ...,
         config_ids: _abc.Iterable[_builtins.str] | None = ...,
         secret_ids: _abc.Iterable[_builtins.str] | None = ...,
@@ -3678,9 +3684,9 @@ class StackRevision(_message.Message):
         had_succeeded: _builtins.bool = ...,
         restores: _abc.Iterable[Global___DataRestore] | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["failure", b"failure", "origin", b"origin", "removed", b"removed", "rollback", b"rollback", "spec", b"spec"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["failure", b"failure", "inputs", b"inputs", "origin", b"origin", "removed", b"removed", "rollback", b"rollback", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["awaited_volume_ids", b"awaited_volume_ids", "config_ids", b"config_ids", "created_at_ms", b"created_at_ms", "deployed_by", b"deployed_by", "failure", b"failure", "had_succeeded", b"had_succeeded", "has_restored_data", b"has_restored_data", "id", b"id", "image_digests", b"image_digests", "number", b"number", "origin", b"origin", "outcome", b"outcome", "outcome_message", b"outcome_message", "reason", b"reason", "removed", b"removed", "requested_at_ms", b"requested_at_ms", "restores", b"restores", "rollback", b"rollback", "rolled_back", b"rolled_back", "secret_ids", b"secret_ids", "spec", b"spec", "spec_versions", b"spec_versions", "stack_id", b"stack_id", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["awaited_volume_ids", b"awaited_volume_ids", "config_ids", b"config_ids", "created_at_ms", b"created_at_ms", "deployed_by", b"deployed_by", "failure", b"failure", "had_succeeded", b"had_succeeded", "has_restored_data", b"has_restored_data", "id", b"id", "image_digests", b"image_digests", "inputs", b"inputs", "number", b"number", "origin", b"origin", "outcome", b"outcome", "outcome_message", b"outcome_message", "reason", b"reason", "removed", b"removed", "requested_at_ms", b"requested_at_ms", "restores", b"restores", "rollback", b"rollback", "rolled_back", b"rolled_back", "secret_ids", b"secret_ids", "spec", b"spec", "spec_versions", b"spec_versions", "stack_id", b"stack_id", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -3825,6 +3831,163 @@ class ChangeSample(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ChangeSample: _TypeAlias = ChangeSample  # noqa: Y015
+
+@_typing.final
+class StackInputs(_message.Message):
+    """What a deployment took from the client's machine, besides the Compose text in StackSpec.source.
+    It has names and paths, and no content. With it, a client can apply changed stored variables.
+    """
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class EnvFile(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        NAMES_FIELD_NUMBER: _builtins.int
+        IS_DEFAULT_FIELD_NUMBER: _builtins.int
+        IS_MISSING_FIELD_NUMBER: _builtins.int
+        PATH_FIELD_NUMBER: _builtins.int
+        is_default: _builtins.bool
+        """it is the project's .env, whose keys stored variables override"""
+        is_missing: _builtins.bool
+        path: _builtins.str
+        """as written"""
+        @_builtins.property
+        def names(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+            """its keys"""
+
+        def __init__(
+            self,
+            *,
+            names: _abc.Iterable[_builtins.str] | None = ...,
+            is_default: _builtins.bool = ...,
+            is_missing: _builtins.bool = ...,
+            path: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["is_default", b"is_default", "is_missing", b"is_missing", "names", b"names", "path", b"path"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    @_typing.final
+    class DirectoriesEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    @_typing.final
+    class FilesEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    @_typing.final
+    class BindsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    PROFILES_FIELD_NUMBER: _builtins.int
+    LOCAL_VARIABLES_FIELD_NUMBER: _builtins.int
+    DERIVED_VARIABLES_FIELD_NUMBER: _builtins.int
+    DIRECTORIES_FIELD_NUMBER: _builtins.int
+    ENV_FILES_FIELD_NUMBER: _builtins.int
+    FILES_FIELD_NUMBER: _builtins.int
+    BINDS_FIELD_NUMBER: _builtins.int
+    AUTHOR_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def profiles(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """empty if no flag, shell or env file has set them"""
+
+    @_builtins.property
+    def local_variables(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """their values came from the shell or an env file"""
+
+    @_builtins.property
+    def derived_variables(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """an env file has made their values of stored ones"""
+
+    @_builtins.property
+    def directories(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """the values of HOME and PWD, if they are used"""
+
+    @_builtins.property
+    def env_files(self) -> _containers.RepeatedCompositeFieldContainer[Global___StackInputs.EnvFile]: ...
+    @_builtins.property
+    def files(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """"configs.NAME" or "secrets.NAME" -> the path as written"""
+
+    @_builtins.property
+    def binds(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """"SOURCE:TARGET" as written -> the source's absolute path"""
+
+    @_builtins.property
+    def author(self) -> Global___KubernetesAuthor:
+        """who has deployed the text; set by the leader"""
+
+    def __init__(
+        self,
+        *,
+        profiles: _abc.Iterable[_builtins.str] | None = ...,
+        local_variables: _abc.Iterable[_builtins.str] | None = ...,
+        derived_variables: _abc.Iterable[_builtins.str] | None = ...,
+        directories: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        env_files: _abc.Iterable[Global___StackInputs.EnvFile] | None = ...,
+        files: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        binds: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        author: Global___KubernetesAuthor | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["author", b"author"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["author", b"author", "binds", b"binds", "derived_variables", b"derived_variables", "directories", b"directories", "env_files", b"env_files", "files", b"files", "local_variables", b"local_variables", "profiles", b"profiles"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___StackInputs: _TypeAlias = StackInputs  # noqa: Y015
 
 @_typing.final
 class RemovedServices(_message.Message):

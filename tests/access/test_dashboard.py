@@ -70,7 +70,7 @@ EXPECTED_ACTIONS = {
     **rows("edit", "restore_stack cancel_restore", name="NS", point="abc", repeated="NS"),
     **rows(
         "edit",
-        "add_variable replace_variable remove_variable",
+        "add_variable replace_variable remove_variable apply_variables",
         name="NS",
         variable="KEY",
         repeated="KEY",

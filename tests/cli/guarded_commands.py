@@ -58,6 +58,12 @@ ASKS = [
     Case("stack rm", "shop -d --volumes", DATA, deletes=True),
     Case("stack env set", "shop PASSWORD=two", "variable PASSWORD", deletes=True),
     Case("stack env rm", "shop PASSWORD", "variable PASSWORD", deletes=True),
+    Case(
+        "stack env apply",
+        "shop -d",
+        STOP,
+        before=("stack env set shop COPIES=0",),
+    ),
     Case("stack deploy", deploy("less.yaml"), REMOVE, files=WITHOUT_WEB),
     Case(
         "stack rollback",

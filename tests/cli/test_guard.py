@@ -29,7 +29,7 @@ pytestmark = pytest.mark.slow
 
 SHOP = """
 services:
-  web: {image: web:1, environment: {P: "${PASSWORD}"}, labels: {tier: front}}
+  web: {image: web:1, environment: {P: "${PASSWORD}"}, deploy: {replicas: "${COPIES:-1}"}}
   db: {image: postgres:17, volumes: ["data:/data"]}
   report: {image: web:1, x-cron: "0 0 1 1 *"}
 volumes: {data: {}}

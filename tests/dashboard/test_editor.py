@@ -6,15 +6,18 @@ import json
 
 import pytest
 
+from swarmpy.core.container.images import replace_image
+from swarmpy.core.model.pod import all_containers
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.dashboard.auth import Session
 from swarmpy.dashboard.cache import SwarmState
-from swarmpy.dashboard.pages import editor
+from swarmpy.dashboard.pages import editor, variables
 from swarmpy.dashboard.permissions import Permissions
 from swarmpy.dashboard.views import Params, ViewContext
 from swarmpy.errors import (
     AlreadyExists,
     InvalidInput,
+    InvalidManifest,
     NotFound,
     PermissionDenied,
     StateConflict,
@@ -67,6 +70,34 @@ async def plan(client, text: str, **params) -> dict:
 
 async def deploy(client, text: str, planned: dict) -> None:
     await editor.deploy(client, Params({"name": "shop", "text": text, **planned}))
+
+
+async def test_apply_deploys_a_stored_variable_with_the_image_that_runs(tmp_path) -> None:
+    file = tmp_path / "compose.yaml"
+    file.write_text("services: {web: {build: ., environment: [KEY], pre_start: [{command: a}]}}")
+    params = Params({"name": "shop"})
+    async with team() as swarm:
+        client = swarm.admin
+        await client.update_stack_variables("shop", {"KEY": "1"})
+        loaded = load_stack([file], name="shop", environment={}, stored=lambda _: {"KEY": "1"})
+        replace_image(loaded.spec, "shop-web", "shop-web:built")
+        await client.deploy_loaded(loaded)
+        assert "already" in (await variables.apply(client, params))["message"]
+        await client.update_stack_variables("shop", {"KEY": "2"})
+        await variables.apply(client, params)
+        containers = all_containers((await client.service("shop_web")).spec.task)
+        found = [(one.image, one.environment["KEY"]) for one in containers]
+        assert found == [("shop-web:built", "2")] * 2
+
+
+async def test_the_sdk_deploys_no_file_that_a_stored_value_selects(tmp_path) -> None:
+    file = tmp_path / "compose.yaml"
+    file.write_text("services: {web: {image: web}}\nconfigs: {app: {file: $CONF}}")
+    (tmp_path / ".env").write_text("TOKEN=private")
+    async with team() as swarm:
+        await swarm.admin.update_stack_variables("shop", {"CONF": ".env"})
+        with pytest.raises(InvalidManifest, match="CONF selects"):
+            await swarm.admin.deploy_stack("shop", file)
 
 
 async def test_an_edit_keeps_the_content_of_secrets_and_configs(tmp_path) -> None:

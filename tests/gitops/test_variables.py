@@ -167,3 +167,17 @@ async def test_a_wrong_stack_name_is_not_blamed_on_the_file(team):
     path.write_text("services: {web: {image: 'web:${RELEASE:?}'}}")
     assert "check the context" in await team.run(f"stack deploy -c {path} shpo", 2, "bob")
     assert "fix the file" in await team.run(f"stack deploy -c {path} shop", 2, "bob")
+
+
+@simulated()
+async def test_a_stored_value_selects_no_file_or_variable_of_the_manager(team):
+    private = file(team, "KEY=private", "private")
+    text = "services: {web: {image: web, env_file: $FILE, environment: [$NAME]}}"
+    await team.run(f"{SET} FILE=a.env NAME=PATH")
+    team.push("Release", text, a_env="KEY=tracked")
+    await team.run(FOLLOW)
+    assert environment(team) == {"KEY": "tracked"}
+    for path in (private, "~/private", f"{'../' * 30}{private}", "/proc/self/environ"):
+        await team.run(f"{SET} FILE={path}")
+        assert "outside the repository" in await team.run("stack follow shop --now", 2)
+    assert environment(team) == {"KEY": "tracked"}

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Self
@@ -42,11 +42,10 @@ from swarmpy.cli.output.progress import undo_command, wait
 from swarmpy.cli.output.volumes import (
     stacks_with_same_volumes,
 )
-from swarmpy.client._deployment import Deployment, needs_confirmation
+from swarmpy.client._deployment import Deployment
 from swarmpy.core.findings.catalogue import accepted_codes
 from swarmpy.core.findings.catalogue.origin import PROJECT_CHANGED
 from swarmpy.core.findings.catalogue.storage import STACK_MAY_BE_RENAMED
-from swarmpy.core.findings.finding import identities
 from swarmpy.core.findings.policy import is_refused
 from swarmpy.core.model.service import (
     dependency_wait,
@@ -90,8 +89,6 @@ class Command:
     builder: Future[Builder] | None
     printer: FindingPrinter
     guard: Guard
-    confirmed: set[tuple[object, ...]] = field(default_factory=set)
-    """The identities of the findings that the user has accepted."""
 
 
 @app.command("deploy")
@@ -351,12 +348,7 @@ def _confirm(command: Command, deployment: Deployment) -> bool:
         StateConflict: the answer is no.
     """
     command.printer.flush()
-    findings = identities(filter(needs_confirmation, deployment.findings))
-    effects = command.guard.effects(lambda: command.client.run(deployment.commit(0)))
-    question = f"Deploy {command.loaded.spec.name} anyway?"
-    has_asked = command.guard.confirm(effects, question, has_risk=not findings <= command.confirmed)
-    command.confirmed.update(findings)
-    return has_asked
+    return command.guard.confirm_deployment(command.client, deployment)
 
 
 def _execute(command: Command, deployment: Deployment) -> None:

@@ -1,4 +1,4 @@
-"""`swarmpy stack env`: lists, stores and removes the variables of a stack."""
+"""`swarmpy stack env`: lists, stores, removes and applies the variables of a stack."""
 
 from __future__ import annotations
 
@@ -11,8 +11,14 @@ from typing import Annotated, Any
 import typer
 
 from swarmpy import SyncClient
-from swarmpy.cli.flags.base import ListFlags, YesOption, with_flags
-from swarmpy.cli.flags.stack import NameArgument, stack_or_project
+from swarmpy.cli.flags.base import ListFlags, WaitFlags, YesOption, with_flags
+from swarmpy.cli.flags.stack import (
+    AcceptOption,
+    FailOnOption,
+    NameArgument,
+    ReasonOption,
+    stack_or_project,
+)
 from swarmpy.cli.guard import Guard
 from swarmpy.cli.lazy import group_app
 from swarmpy.cli.output import render
@@ -25,6 +31,7 @@ from swarmpy.manifest.limits import ExpansionBudget
 from swarmpy.manifest.problems import Problems
 from swarmpy.manifest.sops import read_env_text
 from swarmpy.manifest.text_file import from_system, name_of
+from swarmpy.pb.control_pb2 import DeployStackRequest
 from swarmpy.pb.effects_pb2 import EFFECT_KIND_DELETES_VALUE, Effect
 from swarmpy.pb.stack_variables_pb2 import UpdateStackVariablesResponse
 
@@ -149,6 +156,32 @@ def _report(stack: str, names: list[str], response: UpdateStackVariablesResponse
         render.echo(name)
     if response.created_stack:
         render.note(f"created stack {stack}, which has no services yet")
-    # A manual deployment's command depends on its files, which are not known here.
-    command = f": swarmpy stack follow {stack} --now" if response.follows_git else ""
-    render.note(f"the change takes effect with the next deployment{command}")
+        render.note("the change takes effect with its first deployment")
+    elif response.follows_git:
+        render.note(f"to apply the change now: swarmpy stack follow {stack} --now")
+    else:
+        render.note(f"to apply the change now: swarmpy stack env apply {stack}")
+
+
+@env.command("apply")
+@with_flags
+def apply(
+    stack: NameArgument = None,
+    reason: ReasonOption = "",
+    *,
+    fail_on: FailOnOption = None,
+    accept: AcceptOption = None,
+    yes: YesOption = False,
+    flags: WaitFlags,
+) -> None:
+    """Deploy the stack again with its stored variables, and the images that run.
+
+    It needs no checkout, and builds nothing. Files, and variables that came from a shell or an env
+    file, keep their deployed values. The command then waits for the services to converge.
+    """
+    from swarmpy.cli.variable_deployment import apply_variables  # noqa: PLC0415  slow to import
+    from swarmpy.core.findings.catalogue import accepted_codes  # noqa: PLC0415
+
+    stack = stack_or_project(stack)
+    request = DeployStackRequest(reason=reason, accept=accepted_codes(accept or ()))
+    apply_variables(stack, request, fail_on, Guard(stack, yes=yes), flags)

@@ -177,9 +177,8 @@ class Authorizer:
                 raise
         if missing:
             first = EVERYTHING if EVERYTHING in missing else missing[0]
-            raise PermissionDenied(
-                f"{self.user} may not {describe_request(first)}", remedy=remedy_for(first, missing)
-            )
+            remedy = remedy_for(first, missing) + _how_to_bind(self.user, first.namespace, missing)
+            raise PermissionDenied(f"{self.user} may not {describe_request(first)}", remedy=remedy)
 
 
 def grants_to(
@@ -322,6 +321,19 @@ def remedy_for(question: AccessQuestion, others: Iterable[AccessQuestion] = ()) 
         return f"ask for the role {role} {where}{rule}"
     special = next(item for item in related if not smallest_role([item]))
     return f"ask a cluster administrator for a role {where} with the rule {rule_for(special)}"
+
+
+def _how_to_bind(user: str, namespace: str, missing: Sequence[AccessQuestion]) -> str:
+    """Return the end of the remedy if the user belongs to another namespace, or else ""."""
+    home, _, name = user.removeprefix(USER_PREFIX).partition(":")
+    role = smallest_role([question for question in missing if question.namespace == namespace])
+    if not (user.startswith(USER_PREFIX) and role) or namespace in {"", home}:
+        return ""
+    return (
+        "; an invitation there is a separate user with its own context, and a cluster "
+        f"administrator gives this user the role with: swarmpy kubectl create rolebinding "
+        f"{home}-{name} -n {namespace} --clusterrole={role} --serviceaccount={home}:{name}"
+    )
 
 
 def rule_for(question: AccessQuestion) -> str:

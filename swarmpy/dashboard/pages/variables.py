@@ -19,6 +19,10 @@ VALUE = Field(
 )
 CONFIRMATION = Field("repeated", "Type the variable's name to confirm", "repeat")
 LOSS = "The stored value is deleted, and it may be the only copy of a password."
+APPLY = (
+    "The stack is deployed again with the stored variables and the images that run. "
+    "Services whose values have changed are updated."
+)
 
 
 def _offers(stack: str, variable: StackVariable) -> list[Offer]:
@@ -63,11 +67,18 @@ async def variables(ctx: ViewContext) -> Json:
         fields=[Field("variable", "Name"), VALUE],
         submit="Add",
     )
-    return {"rows": rows, "offers": await permitted(ctx, "", [offer])}
+    offers = [offer]
+    if not await ctx.client.git_sources(stack):  # such a stack has Poll now
+        offers.append(
+            Offer(
+                "apply_variables", "Apply", {"name": stack}, needed_to_deploy(stack), confirm=APPLY
+            )
+        )
+    return {"rows": rows, "offers": await permitted(ctx, "", offers)}
 
 
 def _result(change: str, response: UpdateStackVariablesResponse) -> Json:
-    step = "choose Poll now under Commits" if response.follows_git else "deploy the stack"
+    step = "choose Poll now under Commits" if response.follows_git else "choose Apply"
     return {"message": f"{change}. To apply the change, {step}."}
 
 
@@ -98,5 +109,19 @@ async def remove(client: Client, params: Params) -> Json:
     return _result(f"Removed {name}", response)
 
 
+async def apply(client: Client, params: Params) -> Json:
+    """Raises as `Client.apply_stack_variables`."""
+    stack = params.reference("name")
+    response = await client.apply_stack_variables(stack, migration_timeout_s=0)
+    if all(change.action == "unchanged" for change in response.changes):
+        return {"message": f"{stack} already runs with these variables"}
+    return {"message": f"Deploying {stack}"}
+
+
 VIEWS = {"stack_variables": View(variables, refresh_s=REFRESH_S)}
-ACTIONS = {"add_variable": add, "replace_variable": replace, "remove_variable": remove}
+ACTIONS = {
+    "add_variable": add,
+    "replace_variable": replace,
+    "remove_variable": remove,
+    "apply_variables": apply,
+}

@@ -21,9 +21,9 @@ from swarmpy.core.container.pushed_images import validate_name
 from swarmpy.core.stack.builds import named_bases
 from swarmpy.core.stack.git_source import how_to_set
 from swarmpy.errors import InvalidManifest
-from swarmpy.gitops.builds.context import context_files, hash_files
 from swarmpy.manager.git.interface import BuildInputs
 from swarmpy.manifest.checkout import Checkout
+from swarmpy.manifest.dockerignore import context_files
 from swarmpy.manifest.load import LoadedStack
 from swarmpy.manifest.text_file import name_of, read_bytes, system_path
 from swarmpy.pb.git_pb2 import GitCommit, GitSource
@@ -203,8 +203,8 @@ class _Reader:
             for path in paths:
                 if not path.is_symlink() and (refusal := self._checkout.refusal(path)):
                     raise _unreadable(build, name_of(path), refusal, "list it in .dockerignore")
-            code = hash_files(directory, (x for x in paths if not _DOCUMENT.fullmatch(x.name)))
-            documents = hash_files(directory, (x for x in paths if _DOCUMENT.fullmatch(x.name)))
+            code = _hash_files(directory, (x for x in paths if not _DOCUMENT.fullmatch(x.name)))
+            documents = _hash_files(directory, (x for x in paths if _DOCUMENT.fullmatch(x.name)))
             self._contexts[directory, rules] = paths, (code + rules, documents)
         paths, digest = self._contexts[directory, rules]
         files.update(paths, ignore_files, [directory])
@@ -235,6 +235,21 @@ class _Reader:
 
 def _hash(*parts: object) -> str:
     return hashlib.sha256(ascii(parts).encode()).hexdigest()[:HASH_LENGTH]
+
+
+def _hash_files(root: Path, paths: Iterable[Path]) -> str:
+    """Return a hash of the names, modes and contents, which does not depend on `root`."""
+    digest = hashlib.sha256()
+    for path in paths:
+        content = ""
+        if path.is_symlink():
+            content = f"-> {path.readlink()}"
+        elif path.is_file():
+            with path.open("rb") as file:
+                content = hashlib.file_digest(file, "sha256").hexdigest()
+        is_executable = bool(path.lstat().st_mode & 0o100)
+        digest.update(ascii((str(path.relative_to(root)), is_executable, content)).encode())
+    return digest.hexdigest()
 
 
 def _text(path: Path) -> str:

@@ -89,6 +89,8 @@ def _spec(row: Workload) -> ServiceSpec:
 def _changes_template(old: ServiceSpec, new: ServiceSpec) -> bool:
     if _host_ports(old) != _host_ports(new):
         return True
+    if new.engine_names and old.engine_names != new.engine_names:  # the level turns them off
+        return True
     return old.task != new.task and task_template(old.task) != task_template(new.task)
 
 

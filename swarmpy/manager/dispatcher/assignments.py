@@ -26,6 +26,7 @@ from swarmpy.core.model.volumes import data_kind, engine_name, has_identity
 from swarmpy.core.orchestrator.depends_on import dependencies_of
 from swarmpy.core.routes.role import is_ingress_node
 from swarmpy.core.storage.volumes.identity import with_discarded
+from swarmpy.manager.auth.pod_security import enforced_level
 from swarmpy.manager.dispatcher.balancers import Balancers
 from swarmpy.manager.dispatcher.certificates import server_certificates
 from swarmpy.manager.dispatcher.ingress import ingress_assignments
@@ -142,7 +143,8 @@ def _as_assigned(task: Task, view: View) -> Task:
         return assigned
     copy = Task(offline_restart_ban=ban)
     if service is not None:
-        copy.engine_names.update(engine_names(service))
+        if service.spec.engine_names and not _has_pod_security(view, service):
+            copy.engine_names.update(engine_names(service))
         copy.container_dependencies.extend(service.spec.container_dependencies)
         # The rest is for a host shutdown.
         copy.needs[:] = sorted(
@@ -157,6 +159,12 @@ def _as_assigned(task: Task, view: View) -> Task:
             is_job(service) or is_one_off(service) or runs_to_completion(service)
         )
     return copy
+
+
+def _has_pod_security(view: View, service: Service) -> bool:
+    """Return whether a service's namespace has a level now, which may be newer than the service."""
+    namespace = view.stacks.find(service.stack_id)
+    return namespace is not None and bool(enforced_level(view, namespace, is_administrator=True))
 
 
 def _has_agent_settings(service: Service) -> bool:

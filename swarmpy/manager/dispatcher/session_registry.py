@@ -241,6 +241,7 @@ def _affects_all(commit: Commit) -> bool:
         commit.resync
         or not BROADCAST_TABLES.isdisjoint(commit.by_table)
         or any(map(deletes_or_restores_file, commit.of({"kubernetes_objects"})))
+        or any(old and new and old.labels != new.labels for _, _, old, new in commit.of({"stacks"}))
         or any(_managers_changed(old, new) for _, _, old, new in commit.of({"nodes"}))
         or any(
             old is None or new is None or old.spec != new.spec

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from copy import deepcopy
 
 from swarmpy.core.container.images import common_digests, images_of, stack_tasks
@@ -37,7 +37,7 @@ from swarmpy.core.storage.volumes import conversion
 from swarmpy.core.update.probation import is_between_crashes
 from swarmpy.core.update.verdict import SUCCEEDED, Convergence
 from swarmpy.errors import NotFound
-from swarmpy.manager.auth.admission import ACTOR
+from swarmpy.manager.auth.admission import ACTOR, CALLER
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.history.exclusions import exclusions
 from swarmpy.manager.history.service_revisions import verdict_of
@@ -48,8 +48,10 @@ from swarmpy.pb.objects_pb2 import (
     REVISION_OUTCOME_SUPERSEDED,
     REVISION_OUTCOME_UNKNOWN,
     DeploymentOrigin,
+    KubernetesAuthor,
     Service,
     Stack,
+    StackInputs,
     StackRevision,
     Volume,
 )
@@ -123,7 +125,8 @@ def record(
     revision.image_digests.update(common_digests(services))
     before = history(tx.view, stack.id)
     origin = _origin_of(request, before, planned)
-    revision.MergeFrom(StackRevision(origin=origin))
+    inputs = _inputs_of(request, before)
+    revision.MergeFrom(StackRevision(origin=origin, inputs=inputs))
     changed = _restart_conversions(tx)
     revision.awaited_volume_ids.extend(changed)
     if before:
@@ -135,6 +138,7 @@ def record(
             is_open(last) or _has_converged(tx.view, services, planned, ctx.now_ms)
         ):
             _update_origin(tx, last, origin)
+            _update_inputs(tx, last, inputs)
             return before[-1].number
         if not is_good(before[-1]) and has_same_manifest(revision, before[-1]):
             revision.awaited_volume_ids.extend(before[-1].awaited_volume_ids)
@@ -187,6 +191,45 @@ def _origin_of(
     origin.repository = without_credentials(origin.repository)
     origin.user = request.origin.user
     return origin
+
+
+def _inputs_of(request: DeployStackRequest, before: list[StackRevision]) -> StackInputs | None:
+    """Return the inputs to record. A rollback has those of its target."""
+    target = next((row for row in before if row.number == request.revision), None)
+    if target is not None:
+        return target.inputs if target.HasField("inputs") else None
+    if not request.HasField("inputs"):
+        return None
+    inputs = deepcopy(request.inputs)
+    if request.services:  # they describe the other services only if nothing in the files differs
+        last = before[-1] if before else StackRevision()
+        inputs.author.CopyFrom(last.inputs.author)
+        if not _has_source(last, request.spec, inputs):
+            return None
+    inputs.author.CopyFrom(source_author(request, before))
+    return inputs
+
+
+def source_author(request: DeployStackRequest, before: Sequence[StackRevision]) -> KubernetesAuthor:
+    """Return the user who has supplied a request's Compose text; an empty one for a manager."""
+    if request.applies_variables and any(
+        _has_source(row, request.spec, request.inputs) for row in before
+    ):
+        return request.inputs.author
+    call = CALLER.get()
+    return KubernetesAuthor() if call is None else call.author
+
+
+def _has_source(row: StackRevision, spec: StackSpec, inputs: StackInputs) -> bool:
+    return row.HasField("inputs") and (row.spec.source, row.inputs) == (spec.source, inputs)
+
+
+def _update_inputs(tx: Transaction, row: StackRevision, inputs: StackInputs | None) -> None:
+    """A repeated deployment may get the same values from other sources."""
+    if inputs is None or (row.HasField("inputs") and row.inputs == inputs):
+        return
+    with tx.stack_revisions.edit(row.id) as stored:
+        stored.inputs.CopyFrom(inputs)
 
 
 def _update_origin(tx: Transaction, row: StackRevision, origin: DeploymentOrigin | None) -> None:

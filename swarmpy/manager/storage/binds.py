@@ -18,7 +18,7 @@ from swarmpy.core.cluster.capabilities import (
     STACK_DIRECTORIES,
     has_capability,
 )
-from swarmpy.core.findings.catalogue.binds import DIRECTORY_KEPT, PROJECT_FILES_KEPT
+from swarmpy.core.findings.catalogue.binds import DIRECTORY_KEPT
 from swarmpy.core.model.binds import bind_mounts
 from swarmpy.core.model.events import node_name
 from swarmpy.core.model.service import is_one_off
@@ -45,7 +45,6 @@ from swarmpy.pb.binds_pb2 import BindSource, PathState
 from swarmpy.pb.findings_pb2 import Finding
 from swarmpy.pb.objects_pb2 import Stack, Volume
 from swarmpy.pb.specs_pb2 import StackSpec, TaskSpec
-from swarmpy.rpc.call_warnings import warn
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
 
@@ -61,10 +60,7 @@ def deployed_sources(view: View, spec: StackSpec) -> list[BindSource]:
         return []
     deployed, _ = _deployed(view, spec.name)
     names = {one.name for one in recorded(view.nodes, spec.name)}
-    described = describe_deployed(spec, deployed, names, view.secrets.find)
-    if kept := sorted(one.name for one in described if one.content.entries):
-        warn(PROJECT_FILES_KEPT(*kept))
-    return described
+    return describe_deployed(spec, deployed, names, view.secrets.find)
 
 
 def may_use_host_paths(view: View, name: str) -> bool:

@@ -11,6 +11,7 @@ from pathlib import Path
 from swarmpy.core.container.images import ImageBuild
 from swarmpy.errors import InvalidManifest
 from swarmpy.manifest.checkout import CHECKOUT
+from swarmpy.manifest.compose.local_inputs.uses import LocalUses, Purpose
 from swarmpy.manifest.compose.project_files import WrittenBind
 from swarmpy.manifest.compose.sources import NO_FILES, NO_FILES_REMEDY, Scope
 from swarmpy.manifest.compose.stored_variables import StoredVariables
@@ -20,7 +21,7 @@ from swarmpy.manifest.problems import Problems
 from swarmpy.manifest.reader import Reader
 from swarmpy.manifest.text_file import system_path
 from swarmpy.manifest.traefik.routers import DeployedLabels
-from swarmpy.manifest.tree import MappingNode, SourcePosition
+from swarmpy.manifest.tree import MappingNode, SourcePosition, Value
 
 
 def read_external(section: Reader) -> tuple[bool, str]:
@@ -52,6 +53,8 @@ class Context:
     """Images to build before the stack is deployed."""
     build_bases: dict[int, tuple[Reader, Mapping[str, str]]] = field(default_factory=dict)
     """Index in `builds` -> its section, and its contexts that name services, until linked."""
+    build_sections: dict[tuple[str, str], Value] = field(default_factory=dict)
+    """(service, image) -> the value of its `build`."""
     binds: list[WrittenBind] = field(default_factory=list)
     inline_secrets: list[str] = field(default_factory=list)
     """Secrets whose content is written in the Compose file."""
@@ -70,9 +73,14 @@ class Context:
     """The files and directories that the project refers to."""
     env_texts: dict[Path, str] = field(default_factory=dict)
     """The env files that were read, so that one that many services use is decrypted once."""
+    env_file_values: dict[str, tuple[Path, dict[str, str]]] = field(default_factory=dict)
+    """Each path in an `env_file` as it is written -> the file, and the variables that it sets."""
     stored: StoredVariables = field(default_factory=StoredVariables)
     secret_variables: Collection[str] = ()
     """The variables from which secrets get their content."""
+    local_uses: LocalUses = field(default_factory=LocalUses)
+    profiles_chosen_by: frozenset[str] = frozenset()
+    """The traced variables on which `profiles` depend."""
 
     @property
     def is_text_only(self) -> bool:
@@ -83,6 +91,10 @@ class Context:
         if self.is_text_only:
             self.problems.add(place, path, NO_FILES, remedy=NO_FILES_REMEDY)
         return self.is_text_only
+
+    def is_active(self, profiles: Collection[str]) -> bool:
+        """Return whether a service with these profiles is a part of the stack."""
+        return not profiles or not self.profiles.isdisjoint((*profiles, "*"))
 
     def how_to_activate(self, profiles: Iterable[str]) -> str:
         """Return the remedy for a service whose profiles are not active."""
@@ -99,7 +111,25 @@ class Context:
         """Return the variables of the file that contains `place`."""
         return self.scopes[place.file].variables
 
-    def path(self, text: str, place: SourcePosition) -> Path:
+    def variable(
+        self, name: str, place: SourcePosition, purpose: Purpose = Purpose.CONTENT
+    ) -> str | None:
+        """Return the value of the variable whose name is written at `place`, if it is set."""
+        value = self.variables(place).get(name)
+        if value is not None:
+            self.local_uses.add_variable(name, value, place, purpose)
+        return value
+
+    def path(self, text: str, place: SourcePosition, purpose: Purpose = Purpose.CONTENT) -> Path:
+        """Resolve the path of a file that is read on this machine. Raises as `resolve`.
+
+        `place` must be that of the scalar with the text, and not that of a list or mapping.
+        """
+        path = self.resolve(text, place)
+        self.local_uses.add_file(path, place, purpose)
+        return path
+
+    def resolve(self, text: str, place: SourcePosition) -> Path:
         """Resolve a path written at `place`. It may be on another node, so it need not exist.
 
         Raises:
@@ -120,7 +150,7 @@ class Context:
         """Return the absolute path that a bind source stands for."""
         if text.startswith("/"):
             return posixpath.normpath(text)
-        path = self.path(text, place)
+        path = self.resolve(text, place)
         if checkout := CHECKOUT.get():
             if refusal := checkout.refusal(path):
                 remedy = "use a path in the repository, an absolute path on the nodes, or a volume"

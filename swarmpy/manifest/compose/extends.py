@@ -10,11 +10,12 @@ from dataclasses import dataclass, replace
 from functools import reduce
 from pathlib import Path
 
+from swarmpy.manifest.compose.local_inputs.uses import Purpose
 from swarmpy.manifest.compose.merge import merge, remove_merge_tags
 from swarmpy.manifest.compose.sources import NO_FILES, NO_FILES_REMEDY, Scope, Sources, is_file
 from swarmpy.manifest.reader import Reader, is_null_node
 from swarmpy.manifest.text_file import name_of, system_path
-from swarmpy.manifest.tree import MappingNode, Scalar, Value, child
+from swarmpy.manifest.tree import MappingNode, Scalar, Value, child, chosen_by, variables_in
 
 KEY = "extends"
 SECTIONS = ("services", "jobs")
@@ -57,13 +58,15 @@ class _Resolver:
         """Return a service with everything that it inherits."""
         chain: dict[tuple[_File, str], Value] = {}
         link: tuple[_File, str] | None = (file, name)
+        choosing: frozenset[str] = frozenset()
         while link is not None and link not in self._resolved:
             service = chain[link] = link[0].services.entries[link[1]].value
             path = f"{self._section}.{link[1]}.{KEY}"
             reference = child(service, KEY)
+            choosing |= variables_in(reference)
             if reference is None or is_null_node(reference):
                 link = None
-            elif (link := self._find_base(reference, link[0], path)) and link in chain:
+            elif (link := self._find_base(reference, link[0], path, choosing)) and link in chain:
                 names = " -> ".join(name for _, name in (*chain, link))
                 what = f"circular reference: {names}"
                 self._sources.problems.add(reference.place, path, what, remedy="remove one of them")
@@ -73,12 +76,18 @@ class _Resolver:
             own = _without_extends(service)
             if base is not None:
                 self._sources.charge(own.place, base)
+                base = chosen_by(variables_in(child(service, KEY)), base)
                 own = merge(remove_merge_tags(base), own)
             base = self._resolved[link] = own
         return self._resolved[file, name]
 
-    def _find_base(self, reference: Value, file: _File, path: str) -> tuple[_File, str] | None:
-        """Return the service that an `extends` value names, or record why there is none."""
+    def _find_base(
+        self, reference: Value, file: _File, path: str, choosing: frozenset[str]
+    ) -> tuple[_File, str] | None:
+        """Return the service that an `extends` value names, or record why there is none.
+
+        `choosing` are the traced variables that have led to this value.
+        """
         problems = self._sources.problems
         if isinstance(reference, Scalar):
             name, file_name = reference.text, ""
@@ -94,6 +103,8 @@ class _Resolver:
             if not is_file(other):
                 problems.add(reference.place, path, f"{name_of(other)}: No such file")
                 return None
+            place = reference.place.depending_on(choosing)
+            self._sources.local_uses.add_file(other, place, Purpose.COMPOSE_FILE)
             file = self._load(other, Scope(other.parent, file.scope.variables))
         if name not in file.services.entries:
             what = f"{name!r} is not defined in {file.services.place.file}"

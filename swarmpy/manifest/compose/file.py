@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from typing import TypeVar
 
 from swarmpy.core.container.images import RESOLVE_MODES
@@ -43,7 +43,7 @@ from swarmpy.manifest.compose.volume_policies import read_stack_backup
 from swarmpy.manifest.compose.volumes import read_volumes
 from swarmpy.manifest.problems import suggest_name
 from swarmpy.manifest.reader import EXTENSION, Reader, as_text
-from swarmpy.manifest.tree import child
+from swarmpy.manifest.tree import MappingNode, child, chosen_by, variables_in
 from swarmpy.pb.findings_pb2 import FINDING_SEVERITY_RISK
 from swarmpy.pb.specs_pb2 import (
     ConfigSpec,
@@ -145,12 +145,12 @@ def read_stack(file: Reader, context: Context) -> StackSpec:
     file.warn_ignored({"version": "the Compose format is no longer versioned"}, harmless=True)
     networks = read_networks(file, context)
     volume_names, volumes = read_volumes(file, context)
-    sections = dict(file.sections("services"))
+    sections = dict(_with_profile_choice(file.sections("services"), context))
     context.service_names.update(sections)
     inactive = {
         name: profiles
         for name, item in sections.items()
-        if not _is_active(profiles := item.texts("profiles"), context)
+        if not context.is_active(profiles := item.texts("profiles"))
     }
     sections = resolve_container_names(sections, inactive)
     users = [item for name, item in sections.items() if name not in inactive]
@@ -165,7 +165,10 @@ def read_stack(file: Reader, context: Context) -> StackSpec:
     )
     loaded = {}
     for name, item in sections.items():
-        with context.problems.tolerate("its profile is not active" if name in inactive else ""):
+        with (
+            context.problems.tolerate("its profile is not active" if name in inactive else ""),
+            context.local_uses.unless_inactive(is_active=name not in inactive),
+        ):
             loaded[name] = read_service(name, item, declarations, context)
     specs = {name: spec for name, (spec, _) in loaded.items()}
     apply_links(specs, sections)
@@ -272,11 +275,13 @@ def _read_jobs(
     file: Reader, declarations: Declarations, context: Context
 ) -> list[tuple[CronJobSpec, Workload]]:
     """Return the cron jobs of the top-level `jobs`, each with its runs."""
-    return [
-        (cron_job, Workload(name, cron_job.job, job, _is_active(job.texts("profiles"), context)))
-        for name, job in file.sections("jobs")
-        for cron_job in read_job(name, job, declarations, context)
-    ]
+    jobs: list[tuple[CronJobSpec, Workload]] = []
+    for name, job in _with_profile_choice(file.sections("jobs"), context):
+        is_active = context.is_active(job.texts("profiles"))
+        with context.local_uses.unless_inactive(is_active=is_active):
+            cron_jobs = list(read_job(name, job, declarations, context))
+        jobs += ((one, Workload(name, one.job, job, is_active)) for one in cron_jobs)
+    return jobs
 
 
 def _active_jobs(jobs: list[tuple[CronJobSpec, Workload]], context: Context) -> list[CronJobSpec]:
@@ -314,8 +319,19 @@ def _is_version_1(file: Reader) -> bool:
     return all(child(value, "image") or child(value, "build") for value in values)
 
 
-def _is_active(profiles: list[str], context: Context) -> bool:
-    return not profiles or not context.profiles.isdisjoint((*profiles, "*"))
+def _with_profile_choice(
+    sections: Iterable[tuple[str, Reader]], context: Context
+) -> Iterator[tuple[str, Reader]]:
+    """Let a service with profiles depend on the traced variables that may have activated it."""
+    for name, section in sections:
+        names = variables_in(section.value("profiles"))
+        if section.has("profiles"):
+            names |= context.profiles_chosen_by
+        if names:
+            tree = chosen_by(names, MappingNode(section.place, section.entries()))
+            yield name, Reader(tree, section.path, section.problems)
+        else:
+            yield name, section
 
 
 def _warn_inactive(section: Reader, profiles: list[str], context: Context) -> None:

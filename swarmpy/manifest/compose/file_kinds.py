@@ -22,10 +22,8 @@ from swarmpy.pb.binds_pb2 import (
 )
 
 TIMEOUT_S: Final = 30
-_LIST_FILES: Final = (
-    "git", "-c", "core.fsmonitor=",  # that setting would run a program
-    "ls-files", "-z", "-t", "--cached", "--others", "--exclude-standard",
-)  # fmt: skip
+_LIST_FILES: Final = ("git", "-c", "core.fsmonitor=", "ls-files", "-z")
+"""That setting would run a program."""
 _HOOK_VARIABLES: Final = frozenset({"GIT_DIR", "GIT_INDEX_FILE", "GIT_WORK_TREE"})
 """Git sets these for a hook. Their values are wrong in any other directory."""
 
@@ -37,7 +35,7 @@ def file_kinds(directory: Path, tree: FileTree) -> dict[str, FileKind.ValueType]
         return {}
     if CHECKOUT.get() is not None:
         is_tracked = {entry.path: True for entry in entries}
-    elif _is_in_repository(directory):
+    elif _repository_root(directory):
         try:
             is_tracked = _list_files(directory, "", {x.path for x in entries if x.directory})
         except (OSError, subprocess.SubprocessError):
@@ -67,24 +65,48 @@ def _classify(
     return kinds
 
 
-def _is_in_repository(directory: Path) -> bool:
+def tracked_files(directory: Path) -> set[Path] | None:
+    """Return the files of the repository of a project's real directory; none if Git fails.
+
+    The result is None for a project without Git. A repository above the project that tracks nothing
+    in it, such as one for a home directory, is not the project's.
+    """
+    root = _repository_root(directory)
+    if root is None:
+        return None
+    try:
+        output = _ls_files(root, "--recurse-submodules")
+    except (OSError, subprocess.SubprocessError):
+        return set()
+    files = {root / system_path(name) for name in output}
+    if root == directory or any(file.is_relative_to(directory) for file in files):
+        return files
+    return None
+
+
+def _repository_root(directory: Path) -> Path | None:
     real = Path(os.path.realpath(directory))
-    return any(os.path.lexists(one / ".git") for one in (real, *real.parents))
+    return next((one for one in (real, *real.parents) if os.path.lexists(one / ".git")), None)
 
 
-def _list_files(root: Path, prefix: str, directories: Collection[str]) -> dict[str, bool]:
-    """Return whether Git tracks each file below `prefix`. Ignored files are omitted."""
+def _ls_files(directory: Path, *options: str) -> list[str]:
     done = subprocess.run(
-        _LIST_FILES,
-        cwd=root / system_path(prefix),
+        (*_LIST_FILES, *options),
+        cwd=directory,
         env={name: value for name, value in os.environ.items() if name not in _HOOK_VARIABLES},
         stdin=subprocess.DEVNULL,
         capture_output=True,
         timeout=TIMEOUT_S,
         check=True,
     )
+    return list(filter(None, done.stdout.decode(errors="replace").split("\0")))
+
+
+def _list_files(root: Path, prefix: str, directories: Collection[str]) -> dict[str, bool]:
+    """Return whether Git tracks each file below `prefix`. Ignored files are omitted."""
+    options = ("-t", "--cached", "--others", "--exclude-standard")
     is_tracked: dict[str, bool] = {}
-    for line in filter(None, done.stdout.decode(errors="replace").split("\0")):
+    for line in _ls_files(root / system_path(prefix), *options):
         tag, _, name = line.partition(" ")
         path = prefix + name.removesuffix("/")
         if path in directories:  # a submodule, another repository, or a link to a directory

@@ -130,7 +130,7 @@ def _decrypted(
 def _source_path(section: Reader, context: Context) -> Path | None:
     if context.is_text_only or not section.has("file"):
         return None
-    return context.path(section.text("file"), section.position_of("file"))
+    return context.resolve(section.text("file"), section.position_of("file"))
 
 
 def _mode(path: Path | None) -> int:
@@ -191,8 +191,8 @@ def _data(section: Reader, context: Context, *, is_used: bool = True) -> bytes |
     text, place = section.text(key), section.position_of(key)
     if key == "content":
         data = text.encode()
-    elif key == "environment" and text in context.variables(place):
-        data = context.variables(place)[text].encode(errors="surrogateescape")
+    elif key == "environment" and (value := context.variable(text, place)) is not None:
+        data = value.encode(errors="surrogateescape")
     elif context.is_text_only:
         what = "files and variables of the server cannot be used here"
         remedy = (

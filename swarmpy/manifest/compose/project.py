@@ -10,11 +10,12 @@ from pathlib import Path
 
 from swarmpy.core.findings.catalogue.manifest import DEFINED_TWICE
 from swarmpy.manifest.compose.extends import resolve_extends
+from swarmpy.manifest.compose.local_inputs.uses import Purpose
 from swarmpy.manifest.compose.merge import content_of, merge, remove_merge_tags
 from swarmpy.manifest.compose.sources import NO_FILES, NO_FILES_REMEDY, Scope, Sources, is_file
 from swarmpy.manifest.reader import Reader, as_text
 from swarmpy.manifest.text_file import name_of, system_path
-from swarmpy.manifest.tree import MappingNode, Value, child
+from swarmpy.manifest.tree import MappingNode, Value, child, variables_in
 
 SECTIONS = ("services", "networks", "volumes", "configs", "secrets", "jobs")
 """The top-level keys that are taken from an included file."""
@@ -96,11 +97,32 @@ def _read_include(
     directory = paths[0].parent
     if project_directory:
         directory = scope.directory / system_path(project_directory)
+    included = _included_scope(item, paths, env_files, directory, scope, sources)
+    return read_project(paths, included, sources, including)
+
+
+def _included_scope(
+    item: Value,
+    paths: Sequence[Path],
+    env_files: Sequence[Path],
+    directory: Path,
+    scope: Scope,
+    sources: Sources,
+) -> Scope:
+    """Record the files of an `include` item as local inputs, and read its variables."""
+    place = item.place.depending_on(variables_in(child(item, "path")))
+    for file in paths:
+        sources.local_uses.add_file(file, place, Purpose.COMPOSE_FILE)
+    place = place.depending_on(variables_in(child(item, "project_directory")))
+    env_place = item.place.depending_on(variables_in(child(item, "env_file")))
+    for file in env_files:
+        sources.local_uses.add_file(file, env_place, Purpose.INTERPOLATION)
     if env_files:
         variables = sources.with_env_files(env_files, scope.variables)
     else:
+        sources.local_uses.add_file(directory / ".env", place, Purpose.INTERPOLATION)
         variables = sources.with_default_env_file(directory, scope.variables)
-    return read_project(paths, Scope(directory, variables), sources, including)
+    return Scope(directory, variables, variables_in(item))
 
 
 def _warn_about_overlap(tree: Value, included: MappingNode, sources: Sources) -> None:

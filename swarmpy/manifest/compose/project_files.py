@@ -81,6 +81,12 @@ def describe_sources(
     return list(sources.values())
 
 
+def delivered_files(source: BindSource) -> list[Path]:
+    """Return the real paths of the local files that are sent with a source."""
+    names = (entry.path for entry in source.content.entries if not entry.directory)
+    return [Path(os.path.realpath(client_path(source.path) / system_path(name))) for name in names]
+
+
 def _is_file(path: str, compose_file: Path | None) -> bool:
     local = client_path(path)
     if checkout := CHECKOUT.get():

@@ -11,6 +11,7 @@ from pathlib import Path
 from swarmpy.core.findings.catalogue.manifest import INVALID_ENV_FILE
 from swarmpy.errors import InvalidManifest
 from swarmpy.manifest.checkout import is_refused
+from swarmpy.manifest.compose.local_inputs.uses import LocalUses
 from swarmpy.manifest.compose.stored_variables import secret_variables
 from swarmpy.manifest.dotenv import layered, load_dotenv
 from swarmpy.manifest.interpolate import interpolate
@@ -19,7 +20,7 @@ from swarmpy.manifest.problems import Problems, printable
 from swarmpy.manifest.reader import is_null_node
 from swarmpy.manifest.sops import hides_names, read_env_text
 from swarmpy.manifest.text_file import name_of, read_text
-from swarmpy.manifest.tree import MappingNode, SourcePosition, TreeSizes, Value
+from swarmpy.manifest.tree import MappingNode, SourcePosition, TreeSizes, Value, chosen_by
 from swarmpy.manifest.yaml_tree import read_documents
 
 LOADS_MAX = 1000
@@ -35,6 +36,8 @@ class Scope:
 
     directory: Path
     variables: Mapping[str, str]
+    chosen_by: frozenset[str] = frozenset()
+    """The traced variables that have decided that the file is included."""
 
 
 class Sources:
@@ -54,6 +57,7 @@ class Sources:
         """The env files that were read. A pipe can be read only once."""
         self.secret_variables: set[str] = set()
         """The variables from which secrets get their content."""
+        self.local_uses = LocalUses()
         self._parsed: dict[str, list[Value]] = {}
         self._sizes = TreeSizes()
         self._input_size = 0
@@ -95,11 +99,10 @@ class Sources:
         substitutions = ExpansionBudget()
         documents = []
         for document in self.parse(path):
-            documents.append(
-                interpolate(document, scope.variables, self.problems, "", substitutions)
-            )
-            self.charge(documents[-1].place, documents[-1])
-            self.secret_variables.update(secret_variables(document, documents[-1]))
+            tree = interpolate(document, scope.variables, self.problems, "", substitutions)
+            self.charge(tree.place, tree)
+            self.secret_variables.update(secret_variables(document, tree))
+            documents.append(chosen_by(scope.chosen_by, tree))
         return documents
 
     def charge(self, place: SourcePosition, value: Value) -> None:

@@ -85,7 +85,7 @@ def _with_absolute_device(spec: VolumeSpec, volume: Reader, context: Context) ->
         what = f"device {device!r} is in the checkout, which no node has"
         volume.error("driver_opts", what, remedy="use an absolute path, or a relative bind mount")
     elif is_relative and not context.refuses_files(place, volume.path_of("driver_opts")):
-        spec.options["device"] = node_path(context.path(device, place))
+        spec.options["device"] = node_path(context.resolve(device, place))
     return spec
 
 

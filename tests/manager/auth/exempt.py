@@ -272,6 +272,12 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
         "NetworkPolicySpec": "labels",
         "AccountSpec": "labels",
     },
+    "A client makes a deployment of it, which is checked as its author, whom the leader sets.": {
+        "StackInputs": "profiles local_variables derived_variables directories env_files files "
+        "binds author",
+        "EnvFile": "names is_default is_missing path",
+        "KubernetesAuthor": "user groups",
+    },
     PLAIN: {
         "ImageOffer": "layer_sizes offers_layers",
         "LayerChunk": "data last",
@@ -311,7 +317,8 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
         "profiles changes",
         "CommitChanges": "tree samples",
         "ChangeSample": "base line_hashes",
-        "DeployStackRequest": "origin base_revision overrides_fail_on accept "
+        "DeployStackRequest": "origin inputs applies_variables base_revision overrides_fail_on "
+        "accept "
         "reason check_index dry_run backup_first refuse_emptied_secrets "
         "remove_now take_over waiting_since_ms services reads_outcome reads_findings fail_on "
         "ignore_stored keepable_images knows_stack_variables rollback_on_failure",

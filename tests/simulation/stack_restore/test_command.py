@@ -57,6 +57,18 @@ async def test_a_member_restores_neither_another_stacks_data_nor_a_host_path(tea
     assert "/shop/files" in output
 
 
+@simulated()
+async def test_the_hint_for_a_member_of_one_stack_binds_a_role_in_the_other(team):
+    await team.client().add_repository("main", "/backups", "hush")
+    for stack in ("shop", "staging"):
+        await deploy(team, stack, SHOP % 1)
+    await team.run("stack backup shop")
+    await team.invite("ann")
+    copy = "stack restore staging --from shop --force"
+    binding = "rolebinding shop-ann -n staging --clusterrole=edit --serviceaccount=shop:ann"
+    assert f"swarmpy kubectl create {binding}" in await team.run(copy, 1, "ann")
+
+
 @pytest.mark.long
 @simulated()
 async def test_the_remedy_for_a_source_without_backups_makes_the_copy_possible(team):

@@ -5,6 +5,11 @@ from functools import partial
 from swarmpy.core.findings.finding import note, warning
 
 UNSET_VARIABLE = warning("UnsetVariable", "{key}: variable {object} is not set")
+IMAGE_KEPT = note(
+    "ImageKept",
+    "{service} keeps its image, so a change of {objects} does not reach that image",
+    "to build or choose another, use swarmpy stack deploy",
+)
 UNUSED_VARIABLE = warning(
     "UnusedVariable",
     "stack {stack} stores variables that its files do not use: {objects}",

@@ -31,7 +31,7 @@ from swarmpy.core.storage.binds.plan import BindPlan, without_node_ids
 from swarmpy.core.storage.policy_changes import Expiry
 from swarmpy.core.storage.survey import Survey
 from swarmpy.core.validation.stack import validate_stack
-from swarmpy.errors import NotFound, StateConflict
+from swarmpy.errors import NotFound, PermissionDenied, StateConflict
 from swarmpy.manager.api.stack.node_images import node_digests
 from swarmpy.manager.api.stack.request_kinds import WholeFile, kind_of
 from swarmpy.manager.api.stack.stack_changes import StackChanges
@@ -73,6 +73,7 @@ from swarmpy.manager.controllers.apply_actions import apply_actions
 from swarmpy.manager.history import stack_revisions
 from swarmpy.manager.history.route_versions import route_changes
 from swarmpy.manager.history.service_revisions import verdict_of
+from swarmpy.manager.kubernetes.permissions import acting_as
 from swarmpy.manager.queries.networks import gateway_state
 from swarmpy.manager.queries.stack_ownership import (
     declared_objects,
@@ -172,6 +173,8 @@ async def deploy(
     """Without the leader's `broker`, no node is asked, and bind mounts stay as they are."""
     with reported_to(origin.findings.append):
         intent = await resolve(ctx, broker, request, origin)
+        if request.applies_variables:
+            await _check_as_author(ctx, intent)
         if backups is not None and await _needs_restore_point(ctx, intent):
             point = await make_point(backups(), request)
             # What the nodes have reported may be a minute old by now.
@@ -185,6 +188,28 @@ async def deploy(
     response.has_findings = response.planned_binds = response.knows_accept = True
     response.kept_content = bool(request.keep_content)
     return response
+
+
+async def _check_as_author(ctx: ManagerContext, intent: Intent) -> None:
+    """Raise PermissionDenied if the author of the stored text may not make these changes.
+
+    The caller has not seen that text, and may have more permissions.
+    """
+    request, view = intent.request, ctx.store.view
+    stacks = view.stacks.by("name", request.spec.name)
+    revisions = [row for one in stacks for row in stack_revisions.revisions_of(view, one.id)]
+    author = stack_revisions.source_author(request, revisions)
+    if not author.user:
+        return
+    try:
+        with acting_as(author, None), reported_to(lambda _repeated: None):
+            await ctx.dry_run(partial(plan, ctx, intent), ApiCall(DeployStackRequest(dry_run=True)))
+    except PermissionDenied as error:
+        raise PermissionDenied(
+            f"the Compose file of {request.spec.name} is from {author.user}, so applying its "
+            f"variables needs that user's permissions too: {error.message}",
+            remedy="review the file and the variables, and run swarmpy stack deploy in a checkout",
+        ) from None
 
 
 async def _needs_restore_point(ctx: ManagerContext, intent: Intent) -> bool:

@@ -8,6 +8,7 @@ from dataclasses import replace
 
 from swarmpy.core.auth.pod_security import may_inspect
 from swarmpy.core.container.images import validate_digests
+from swarmpy.core.findings.catalogue.binds import PROJECT_FILES_KEPT
 from swarmpy.core.findings.catalogue.traffic import STOPS_FIRST
 from swarmpy.core.model.service import has_unfinished_update, phase
 from swarmpy.core.model.volumes import mount_sources
@@ -81,6 +82,9 @@ async def plan_storage(
     described = list(request.bind_sources)
     if not (described or request.revision):
         described = deployed_sources(view, spec)
+        kept = sorted(one.name for one in described if one.content.entries)
+        if kept and not request.applies_variables:
+            warn(PROJECT_FILES_KEPT(*kept))
     if not _uses_storage(spec, described):
         return None, request.check_index
     validate_stack(spec)

@@ -54,6 +54,7 @@ def read_build(
         remedy = "name an existing image, or use swarmpy stack deploy"
         service.error("build", "images cannot be built here", remedy=remedy)
         return image
+    context.build_sections[name, image] = service.entries()["build"].value
     found = ImageBuild(
         image, bool(explicit_image), "", {}, service=name, platform=_platform(service)
     )
@@ -111,7 +112,7 @@ def _is_remote(text: str) -> bool:
 
 
 def _location(text: str, place: SourcePosition, context: Context) -> str:
-    return text if _is_remote(text) else str(context.path(text, place))
+    return text if _is_remote(text) else str(context.resolve(text, place))
 
 
 def _read_contexts(
@@ -176,8 +177,9 @@ def _options(build: Reader, context: Context) -> dict[str, tuple[str, ...]]:
                 if value is not None or name in variables
             }
         options[option] = [f"{name}={value or ''}" for name, value in pairs.items()]
+    positions = build.pair_positions("ssh")
     options["ssh"] = [
-        f"{name}={_key_paths(value, build, context)}" if value else name
+        f"{name}={_key_paths(value, positions[name], context)}" if value else name
         for name, value in build.pairs("ssh").items()
     ]
     options["file"] = [build.text("dockerfile")] if build.has("dockerfile") else []
@@ -191,8 +193,8 @@ def _options(build: Reader, context: Context) -> dict[str, tuple[str, ...]]:
     return found | {option: () for key, option in BOOLEAN_OPTIONS.items() if build.boolean(key)}
 
 
-def _key_paths(text: str, build: Reader, context: Context) -> str:
-    return ",".join(str(context.path(one, build.position_of("ssh"))) for one in text.split(","))
+def _key_paths(text: str, place: SourcePosition, context: Context) -> str:
+    return ",".join(str(context.path(one, place)) for one in text.split(","))
 
 
 def _secrets(build: Reader, declared: Mapping[str, DeclaredFile]) -> dict[str, bytes | Path]:

@@ -15,6 +15,7 @@ from swarmpy.errors import InvalidManifest
 from swarmpy.manifest.characters import describe_characters
 from swarmpy.manifest.checkout import CHECKOUT, is_refused
 from swarmpy.manifest.compose.context import Context
+from swarmpy.manifest.compose.local_inputs.uses import Purpose
 from swarmpy.manifest.dotenv import layered, load_dotenv, read_raw
 from swarmpy.manifest.reader import Reader, as_text
 from swarmpy.manifest.sops import read_env_text
@@ -25,7 +26,9 @@ from swarmpy.manifest.tree import (
     SequenceNode,
     SourcePosition,
     Value,
+    child,
     child_text,
+    variables_in,
 )
 
 
@@ -35,9 +38,11 @@ def read_environment(service: Reader, context: Context) -> dict[str, str]:
     A name without a value is inherited from the project's variables, or left unset. Braces that are
     not a template of the swarm stay literal, as in Compose.
     """
-    variables = context.variables(service.position_of("environment"))
+    positions = service.pair_positions("environment")
     declared = {
-        name: variables.get(name) if value is None else value
+        name: context.variable(name, positions[name], Purpose.ENVIRONMENT)
+        if value is None
+        else value
         for name, value in service.pairs("environment").items()
     }
     place, path = service.position_of("environment"), service.path_of("environment")
@@ -95,12 +100,20 @@ def _read_files(
     values: dict[str, str] = {}
     for file, (path, item) in by_file.items():
         entry = _read_entry(item, path, context)
+        place = item.place.depending_on(variables_in(child(item, "path")))
+        purpose = Purpose.ENV_FILE if key == "env_file" else Purpose.CONTENT
+        context.local_uses.add_file(file, place, purpose)
         read = _read_default_env_file if file == overridden else _read_file
+        listed: dict[str, str] = {}
         try:
-            read(entry, values, dict(values) if outer is None else outer, context)
+            read(entry, ChainMap(listed, values), dict(values) if outer is None else outer, context)
         except InvalidManifest as error:
             context.budget.charge(item.place)  # stops loading if this is what was exceeded
             service.problems.add(item.place, path, error.message, remedy=error.remedy)
+        values.update(listed)
+        if key == "env_file":
+            _, known = context.env_file_values.setdefault(entry.name, (file, {}))
+            known.update(listed)
     return values
 
 
@@ -117,7 +130,7 @@ class _FileEntry:
 
 def _file_path(item: Value, context: Context) -> Path:
     name = item.text if isinstance(item, Scalar) else child_text(item, "path")
-    return Path(name) if context.is_text_only else context.path(name, item.place)
+    return Path(name) if context.is_text_only else context.resolve(name, item.place)
 
 
 def _read_entry(item: Value, path: str, context: Context) -> _FileEntry:
@@ -138,19 +151,17 @@ def _exists(file: Path) -> bool:
 
 
 def _read_default_env_file(
-    entry: _FileEntry, values: MutableMapping[str, str], outer: Mapping[str, str], context: Context
+    entry: _FileEntry, values: ChainMap[str, str], outer: Mapping[str, str], context: Context
 ) -> None:
     """Stored variables override the keys of the project's `.env`, or stand in for a missing one."""
     stored = context.stored
     if stored.names and (context.is_text_only or not _exists(entry.file)):
         overrides = stored.overrides(set(stored.names).difference(context.secret_variables))
     else:
-        listed: dict[str, str] = {}
-        _read_file(entry, ChainMap(listed, values), outer, context)
-        values.update(listed)
-        overrides = stored.overrides(listed)
+        _read_file(entry, values, outer, context)
+        overrides = stored.overrides(values.maps[0])
     context.budget.charge(entry.place, len(overrides), sum(map(len, overrides.values())))
-    values.update(overrides)
+    values.update({name: str(value) for name, value in overrides.items()})  # not derived ones
 
 
 def _read_file(

@@ -22,10 +22,10 @@ from swarmpy.core.validation.mounts import (
 from swarmpy.manifest.compose.context import Context
 from swarmpy.manifest.compose.files import read_mode
 from swarmpy.manifest.compose.project_files import WrittenBind
-from swarmpy.manifest.node_paths import IS_WINDOWS
+from swarmpy.manifest.node_paths import IS_WINDOWS, client_path
 from swarmpy.manifest.problems import CANDIDATES_MAX, MESSAGE_MAX_CHARS, suggest_name
 from swarmpy.manifest.reader import EXTENSION, Reader, as_text
-from swarmpy.manifest.tree import MappingNode, SourcePosition, Value
+from swarmpy.manifest.tree import MappingNode, SourcePosition, Value, child, variables_in
 from swarmpy.manifest.units import size_bytes
 from swarmpy.pb.specs_pb2 import (
     DATA_POLICY_LOCAL,
@@ -98,7 +98,10 @@ def read_mounts(
         text = mount.source
         _resolve(mount, item.place, path, volumes, context)
         if mount.type == MOUNT_TYPE_BIND:
+            place = item.place.depending_on(variables_in(child(item, "source")))
+            place = place.depending_on(variables_in(child(item, "type")))
             context.binds.append(WrittenBind(mount.source, text, *creation, not mount.read_only))
+            context.local_uses.add_mount(client_path(mount.source), place)
         else:
             mount.selinux = ""  # the engine labels volumes by itself
     mounts = [mount for mount, *_ in by_target.values()]

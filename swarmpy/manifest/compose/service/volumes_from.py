@@ -17,9 +17,11 @@ from swarmpy.manifest.compose.context import Context
 from swarmpy.manifest.compose.service.container_names import unknown_container
 from swarmpy.manifest.compose.service.hooks import PRE_START_PREFIX
 from swarmpy.manifest.compose.service.mounts import finish_mounts, tmpfs_items
+from swarmpy.manifest.node_paths import client_path
 from swarmpy.manifest.reader import Reader
+from swarmpy.manifest.tree import variables_in
 from swarmpy.pb.specs_pb2 import ContainerSpec, ServiceSpec
-from swarmpy.pb.types_pb2 import MOUNT_TYPE_TMPFS, MOUNT_TYPE_VOLUME, Mount
+from swarmpy.pb.types_pb2 import MOUNT_TYPE_BIND, MOUNT_TYPE_TMPFS, MOUNT_TYPE_VOLUME, Mount
 
 REMEDY = "mount a named volume there"
 
@@ -95,7 +97,11 @@ def _inherit(
         has_mounts = any(mount.type != MOUNT_TYPE_TMPFS for mount in source.container.mounts)
         what = f"a VOLUME of the image of {name} is not shared unless {name} mounts it; {REMEDY}"
         _warn(workload, "volumes_from", what, harmless=has_mounts)
+    choosing = variables_in(workload.section.value("volumes_from"))
+    place = workload.section.position_of("volumes_from").depending_on(choosing)
     for path, (source, mount, is_read_only) in found.items():
+        if mount.type == MOUNT_TYPE_BIND and context.local_uses.stored_values(place):
+            context.local_uses.add_mount(client_path(mount.source), place)
         if _is_anonymous(mount) and not _name_volume(source, mount, added, context):
             what = f"{path} is not shared, because each task of {source.name} has its own; {REMEDY}"
             _warn(workload, "volumes_from", what)

@@ -1,15 +1,14 @@
-"""Lists and hashes the files of a build context in a checkout.
+"""Lists the files of a build context.
 
 Source: https://docs.docker.com/build/concepts/context/#dockerignore-files
 """
 
 from __future__ import annotations
 
-import hashlib
 import os
 import posixpath
 import re
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from fnmatch import fnmatchcase
 from pathlib import Path
 
@@ -54,18 +53,3 @@ def _matches(rule: Sequence[str], parts: Sequence[str]) -> bool:
         if not ends:
             return False
     return True
-
-
-def hash_files(root: Path, paths: Iterable[Path]) -> str:
-    """Return a hash of the names, modes and contents, which does not depend on `root`."""
-    digest = hashlib.sha256()
-    for path in paths:
-        content = ""
-        if path.is_symlink():
-            content = f"-> {path.readlink()}"
-        elif path.is_file():
-            with path.open("rb") as file:
-                content = hashlib.file_digest(file, "sha256").hexdigest()
-        is_executable = bool(path.lstat().st_mode & 0o100)
-        digest.update(ascii((str(path.relative_to(root)), is_executable, content)).encode())
-    return digest.hexdigest()
