@@ -313,6 +313,7 @@ class Agent:
         serve_standbys(self.runtime, self.transfers, due, leases)
         volumes = VolumeSync(context.dependencies, self.runtime, self.clock, due)
         self._worker = worker = Worker(context, routes, volumes, self.task_added)
+        self.fault_sources.append(worker.check_faults)
         components = SessionComponents(
             worker=worker,
             reporter=reporter,

@@ -13,6 +13,7 @@ fake.healthy_after_s     the health check passes from this time on             0
 fake.unhealthy_after_s   the health check fails from this time on              never
 fake.recovers_after_s    that failure ends at this time                        never
 fake.health_output       the output of the failing check
+fake.check_error = yes   that failure is a fault of the engine
 fake.ports               the TCP ports it listens on, separated by commas      the awaited ones
 fake.listens_after_s     it listens on them from this time on                  0
 fake.stop_s              time to exit after the stop signal                    0
@@ -138,13 +139,15 @@ class FakeContainer:
         """Return the container's state at the given time."""
         running = self.is_running(now)
         healthy, unhealthy = self._health(now)
+        has_check_error = unhealthy and bool(self.label("check_error"))
         return Container(
             task_id=self.task.id,
             container_id=f"fake-{self.task.id}{self.name and '-'}{self.name}{self._id_suffix}",
             running=running,
             exit=self.exit if self.started_at is not None and not running else None,
             healthy=healthy,
-            unhealthy=unhealthy,
+            unhealthy=unhealthy and not has_check_error,
+            has_check_error=has_check_error,
             health_output=self.label("health_output") if unhealthy else "",
             health_schedule=schedule_of(self.spec.health_check),
             ports=self.ports if running else (),

@@ -5,7 +5,8 @@ from __future__ import annotations
 from swarmpy.agent.disk_pressure import GIB
 from swarmpy.agent.pressure_watch import PressureWatch
 from swarmpy.interfaces import DiskSpace
-from tests.agent.harness import AgentHarness, agent_test
+from swarmpy.pb.types_pb2 import TASK_STATE_RUNNING
+from tests.agent.harness import AgentHarness, agent_test, task
 
 
 @agent_test
@@ -35,3 +36,22 @@ async def test_memory_pressure_is_reported_once_it_lasts(harness: AgentHarness) 
         reported.append(report.memory_pressure)
     assert reported == ["", "only 30 MiB of 1024 MiB of memory are available", ""]
     assert next(samples_mib, None) is None
+
+
+@agent_test
+async def test_a_check_that_the_engine_cannot_run_is_a_fault_while_it_lasts(
+    harness: AgentHarness,
+) -> None:
+    def faults():
+        return [fault for source in harness.agent.fault_sources for fault in source()]
+
+    await harness.start_manager()
+    harness.start_agent()
+    failure = {"unhealthy_after_s": "5", "recovers_after_s": "40", "health_output": "no space"}
+    harness.manager.assign(task(health=True, check_error="yes", **failure))
+    await harness.until(faults)
+    [fault] = faults()
+    assert fault.reason == "EngineError"
+    assert fault.cause.endswith("no space")
+    await harness.until(lambda: not faults())
+    assert harness.manager.state("t1") == TASK_STATE_RUNNING

@@ -187,6 +187,12 @@ class TaskRunner:
         return 0 if container is None else container.pid
 
     @property
+    def check_error(self) -> str:
+        """Why the engine cannot run the health check of one of its containers, or ""."""
+        unchecked = (one for one in self._containers() if one.running and one.has_check_error)
+        return next((one.health_output for one in unchecked), "")
+
+    @property
     def assigned(self) -> Task:
         """The task as the managers last sent it."""
         return self._task

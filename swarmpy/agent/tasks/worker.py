@@ -18,11 +18,12 @@ from swarmpy.agent.tasks.host_shutdown import stop_in_order
 from swarmpy.agent.tasks.stopping import by_task, stop_task
 from swarmpy.agent.tasks.task_runner import RunnerContext, TaskRunner
 from swarmpy.core.container.state import Container
+from swarmpy.core.model.node import ENGINE_ERROR
 from swarmpy.errors import SwarmPyError, Unavailable
 from swarmpy.pb.dispatcher_pb2 import Assignment, AssignmentDiff, AssignmentRemoval, AssignmentSet
 from swarmpy.pb.health_pb2 import HealthRule
 from swarmpy.pb.http_pb2 import TaskTraffic
-from swarmpy.pb.objects_pb2 import Network, Task, TaskStatus
+from swarmpy.pb.objects_pb2 import Network, NodeFault, Task, TaskStatus
 from swarmpy.pb.specs_pb2 import TaskSpec
 from swarmpy.pb.types_pb2 import TASK_STATE_ACCEPTED, TASK_STATE_READY, TASK_STATE_RUNNING
 from swarmpy.task_group import TaskGroup
@@ -124,6 +125,20 @@ class Worker:
     def statuses(self) -> list[tuple[str, TaskStatus]]:
         """Return the id and last reported status of every local task."""
         return [(task_id, runner.status) for task_id, runner in self._runners.items()]
+
+    def check_faults(self) -> list[NodeFault]:
+        """Return one fault for each service whose health check the engine cannot run."""
+        faults: dict[str, NodeFault] = {}
+        for runner in self._runners.values():
+            if error := runner.check_error:
+                task = runner.assigned
+                faults[task.service_id] = NodeFault(
+                    reason=ENGINE_ERROR,
+                    cause=f"the engine cannot run the health check of {task.service_name}: {error}",
+                    remedy="check that host's disks and the engine's log: journalctl -u docker",
+                    service_id=task.service_id,
+                )
+        return list(faults.values())
 
     def status(self, task_id: str) -> TaskStatus | None:
         """Return a task's last reported status; None if the task is not on this node."""

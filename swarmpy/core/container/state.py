@@ -79,7 +79,7 @@ class Container:
     """Its health check as a command that the agent can run, until the check first passes."""
     health_schedule: Schedule | None = field(default=None, compare=False)
     has_check_error: bool = False
-    """The engine could not run its latest health checks, so its health is unknown."""
+    """A disk or engine fault kept its latest health checks from running: its health is unknown."""
 
     @property
     def unhealthy_reason(self) -> str:

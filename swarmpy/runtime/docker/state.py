@@ -73,8 +73,22 @@ HOST_KERNEL_RUNTIMES = ("runc", "crun", "nvidia", "youki")
 HEALTH_OUTPUT_MAX_CHARS = 200
 """The maximum number of characters of health check output in a status message."""
 EXEC_FAILED = "OCI runtime exec failed"
-CHECK_FAULTS = ("Health check exceeded timeout", 'exec: "', 'exec: \\"', "executable file")
-"""What the engine, runc and crun say if the check itself is at fault."""
+CHECK_TIMED_OUT = "Health check exceeded timeout"
+"""The engine appends what the check had printed until then."""
+DISK_FAULTS = (
+    "no space left on device",
+    "disk quota exceeded",
+    "read-only file system",
+    "input/output error",
+)
+ENGINE_FAULTS = (
+    "timed out starting health check",
+    "context deadline exceeded",
+    "connection error",
+    "rpc error",
+    "ttrpc",
+)
+"""What the engine says if containerd or the container's shim does not respond."""
 
 
 def container_of(inspected: dict[str, Any]) -> Container:
@@ -96,7 +110,7 @@ def container_of(inspected: dict[str, Any]) -> Container:
         has_check_error=has_check_error,
         health_schedule=_schedule(config),
         health_probe=health_probe(config) if healthy is False else None,
-        health_output=_health_output(state) if unhealthy else "",
+        health_output=_health_output(state, config) if unhealthy else "",
         ports=ports,
         fallback_port=next((one.target for one in ports if str(one.target) == fallback), 0),
         name=config["Labels"].get(CONTAINER_LABEL, ""),
@@ -166,11 +180,21 @@ def _has_check_error(state: dict[str, Any], config: dict[str, Any]) -> bool:
 
 
 def _is_engine_error(result: dict[str, Any]) -> bool:
-    """The engine has one exit code for its own errors, a timeout and a program that cannot run."""
+    """Return whether a fault of the node's disk or engine kept a check from starting.
+
+    The engine has one exit code for these faults, a timeout and a container in which nothing can
+    start, so only its message tells them apart.
+    """
     output = str(result.get("Output", ""))
-    if result.get("ExitCode") != -1 and not output.startswith(EXEC_FAILED):
+    has_exited = result.get("ExitCode") != -1 and not output.startswith(EXEC_FAILED)
+    if has_exited or _has_timed_out(result):
         return False
-    return not any(text in output for text in CHECK_FAULTS)
+    return any(text in output.lower() for text in (*DISK_FAULTS, *ENGINE_FAULTS))
+
+
+def _has_timed_out(result: dict[str, Any]) -> bool:
+    output = str(result.get("Output", ""))
+    return result.get("ExitCode") == -1 and output.startswith(CHECK_TIMED_OUT)
 
 
 def _check_results(state: dict[str, Any]) -> list[tuple[float, bool]]:
@@ -220,9 +244,11 @@ def _schedule(config: dict[str, Any]) -> Schedule | None:
     )
 
 
-def _health_output(state: dict[str, Any]) -> str:
-    """Return the last line of the latest health check's output."""
+def _health_output(state: dict[str, Any], config: dict[str, Any]) -> str:
+    """Return the last line of the latest health check's output, or that it timed out."""
     checks = (state.get("Health") or {}).get("Log") or [{}]
+    if _has_timed_out(checks[-1]) and (schedule := _schedule(config)):
+        return f"timed out after {schedule.timeout_s:g} s"
     lines = str(checks[-1].get("Output", "")).split("\n")
     return next((line.strip() for line in reversed(lines) if line.strip()), "")[
         :HEALTH_OUTPUT_MAX_CHARS

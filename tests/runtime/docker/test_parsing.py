@@ -149,6 +149,15 @@ def test_the_last_line_of_a_failed_health_check_is_reported() -> None:
     assert container.unhealthy_reason == "health check failed: wget: 404 Not Found"
 
 
+@pytest.mark.parametrize("printed", ["", ":   % Total  % Received\n  0  0 --:--:-- 0:00:01\r"])
+def test_a_check_that_timed_out_says_so_whatever_it_printed(printed: str) -> None:
+    log = [{"ExitCode": -1, "Output": f"Health check exceeded timeout (2s){printed}"}]
+    check = {"Test": ["CMD", "x"], "Timeout": 2_000_000_000}
+    unhealthy = health("unhealthy", 3) | {"Log": log}
+    container = container_of(inspected(check, Running=True, Health=unhealthy))
+    assert container.unhealthy_reason == "health check failed: timed out after 2 s"
+
+
 EXEC_FAILED = "OCI runtime exec failed: exec failed: "
 
 
@@ -160,11 +169,17 @@ EXEC_FAILED = "OCI runtime exec failed: exec failed: "
         (-1, EXEC_FAILED + 'exec: "curl": executable file not found in $PATH', True),
         (127, EXEC_FAILED + 'exec: "/bin/sh": stat /bin/sh: no such file or directory', True),
         (-1, EXEC_FAILED + "write /tmp/runc-process1: no space left on device", False),
-        (128, EXEC_FAILED + "error executing setns process: exit status 1", False),
+        (-1, EXEC_FAILED + 'chdir to cwd ("/tmp/work") failed: no such file or directory', True),
+        (128, EXEC_FAILED + "current working directory is outside of container mount", True),
+        (128, EXEC_FAILED + "error executing setns process: exit status 1", True),
+        (-1, "unable to find user app: no matching entries in passwd file", True),
+        (-1, "Health check exceeded timeout (5s): rpc error: no space left on device", True),
+        (128, EXEC_FAILED + "open /run/runc/1f/state.json: Read-only file system", False),
+        (-1, "ttrpc: closed: unknown", False),
         (-1, "timed out starting health check for container 1f", False),
     ],
 )
-def test_an_error_of_the_engine_is_no_failed_check(code, output, is_failure) -> None:
+def test_only_a_disk_or_engine_fault_is_no_failed_check(code, output, is_failure) -> None:
     log = [{"ExitCode": code, "Output": output}] * 2 + [{"ExitCode": 1}]
     unhealthy = health("unhealthy", 3) | {"Log": log}
     container = container_of(inspected({"Test": ["CMD", "x"]}, Running=True, Health=unhealthy))

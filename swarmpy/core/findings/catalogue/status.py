@@ -43,7 +43,8 @@ REASONS: Final = {one.code: one for one in (
     Reason("EngineUnavailable", "critical", "A node's container engine does not respond.",
         fails_node=True),
     Reason("EngineError", "warning", "A node's container engine responds, but a call to it has "
-        "failed with the same error at least three times, over 10 s or more."),
+        "failed with the same error at least three times, over 10 s or more. Or a disk or engine "
+        "fault keeps a task's health check from running."),
     Reason("ForeignWriter", "warning", "A container that is not a task has a writable mount of "
         "data that a running task writes, for example after `docker compose up`."),
     Reason("ContainerCopy", "warning", "Another tool runs a copy of a task's container."),
