@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from typing import Final
 
 MIB: Final = 1 << 20
@@ -9,6 +10,7 @@ PRESSURE_RATIO: Final = 0.05
 PRESSURE_MAX_BYTES: Final = 512 * MIB
 RECOVERY_FACTOR: Final = 1.5
 """Pressure ends when the available memory reaches this multiple of the threshold."""
+NAMED_USERS: Final = 3
 
 
 def default_reserve_bytes(total_bytes: int) -> int:
@@ -28,3 +30,12 @@ def memory_pressure(available_bytes: int, total_bytes: int, before: str) -> str:
     return before or (
         f"only {available_bytes // MIB} MiB of {total_bytes // MIB} MiB of memory are available"
     )
+
+
+def largest_users(bytes_by_service: Counter[str]) -> str:
+    """Return a clause for that message with the services that use the most, or "" without any."""
+    largest = bytes_by_service.most_common(NAMED_USERS)
+    if not largest:
+        return ""
+    names = ", ".join(f"{name} ({size_bytes // MIB} MiB)" for name, size_bytes in largest)
+    return f"; of the services that you may see, these use the most: {names}"

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import partial
+from typing import Final
 
+from swarmpy.core.model.task import is_running
 from swarmpy.errors import InvalidInput
 from swarmpy.manager.api.lookup import find_node, find_task
 from swarmpy.manager.auth.admission import CALLER
@@ -14,6 +16,9 @@ from swarmpy.manager.health.summary import health_with_notes
 from swarmpy.manager.leader import LeaderState
 from swarmpy.pb.metric_history_pb2 import GetMetricHistoryRequest, MetricHistory, MetricSeries
 from swarmpy.pb.monitoring_pb2 import GetHealthRequest, Health
+
+USAGE_TIMEOUT_S: Final = 3.0
+"""A node that is short of memory may not respond. Its problem then names no service."""
 
 
 class HealthSummary:
@@ -25,11 +30,22 @@ class HealthSummary:
         """Return the problems of the objects that the caller may read."""
         await self._ctx.read()
         unconfirmed = await self._leader_state().liveness.unconfirmed_nodes()
+        memory_bytes = await self._memory_under_pressure()
         view, call = self._ctx.store.view, CALLER.get()
         rights = None if call is None else call.authorize(view)
         return await self._ctx.executor(
-            partial(health_with_notes, take_snapshot(self._ctx), rights, unconfirmed)
+            partial(health_with_notes, take_snapshot(self._ctx), rights, unconfirmed, memory_bytes)
         )
+
+    async def _memory_under_pressure(self) -> dict[str, int]:
+        """Return the memory that the tasks on nodes with memory pressure use, by task id."""
+        view = self._ctx.store.view
+        nodes = [node for node in view.nodes if node.status.memory_pressure]
+        tasks = [task for node in nodes for task in view.tasks.by("node_id", node.id)]
+        usages = await self._leader_state().stats.sample(
+            filter(is_running, tasks), quick=True, timeout_s=USAGE_TIMEOUT_S
+        )
+        return {task_id: usage.memory_bytes for task_id, usage in usages.items()}
 
 
 class Metrics:

@@ -35,7 +35,9 @@ class StatsCollector:
         """Accept a node's usage report."""
         self._fan_out.on_report(node_id, report.request_id, report)
 
-    async def sample(self, tasks: Iterable[Task], *, quick: bool = False) -> dict[str, TaskUsage]:
+    async def sample(
+        self, tasks: Iterable[Task], *, quick: bool = False, timeout_s: float | None = None
+    ) -> dict[str, TaskUsage]:
         """Return cumulative usage by task id. Tasks that no node reports are omitted."""
         task_ids_by_node: defaultdict[str, list[str]] = defaultdict(list)
         for task in tasks:
@@ -47,6 +49,7 @@ class StatsCollector:
             lambda round_id, node_id: ManagerMessage(
                 usage=UsageRequest(id=round_id, task_ids=task_ids_by_node[node_id], quick=quick)
             ),
+            timeout_s,
         )
         requested = {node_id: set(task_ids) for node_id, task_ids in task_ids_by_node.items()}
         return {

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from collections import Counter
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from typing import Any, Final
 
 from swarmpy.core.auth.rbac import EVERYTHING, READ, Authorizer
 from swarmpy.core.auth.resources import RESOURCES, is_built_in, object_permission, resource_of
 from swarmpy.core.cluster.dashboard import dashboard_route
+from swarmpy.core.cluster.memory import largest_users
 from swarmpy.core.findings.catalogue.kubernetes_routes import NO_GATEWAY_CONTROLLER
 from swarmpy.core.findings.catalogue.status import reason_of
 from swarmpy.core.model.clock_steps import CATCH_UP_MS
@@ -97,15 +99,21 @@ def health_of(
 
 
 def health_with_notes(
-    snapshot: Snapshot, rights: Authorizer | None, unconfirmed: Collection[str] = ()
+    snapshot: Snapshot,
+    rights: Authorizer | None,
+    unconfirmed: Collection[str] = (),
+    memory_bytes: Mapping[str, int] | None = None,
 ) -> Health:
     """Like `health_of`, with what causes no notification and no metric.
 
     That is the risks to data, and the problems that soon end or turn into others. `unconfirmed` are
-    the nodes that have not connected to this leader.
+    the nodes that have not connected to this leader. `memory_bytes` is what tasks use, by task id.
     """
     summary = _Summary(snapshot, rights)
     health = summary.for_status(unconfirmed)
+    for problem in health.problems:
+        if problem.reason == "MemoryPressure" and memory_bytes:
+            problem.cause += largest_users(summary.memory_by_service(problem.id, memory_bytes))
     health.notes.extend((*summary.reboot_notes(), *summary.notes()))
     if rights is None or rights.allows(EVERYTHING):  # as NodeWhatIf requires
         health.lost_node_ids.extend(lost_nodes(snapshot, health.problems))
@@ -205,6 +213,14 @@ class _Summary:
         """Return whether a task that the caller may read is, or should be, running on a node."""
         tasks = filter(occupies_slot, filter(is_live, self._view.tasks.by("node_id", node_id)))
         return any(map(self._may_read_service, {task.service_id for task in tasks}))
+
+    def memory_by_service(self, node_id: str, memory_bytes: Mapping[str, int]) -> Counter[str]:
+        """Return the bytes that each service uses on a node, for those that the caller may read."""
+        used: Counter[str] = Counter()
+        for task in self._view.tasks.by("node_id", node_id):
+            if task.id in memory_bytes and self._may_read_service(task.service_id):
+                used[task.service_name] += memory_bytes[task.id]
+        return used
 
     def _may_read_service(self, service_id: str) -> bool:
         row = self._view.services.find(service_id)

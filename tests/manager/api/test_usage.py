@@ -4,12 +4,15 @@ from __future__ import annotations
 
 import asyncio
 
-from swarmpy.manager.api.health import Metrics
+import pytest
+
+from swarmpy.manager.api.health import USAGE_TIMEOUT_S, HealthSummary, Metrics
 from swarmpy.manager.api.workloads.tasks import SAMPLE_INTERVAL_S, Usage
 from swarmpy.manager.brokers.stats import HOST_MAX_AGE_S
 from swarmpy.pb.control_pb2 import MeasureTasksRequest
-from swarmpy.pb.dispatcher_pb2 import TaskUsage, UsageReport
+from swarmpy.pb.dispatcher_pb2 import DiskReport, TaskUsage, UsageReport
 from swarmpy.pb.metric_history_pb2 import GetMetricHistoryRequest, HostUsage
+from swarmpy.pb.monitoring_pb2 import GetHealthRequest
 from tests.manager.controllers.test_autoscaler import with_web
 from tests.manager.fake_agent import FakeAgent, Swarm
 from tests.manager.stopped_clock import settle
@@ -62,3 +65,20 @@ async def test_hosts_are_measured_on_demand_and_once_for_several_callers(swarm: 
         request_for_old = GetMetricHistoryRequest(node="w2", hosts=True)
         assert not (await metrics.get_metric_history(request_for_old)).hosts
         await swarm.clock.advance(HOST_MAX_AGE_S)
+
+
+@pytest.mark.parametrize("responds", [True, False])
+async def test_memory_pressure_names_services_if_the_node_responds(swarm, responds) -> None:
+    agent = await swarm.connect("w1")
+    await with_web(swarm)
+    agent.send(disk=DiskReport(memory_pressure="only 9 MiB"))
+    await settle()
+    summary = HealthSummary(swarm.ctx, lambda: swarm.leader_state)
+    health = asyncio.create_task(summary.get_health(GetHealthRequest()))
+    await settle()
+    if responds:
+        report_usage(swarm, agent, cpu_seconds=1.0)
+        await settle()
+    await swarm.clock.advance(USAGE_TIMEOUT_S)
+    [problem] = (one for one in (await health).problems if one.reason == "MemoryPressure")
+    assert ("web (" in problem.cause) == responds

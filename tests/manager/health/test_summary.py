@@ -3,6 +3,8 @@
 import pytest
 
 from swarmpy.core.model.service import MANUAL_ROLLBACK
+from swarmpy.manager.auth.rbac import rights_of
+from swarmpy.manager.health.snapshot import Snapshot
 from swarmpy.manager.health.summary import health_of, health_with_notes
 from swarmpy.pb import objects_pb2 as o
 from swarmpy.pb import types_pb2 as t
@@ -323,6 +325,33 @@ async def test_a_member_sees_the_faults_of_the_nodes_and_ports_that_they_use():
     assert "8080" in found[0].cause
     assert "9090" not in found[0].cause
     assert found[1].remedy == "tell a cluster administrator"
+
+
+async def test_memory_pressure_names_the_largest_services_that_the_reader_may_see():
+    mib_by_task = {"t1": 100, "t2": 150, "t3": 900, "t4": 200, "t5": 5, "t6": 5000}
+    memory_bytes = {key: mib << 20 for key, mib in mib_by_task.items()}
+    async with tenants() as swarm:
+        stack_ids = {row.name: row.id for row in swarm.store.view.stacks}
+        own, large, medium, small = services = [
+            changed(b.service(name, b.service_spec(name)), stack_id=stack_ids[name[0]])
+            for name in ("a_own", "b_large", "b_medium", "b_small")
+        ]
+        owners = enumerate((own, own, large, medium, small), 1)
+        tasks = [task(slot, of=row, on="low") for slot, row in owners]
+        tasks.append(task(6, of=small, on="other"))
+        nodes = [changed(b.node("low"), status={"memory_pressure": "9 MiB"}), b.node("other")]
+        await put(swarm.store, services=services, nodes=nodes, tasks=tasks)
+        view = swarm.store.view
+    [account] = view.accounts
+
+    def cause(rights):
+        state = Snapshot(view, frozenset(), frozenset(), NOW)
+        problems = health_with_notes(state, rights, (), memory_bytes).problems
+        return next(one.cause for one in problems if one.reason == "MemoryPressure")
+
+    for_admin, for_member = cause(None), cause(rights_of(view, account))
+    assert for_admin.endswith(": b_large (900 MiB), a_own (250 MiB), b_medium (200 MiB)")
+    assert for_member.endswith(": a_own (250 MiB)")
 
 
 def test_the_consequences_of_a_failed_node_name_it():
