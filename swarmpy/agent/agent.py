@@ -313,7 +313,6 @@ class Agent:
         serve_standbys(self.runtime, self.transfers, due, leases)
         volumes = VolumeSync(context.dependencies, self.runtime, self.clock, due)
         self._worker = worker = Worker(context, routes, volumes, self.task_added)
-        self.fault_sources.append(worker.check_faults)
         components = SessionComponents(
             worker=worker,
             reporter=reporter,
@@ -395,6 +394,7 @@ class Agent:
         """Run everything that changes the node or talks to managers. `detach` cancels it."""
         worker, routes, overlays = components.worker, components.routes, components.overlays
         assert routes.task_ports is not None
+        self.fault_sources.append(worker.check_faults)
         files = AssignmentFiles(self.disk, self.directory, self.seal)
         keeper = AssignmentKeeper(self.node_id, files, context, worker, self.membership)
         health = OfflineHealth(context, worker, self.membership, components.disk)

@@ -155,6 +155,7 @@ class WorkerSupervisor:
             self._worker = None
             self._version = None
             self.draining = ()
+            del self._last_report.pool_answers[:]  # their times count back from that report
             self._earlier_reports = merge_reports([self._earlier_reports, self._last_report])
             self._last_report = IngressReport()
             async with self._changed:

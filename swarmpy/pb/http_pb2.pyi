@@ -1384,6 +1384,63 @@ class ServedReport(_message.Message):
 Global___ServedReport: _TypeAlias = ServedReport  # noqa: Y015
 
 @_typing.final
+class PoolAnswers(_message.Message):
+    """When the tasks of one pool last answered one worker. Times count back from the report."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NAME_FIELD_NUMBER: _builtins.int
+    ANSWERED_AGO_S_FIELD_NUMBER: _builtins.int
+    UNANSWERED_FIELD_NUMBER: _builtins.int
+    name: _builtins.str
+    """"shop_web:80" """
+    answered_ago_s: _builtins.float
+    """unset: they never have"""
+    @_builtins.property
+    def unanswered(self) -> _containers.RepeatedCompositeFieldContainer[Global___UnansweredRequest]:
+        """a sample of the requests that were sent since"""
+
+    def __init__(
+        self,
+        *,
+        name: _builtins.str = ...,
+        answered_ago_s: _builtins.float | None = ...,
+        unanswered: _abc.Iterable[Global___UnansweredRequest] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_answered_ago_s", b"_answered_ago_s", "answered_ago_s", b"answered_ago_s"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_answered_ago_s", b"_answered_ago_s", "answered_ago_s", b"answered_ago_s", "name", b"name", "unanswered", b"unanswered"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__answered_ago_s: _TypeAlias = _typing.Literal["answered_ago_s"]  # noqa: Y015
+    _WhichOneofArgType__answered_ago_s: _TypeAlias = _typing.Literal["_answered_ago_s", b"_answered_ago_s"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__answered_ago_s) -> _WhichOneofReturnType__answered_ago_s | None: ...
+
+Global___PoolAnswers: _TypeAlias = PoolAnswers  # noqa: Y015
+
+@_typing.final
+class UnansweredRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    SENT_AGO_S_FIELD_NUMBER: _builtins.int
+    WAITED_S_FIELD_NUMBER: _builtins.int
+    sent_ago_s: _builtins.float
+    waited_s: _builtins.float
+    """until it ended, or until the report"""
+    def __init__(
+        self,
+        *,
+        sent_ago_s: _builtins.float = ...,
+        waited_s: _builtins.float = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["sent_ago_s", b"sent_ago_s", "waited_s", b"waited_s"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___UnansweredRequest: _TypeAlias = UnansweredRequest  # noqa: Y015
+
+@_typing.final
 class IngressReport(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -1433,6 +1490,7 @@ class IngressReport(_message.Message):
     CONNECTIONS_FIELD_NUMBER: _builtins.int
     CLOSED_FIELD_NUMBER: _builtins.int
     SERVICES_FIELD_NUMBER: _builtins.int
+    POOL_ANSWERS_FIELD_NUMBER: _builtins.int
     REFUSALS_FIELD_NUMBER: _builtins.int
     table_version: _builtins.int
     """the version that all workers have applied"""
@@ -1448,6 +1506,10 @@ class IngressReport(_message.Message):
     @_builtins.property
     def services(self) -> _containers.RepeatedCompositeFieldContainer[Global___ServedReport]: ...
     @_builtins.property
+    def pool_answers(self) -> _containers.RepeatedCompositeFieldContainer[Global___PoolAnswers]:
+        """one for each worker and pool that has had requests"""
+
+    @_builtins.property
     def refusals(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]:
         """code of core/routes/refusals.py -> refused requests"""
 
@@ -1460,11 +1522,12 @@ class IngressReport(_message.Message):
         connections: _builtins.int = ...,
         closed: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         services: _abc.Iterable[Global___ServedReport] | None = ...,
+        pool_answers: _abc.Iterable[Global___PoolAnswers] | None = ...,
         refusals: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["closed", b"closed", "connections", b"connections", "refusals", b"refusals", "routes", b"routes", "services", b"services", "table_version", b"table_version", "upstreams", b"upstreams"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["closed", b"closed", "connections", b"connections", "pool_answers", b"pool_answers", "refusals", b"refusals", "routes", b"routes", "services", b"services", "table_version", b"table_version", "upstreams", b"upstreams"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

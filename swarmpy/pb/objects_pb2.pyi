@@ -1434,6 +1434,7 @@ class Service(_message.Message):
     CRASH_HISTORY_FIELD_NUMBER: _builtins.int
     STOPPED_FIELD_NUMBER: _builtins.int
     GATEWAY_ERROR_FIELD_NUMBER: _builtins.int
+    UNANSWERED_SINCE_MS_FIELD_NUMBER: _builtins.int
     ERROR_RESPONSES_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     version: _builtins.int
@@ -1482,6 +1483,8 @@ class Service(_message.Message):
     """a user has stopped it; it keeps its spec, data and logs, and runs no task"""
     gateway_error: _http_pb2.GatewayError.ValueType
     """set while the ingress responds to all its requests with 502"""
+    unanswered_since_ms: _builtins.int
+    """set while its tasks answer no request of the ingress"""
     @_builtins.property
     def spec(self) -> _specs_pb2.ServiceSpec: ...
     @_builtins.property
@@ -1599,11 +1602,12 @@ class Service(_message.Message):
         crash_history: Global___CrashHistory | None = ...,
         stopped: _builtins.bool = ...,
         gateway_error: _http_pb2.GatewayError.ValueType = ...,
+        unanswered_since_ms: _builtins.int = ...,
         error_responses: Global___ResponseCounts | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["crash_history", b"crash_history", "data_changes", b"data_changes", "dependencies", b"dependencies", "error_responses", b"error_responses", "image_pins", b"image_pins", "job", b"job", "one_off", b"one_off", "pod_metadata", b"pod_metadata", "previous_spec", b"previous_spec", "resource_defaults", b"resource_defaults", "retirement", b"retirement", "rollout", b"rollout", "spec", b"spec", "upgrade_point", b"upgrade_point"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["allocation_error", b"allocation_error", "awaited_to_completion", b"awaited_to_completion", "crash_history", b"crash_history", "created_at_ms", b"created_at_ms", "cron_job_id", b"cron_job_id", "data_changed_version", b"data_changed_version", "data_changes", b"data_changes", "dependencies", b"dependencies", "error_responses", b"error_responses", "gateway_error", b"gateway_error", "id", b"id", "image_pins", b"image_pins", "image_platforms", b"image_platforms", "job", b"job", "job_iteration", b"job_iteration", "loopback_ports", b"loopback_ports", "one_off", b"one_off", "orphaned", b"orphaned", "paused", b"paused", "pod_metadata", b"pod_metadata", "pod_security", b"pod_security", "ports", b"ports", "ports_allocated", b"ports_allocated", "previous_image_digests", b"previous_image_digests", "previous_spec", b"previous_spec", "proven_revision", b"proven_revision", "proven_version", b"proven_version", "released_version", b"released_version", "removing", b"removing", "resource_defaults", b"resource_defaults", "restored_version", b"restored_version", "retirement", b"retirement", "retiring_ports", b"retiring_ports", "revision", b"revision", "rollout", b"rollout", "scheduled_at_ms", b"scheduled_at_ms", "spec", b"spec", "spec_version", b"spec_version", "stack_id", b"stack_id", "standalone", b"standalone", "stopped", b"stopped", "updated_at_ms", b"updated_at_ms", "upgrade_point", b"upgrade_point", "version", b"version", "virtual_address_error", b"virtual_address_error", "virtual_addresses", b"virtual_addresses", "volume_error", b"volume_error"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["allocation_error", b"allocation_error", "awaited_to_completion", b"awaited_to_completion", "crash_history", b"crash_history", "created_at_ms", b"created_at_ms", "cron_job_id", b"cron_job_id", "data_changed_version", b"data_changed_version", "data_changes", b"data_changes", "dependencies", b"dependencies", "error_responses", b"error_responses", "gateway_error", b"gateway_error", "id", b"id", "image_pins", b"image_pins", "image_platforms", b"image_platforms", "job", b"job", "job_iteration", b"job_iteration", "loopback_ports", b"loopback_ports", "one_off", b"one_off", "orphaned", b"orphaned", "paused", b"paused", "pod_metadata", b"pod_metadata", "pod_security", b"pod_security", "ports", b"ports", "ports_allocated", b"ports_allocated", "previous_image_digests", b"previous_image_digests", "previous_spec", b"previous_spec", "proven_revision", b"proven_revision", "proven_version", b"proven_version", "released_version", b"released_version", "removing", b"removing", "resource_defaults", b"resource_defaults", "restored_version", b"restored_version", "retirement", b"retirement", "retiring_ports", b"retiring_ports", "revision", b"revision", "rollout", b"rollout", "scheduled_at_ms", b"scheduled_at_ms", "spec", b"spec", "spec_version", b"spec_version", "stack_id", b"stack_id", "standalone", b"standalone", "stopped", b"stopped", "unanswered_since_ms", b"unanswered_since_ms", "updated_at_ms", b"updated_at_ms", "upgrade_point", b"upgrade_point", "version", b"version", "virtual_address_error", b"virtual_address_error", "virtual_addresses", b"virtual_addresses", "volume_error", b"volume_error"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -45,6 +45,7 @@ SAFE_TO_IGNORE: dict[str, str] = {
     "StackRevision.inputs": "without it, stack env apply refuses and asks for a deployment",
     "DeployStackRequest.inputs": "without it, stack env apply refuses and asks for a deployment",
     "DeployStackRequest.applies_variables": "without it, the request is an ordinary deployment",
+    "Service.unanswered_since_ms": "only status reads it, and the next new leader corrects it",
     "StackRevision.restores": "it is only shown in the history",
     "Repository.unreadable_snapshot_ids": "only status reads it, and each listing replaces it",
     "Cluster.raft_log": "it only goes into a tag; without tags, snapshots are ordered by time",

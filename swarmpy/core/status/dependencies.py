@@ -12,7 +12,14 @@ from swarmpy.core.status.replicas import Replicas
 from swarmpy.pb.objects_pb2 import Service
 
 FAILURES: Final = frozenset(
-    {"TasksFailing", "Unhealthy", "PortNotListening", "BadGateway", "ErrorResponses"}
+    {
+        "TasksFailing",
+        "Unhealthy",
+        "PortNotListening",
+        "BadGateway",
+        "NotAnswering",
+        "ErrorResponses",
+    }
 )
 """The problems that a dependency or a database can cause."""
 

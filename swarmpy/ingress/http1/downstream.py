@@ -74,6 +74,9 @@ class Http1Downstream(Connection):
         is_queued = self._exchange is not None and self._exchange.is_waiting
         return NEVER if is_queued or self.deadline == NEVER else self._waiting_since
 
+    def exchanges(self) -> list[Exchange]:
+        return [] if self._exchange is None else [self._exchange]
+
     def buffered_bytes(self) -> int:
         exchange_bytes = 0 if self._exchange is None else self._exchange.buffered_bytes()
         return super().buffered_bytes() + self._parser.buffered_bytes() + exchange_bytes

@@ -68,6 +68,9 @@ class Http2Downstream(Http2Connection):
             return self._idle_since
         return min([stream.waiting_since() for stream in self._streams.values()])
 
+    def exchanges(self) -> list[Exchange]:
+        return [stream.exchange for stream in self._streams.values()]
+
     def buffered_bytes(self) -> int:
         exchange_bytes = sum([one.exchange.buffered_bytes() for one in self._streams.values()])
         return super().buffered_bytes() + self.session.queued_body_size() + exchange_bytes

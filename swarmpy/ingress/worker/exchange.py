@@ -16,10 +16,10 @@ from swarmpy.core.routes.url import HEALTH_PATH
 from swarmpy.ingress.http1.response import ResponseHead
 from swarmpy.ingress.http1.upstream import Http1Upstream, Upstream
 from swarmpy.ingress.http2.upstream import UpstreamStream
-from swarmpy.ingress.worker.access_log import describe_request
 from swarmpy.ingress.worker.auth_request import AuthRequest
 from swarmpy.ingress.worker.compression import CompressingDownstream
 from swarmpy.ingress.worker.connection import Connection
+from swarmpy.ingress.worker.exchange_record import ExchangeRecord
 from swarmpy.ingress.worker.local_reply import explained_reply, maintenance_reply
 from swarmpy.ingress.worker.mirror import mirror
 from swarmpy.ingress.worker.outside import OutsidePool
@@ -31,7 +31,6 @@ from swarmpy.ingress.worker.protocols import (
     REFUSED,
     TIMED_OUT,
     Downstream,
-    ResponseHandler,
 )
 from swarmpy.ingress.worker.route import Route
 from swarmpy.ingress.worker.state import WorkerState
@@ -46,7 +45,7 @@ CONTINUE: Final = ResponseHead(100, b"HTTP/1.1 100 Continue\r\n", 0, keep_alive=
 RETRY_AFTER: Final = b"Retry-After: 1\r\n"
 
 
-class Exchange(ResponseHandler):
+class Exchange(ExchangeRecord):
     """Matches a route, applies its filters, picks an upstream and retries if necessary."""
 
     __slots__ = (
@@ -59,23 +58,11 @@ class Exchange(ResponseHandler):
         "_informational_count",
         "_is_aborted",
         "_is_stream",
-        "_pool",
         "_reserved",
         "_retry_buffer",
         "_sent_at",
-        "_tries",
         "_unfiltered_path",
-        "_upstream",
         "_was_held",
-        "begun_at",
-        "bytes_in",
-        "bytes_out",
-        "id",
-        "is_request_complete",
-        "request",
-        "route",
-        "router",
-        "status",
     )  # fmt: skip
 
     def __init__(
@@ -86,22 +73,9 @@ class Exchange(ResponseHandler):
         reserved: list[Http1Upstream],
     ) -> None:
         """`reserved` has the idle upstream connections that only this client may use."""
+        super().__init__(router, request)
         self._downstream = downstream
         self._reserved = reserved
-        self.has_response_body = request.method != b"HEAD"
-        self.router = router
-        self.request = request
-        self.id: bytes = router.next_id()
-        self.begun_at: float = router.loop.now
-        self.route: Route | None = None
-        self.status: int = 0
-        """The response status, once the response has started."""
-        self.bytes_in: int = 0
-        self.bytes_out: int = 0
-        self.is_request_complete: bool = True
-        """Whether the whole request has been received."""
-        self._pool: Pool | None = None
-        self._upstream: Upstream | None = None
         self._backend: Http1Upstream | UpstreamStream | None = None
         self._avoid: Upstream | None = None
         self._auth: AuthRequest | None = None
@@ -116,7 +90,6 @@ class Exchange(ResponseHandler):
         self._has_continued: bool = False
         """Whether the client has been sent status 100."""
         self._was_held: bool = False
-        self._tries: int = 0
         self._informational_count: int = 0
 
     # --- the request
@@ -196,7 +169,7 @@ class Exchange(ResponseHandler):
 
     def _choose(self, route: Route) -> bool:
         """Choose a pool and build the upstream request."""
-        self._pool = pool = route.pool(self.request)
+        self.pool = pool = route.pool(self.request)
         if pool is None:
             return self._reply_unavailable()
         if 0 < pool.max_body_bytes < max(self.request.headers.hop.length, self.bytes_in):
@@ -224,7 +197,7 @@ class Exchange(ResponseHandler):
         upstream.begin()
         self._upstream = upstream
         self._tries += 1
-        self._sent_at = loop.now
+        self._sent_at = self.forwarded_at = loop.now
         if backend is None:
             try:
                 backend = pool.connection(loop, upstream, self, self.request)
@@ -237,7 +210,8 @@ class Exchange(ResponseHandler):
     def send_body(self, data: bytes) -> bool:
         """Send more of the request body. Return False to pause the client."""
         self.bytes_in += len(data)
-        pool = self._pool
+        self.forwarded_at = self.router.loop.now
+        pool = self.pool
         if pool is not None and 0 < pool.max_body_bytes < self.bytes_in and not self.status:
             self.abort()
             return self._refuse(refusals.BODY_SIZE)
@@ -252,17 +226,17 @@ class Exchange(ResponseHandler):
     def resume(self) -> None:
         if self._is_aborted:
             return
-        if self._pool is None:
+        if self.pool is None:
             assert self.route is not None
             if self._auth is None:
                 can_continue = self._filter(self.route)
             else:
                 can_continue = self._apply_decision(self._auth, self.route)
-        elif self._queue_at_successor(self._pool):
+        elif self._queue_at_successor(self.pool):
             return
         else:
             assert self._retry_buffer is not None
-            can_continue = self._send(self._pool, self._retry_buffer)
+            can_continue = self._send(self.pool, self._retry_buffer)
         if can_continue:
             self._downstream.resume_request()
 
@@ -270,13 +244,18 @@ class Exchange(ResponseHandler):
         """Follow the route if `pool` expects no upstream. Return whether the request is queued."""
         if pool.upstreams or pool.is_holding or self.route is None:
             return False
-        self._pool = other = self.router.config.successor_pool(self.route, self.request) or pool
+        self.pool = other = self.router.config.successor_pool(self.route, self.request) or pool
         return other.enqueue(self)
 
     @property
     def is_waiting(self) -> bool:
         """Whether the request is still waiting for an upstream."""
         return self._backend is None
+
+    @property
+    def is_unanswered(self) -> bool:
+        """Whether the whole request was passed to an upstream, whose response has not started."""
+        return not self.status and self.is_request_complete and self._backend is not None
 
     @property
     def is_sending(self) -> bool:
@@ -305,7 +284,7 @@ class Exchange(ResponseHandler):
         return self._downstream.send_response(CONTINUE, CONTINUE.lines, CONTINUE.lines + b"\r\n")
 
     def awaits_connection(self) -> bool:
-        pool, upstream, now = self._pool, self._upstream, self.router.loop.now
+        pool, upstream, now = self.pool, self._upstream, self.router.loop.now
         assert pool is not None
         assert upstream is not None
         if upstream.is_removed or now - self._sent_at >= min(CONNECT_MAX_S, pool.timeout_s):
@@ -325,7 +304,7 @@ class Exchange(ResponseHandler):
                 return True
             self.abort()
             return self._reply(asked.timeout_reply(), asked.cause)
-        was_held, self._was_held = self._was_held, self._pool is not None and self._pool.is_holding
+        was_held, self._was_held = self._was_held, self.pool is not None and self.pool.is_holding
         if was_held or self._was_held:
             return True
         self.abort()
@@ -337,8 +316,8 @@ class Exchange(ResponseHandler):
         if self._backend is not None:
             self._backend.abandon()
             self._release_upstream()
-        elif self._pool is not None:
-            self._pool.dequeue(self)
+        elif self.pool is not None:
+            self.pool.dequeue(self)
         elif self._auth is not None:
             self._auth.cancel()
 
@@ -362,7 +341,7 @@ class Exchange(ResponseHandler):
         return sink
 
     def on_response(self, response: ResponseHead, received: bytes) -> bool:
-        pool, upstream, request = self._pool, self._upstream, self.request
+        pool, upstream, request = self.pool, self._upstream, self.request
         if response.status < 200:
             self._informational_count += 1
             if self._informational_count > INFORMATIONAL_MAX:
@@ -414,7 +393,7 @@ class Exchange(ResponseHandler):
         self._downstream.on_complete(is_complete=False)
 
     def on_no_response(self, reason: int, detail: str = "") -> None:
-        pool, upstream, backend = self._pool, self._upstream, self._backend
+        pool, upstream, backend = self.pool, self._upstream, self._backend
         assert pool is not None
         assert upstream is not None
         now = self.router.loop.now
@@ -460,17 +439,19 @@ class Exchange(ResponseHandler):
 
     def _release_upstream(self) -> None:
         assert self._upstream is not None
-        assert self._pool is not None
+        assert self.pool is not None
+        if not self.status and self.is_unanswered:  # most have a status, and skip the call
+            self.pool.record_unanswered(self.forwarded_at, self.router.loop.now)
         self._backend = None
         if self._is_stream:
             self._is_stream = False
-            self._pool.release_stream(self._upstream)
+            self.pool.release_stream(self._upstream)
         else:
-            self._pool.release(self._upstream)
+            self.pool.release(self._upstream)
 
     def _reply_unavailable(self) -> bool:
         """Respond with 503 to a request that has passed the filters, and that no task can take."""
-        route, pool = self.route, self._pool
+        route, pool = self.route, self.pool
         if pool is not None and pool.upstreams:
             return self._refuse(refusals.OVERLOAD, RETRY_AFTER)
         if route is None or not route.maintenance_page:
@@ -481,36 +462,10 @@ class Exchange(ResponseHandler):
         return self._reply(refused(refusal, lines))
 
     def _reply(self, reply: LocalReply, cause: str = "", gateway_error: int = 0) -> bool:
-        if self._pool is not None:
-            counts = self._pool.counts().local_replies
+        if self.pool is not None:
+            counts = self.pool.counts().local_replies
             counts[gateway_error] = counts.get(gateway_error, 0) + 1
         self.status = reply.status
         self._downstream.send_local_reply(reply, self.id, has_body=self.has_response_body)
         self._record(cause, reply.refusal)
         return False
-
-    def _record(self, cause: str, refusal: Refusal | None = None) -> None:
-        """Update the counters and the access log. `cause` is logged for a 5xx status."""
-        route, router, pool = self.route, self.router, self._pool
-        stats = router.config.local_stats if pool is None else pool.counts()
-        took_s = router.loop.now - self.begun_at
-        stats.record(self.status, took_s)
-        if route is not None:
-            router.config.route_counters[route.id].record(
-                self.status, self.bytes_in, self.bytes_out
-            )
-        if refusal is not None:
-            router.refusals[refusal.code] += 1
-            client = self.request.forwarded.client
-            entry = router.log.add_refusal(self.id, refusal, client, router.loop.now)
-        elif router.log.should_log(self.status):
-            cause = cause if self.status >= 500 else ""
-            entry = router.log.add(self.id, self.request.forwarded.client, self.status, cause)
-        else:
-            return
-        if entry is not None:
-            describe_request(entry, self.request)
-            entry.took_s, entry.tries = took_s, self._tries
-            entry.bytes_in, entry.bytes_out = self.bytes_in, self.bytes_out
-            entry.route = route.name if route is not None else ""
-            entry.upstream = self._upstream.id if self._upstream is not None else ""

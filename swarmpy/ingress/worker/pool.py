@@ -9,6 +9,7 @@ from typing import Final
 from swarmpy.core.network.proxy_protocol import encode_proxy_header
 from swarmpy.core.routes.rate_limit import RetryBudget
 from swarmpy.core.routes.reports.stats import RequestStats
+from swarmpy.core.routes.reports.unanswered import Waits
 from swarmpy.core.routes.request import IDEMPOTENT, Request
 from swarmpy.ingress.http1.upstream import Http1Upstream, Upstream
 from swarmpy.ingress.http2.upstream import UpstreamStream, open_stream
@@ -31,6 +32,7 @@ RELEASE_FIRST: Final = 4
 FRESH_S: Final = 1.0
 """A connection idle for longer may be closing, so it only carries idempotent requests."""
 GATEWAY_ERRORS: Final = range(502, 505)
+NOT_ANSWERED: Final = -1.0
 _NO_UPSTREAMS: Final[Mapping[bytes, Upstream]] = {}
 
 
@@ -46,6 +48,8 @@ class Pool:
         "_sends_proxy_header",
         "_uses_http2",
         "_waiting",
+        "abandoned",
+        "answered_at",
         "budget",
         "is_holding",
         "max_body_bytes",
@@ -63,6 +67,10 @@ class Pool:
         self._seed = seed
         self.stats: RequestStats | None = None
         """Allocated at the first response, because most pools of a large table are idle."""
+        self.answered_at: float = NOT_ANSWERED
+        """When a task last began a response."""
+        self.abandoned: Waits | None = None
+        """The requests that were sent since then, and have ended without a response."""
         self.retries: int = 0
         self._waiting: dict[ResponseHandler, None] = {}
         """The queue, oldest first."""
@@ -162,6 +170,7 @@ class Pool:
         return self.stats
 
     def record_response(self, upstream: Upstream, now: float, took_s: float, status: int) -> None:
+        self.answered_at, self.abandoned = now, None
         self.budget.record_request()
         is_error = status >= 500 and self._count_error(upstream, status)
         if upstream.record_response(now, took_s, is_error=is_error):
@@ -184,6 +193,14 @@ class Pool:
             is_failing = upstream.record_response(now, took_s, is_error=True)
         if is_failing:
             self.picker.try_eject(upstream, now)
+
+    def record_unanswered(self, sent_at: float, now: float) -> None:
+        """Record a request that has ended before its task responded, for any reason."""
+        if sent_at < self.answered_at:
+            return
+        if self.abandoned is None:
+            self.abandoned = Waits()
+        self.abandoned.add(sent_at, now)
 
     def may_retry(self, now: float) -> bool:
         """Return whether the budget allows a retry, and count it if so."""

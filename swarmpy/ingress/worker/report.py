@@ -6,15 +6,17 @@ from collections.abc import Iterable, Iterator
 
 from swarmpy.core.routes.reports.stats import RequestStats
 from swarmpy.core.routes.reports.traffic import merge_traffic
+from swarmpy.core.routes.reports.unanswered import Waits
 from swarmpy.ingress.http1.downstream import Http1Downstream
 from swarmpy.ingress.http1.upstream import Http1Upstream
 from swarmpy.ingress.http2.downstream import Http2Downstream
 from swarmpy.ingress.http2.upstream import Http2Upstream
 from swarmpy.ingress.worker.loop import Loop
-from swarmpy.ingress.worker.pool import Pool
+from swarmpy.ingress.worker.pool import NOT_ANSWERED, Pool
 from swarmpy.ingress.worker.state import WorkerState
 from swarmpy.pb.http_pb2 import (
     IngressReport,
+    PoolAnswers,
     RouteReport,
     ServedReport,
     TaskTraffic,
@@ -25,6 +27,8 @@ from swarmpy.pb.http_pb2 import (
 def build_report(router: WorkerState) -> IngressReport:
     """Return this worker's report. The daemon merges the reports of all workers."""
     config, now = router.config, router.loop.now
+    handlers = router.loop.handlers()
+    clients = [one for one in handlers if isinstance(one, Http1Downstream | Http2Downstream)]
     return IngressReport(
         table_version=config.version,
         upstreams=[
@@ -54,10 +58,9 @@ def build_report(router: WorkerState) -> IngressReport:
             for route_id, counters in config.route_counters.items()
         ],
         services=[_service_report("", config.local_stats), *_services(config.pools(), now)],
+        pool_answers=_pool_answers(config.pools(), _waiting_by_pool(clients), now),
         refusals=router.refusals,
-        connections=sum(
-            isinstance(one, Http1Downstream | Http2Downstream) for one in router.loop.handlers()
-        ),
+        connections=len(clients),
     )
 
 
@@ -72,6 +75,39 @@ def draining_traffic(loop: Loop) -> list[TaskTraffic]:
             elif one.has_stream:
                 found.append(TaskTraffic(task_id=task_id, stream_ports=[one.local_port]))
     return merge_traffic(found)
+
+
+def _waiting_by_pool(
+    clients: Iterable[Http1Downstream | Http2Downstream],
+) -> dict[Pool, list[float]]:
+    """Return when each request was sent that still waits, and is newer than its pool's answers."""
+    found: dict[Pool, list[float]] = {}
+    for client in clients:
+        for exchange in client.exchanges():
+            pool, sent_at = exchange.pool, exchange.forwarded_at
+            if pool is not None and exchange.is_unanswered and sent_at >= pool.answered_at:
+                found.setdefault(pool, []).append(sent_at)
+    return found
+
+
+def _pool_answers(
+    pools: Iterable[Pool], waiting: dict[Pool, list[float]], now: float
+) -> Iterator[PoolAnswers]:
+    """Yield a report for each pool whose tasks have had a request."""
+    for pool in pools:
+        has_answered = pool.answered_at != NOT_ANSWERED
+        if not (has_answered or pool.abandoned is not None or pool in waiting):
+            continue
+        report = PoolAnswers(name=pool.name)
+        if has_answered:
+            report.answered_ago_s = now - pool.answered_at
+        current = Waits()
+        for sent_at in sorted(waiting.get(pool, [])):
+            current.add(sent_at, now)
+        ended = [] if pool.abandoned is None else pool.abandoned.times
+        for sent_at, until in ended + current.times:
+            report.unanswered.add(sent_ago_s=now - sent_at, waited_s=until - sent_at)
+        yield report
 
 
 def _services(pools: Iterable[Pool], now: float) -> Iterator[ServedReport]:

@@ -1,10 +1,11 @@
-"""The problems of a service that gets 502 or many other 5xx, or that its proxy cannot see."""
+"""The problems of a service that hangs, gets many 5xx, or is not seen by its proxy."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
 from typing import Final
 
+from swarmpy.core.model.events import format_utc_time
 from swarmpy.core.model.service import is_job, is_one_off
 from swarmpy.core.model.task import is_serving, readiness_since_ms
 from swarmpy.core.network.paths.broken import has_broken_path
@@ -49,6 +50,22 @@ def gateway_problems(status: ServiceStatus, now_ms: int) -> list[Problem]:
     remedy = "check the route's port and its protocol (http, https or h2c), and any backend_tls; "
     remedy += f"then see: swarmpy service logs {status.service.spec.name}"
     return [Problem(SEVERITY_WARNING, "BadGateway", f"every request gets 502: {cause}", remedy)]
+
+
+def not_answering_problems(status: ServiceStatus) -> list[Problem]:
+    """Return the problem of a service that hangs, unless another one has a more exact cause."""
+    service = status.service
+    if not service.unanswered_since_ms or service.gateway_error:
+        return []
+    if status.state == ServiceState.UNHEALTHY or _is_unreachable(status):
+        return []
+    name, since = service.spec.name, format_utc_time(service.unanswered_since_ms)
+    cause = f"its tasks have answered no request of the ingress since {since}"
+    remedy = (
+        f"see swarmpy service logs {name}; if it hangs although all that it needs works: "
+        f"swarmpy service restart {name}"
+    )
+    return [Problem(SEVERITY_WARNING, "NotAnswering", cause, remedy)]
 
 
 def is_version_at_fault(status: ServiceStatus, since_ms: int, now_ms: int) -> bool:

@@ -20,6 +20,7 @@ from swarmpy.manager.brokers.stats import StatsCollector
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.health.history import History, RequestCounts
 from swarmpy.manager.health.responses import ResponseMonitor
+from swarmpy.manager.health.unanswered import store_unanswered
 from swarmpy.manager.queries.selectors import selected_tasks
 from swarmpy.pb.control_pb2 import GetIngressResponse
 from swarmpy.pb.dispatcher_pb2 import TaskUsage
@@ -150,6 +151,7 @@ class MetricSampler:
             routed_ids = {key for keys in service_ids.values() for key in keys}
             windows = {key: counts.window(empty) for key, counts in latest.items()}
             await self._responses.add(windows, empty, routed_ids)
+            await store_unanswered(ctx, response, service_ids)
             is_covered = not before.keys().isdisjoint(reports)
             return routed_ids if is_covered else set()
 

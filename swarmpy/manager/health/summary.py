@@ -50,7 +50,11 @@ from swarmpy.core.storage.standby.quota import is_unlimited
 from swarmpy.manager.auth.rbac import namespace_of, permission_for
 from swarmpy.manager.health.causes import is_planned, lost_nodes, mark_consequences
 from swarmpy.manager.health.certificates import certificate_states, dns_problems, expiry_problems
-from swarmpy.manager.health.gateway import gateway_problems, own_proxy_problems
+from swarmpy.manager.health.gateway import (
+    gateway_problems,
+    not_answering_problems,
+    own_proxy_problems,
+)
 from swarmpy.manager.health.likely_causes import explain_failures
 from swarmpy.manager.health.offline import unstored_secrets_note
 from swarmpy.manager.health.snapshot import Snapshot
@@ -268,6 +272,7 @@ class _Summary:
             if not self._may_read(resource_of(service), service):
                 continue
             gateway = gateway_problems(status, self._snapshot.now_ms)
+            gateway = not_answering_problems(status) or gateway  # its timeouts are also 5xx
             gateway += own_proxy_problems(status, self._view)
             problems = (*status.problems, *gateway, *undone_migration(self._view, service))
             explained = explain_failures(self._snapshot, replicas, problems)

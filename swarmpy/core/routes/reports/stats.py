@@ -8,7 +8,13 @@ from collections.abc import Iterable
 from itertools import zip_longest
 from typing import Final
 
-from swarmpy.pb.http_pb2 import IngressReport, RouteReport, ServedReport, UpstreamReport
+from swarmpy.pb.http_pb2 import (
+    IngressReport,
+    PoolAnswers,
+    RouteReport,
+    ServedReport,
+    UpstreamReport,
+)
 
 DURATIONS_S: Final = (0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0)
 """Upper bounds of the histogram buckets. One more bucket counts longer requests."""
@@ -51,11 +57,13 @@ def merge_reports(reports: Iterable[IngressReport]) -> IngressReport:
     upstreams: dict[str, UpstreamReport] = {}
     routes: dict[str, RouteReport] = {}
     services: dict[str, ServedReport] = {}
+    pool_answers: list[PoolAnswers] = []
     refusals: Counter[str] = Counter()
     connections = 0
     for report in reports:
         refusals.update(dict(report.refusals))
         connections += report.connections
+        pool_answers += report.pool_answers
         for one in report.upstreams:
             total = upstreams.setdefault(
                 one.upstream_id, UpstreamReport(upstream_id=one.upstream_id)
@@ -79,6 +87,7 @@ def merge_reports(reports: Iterable[IngressReport]) -> IngressReport:
         upstreams=upstreams.values(),
         routes=routes.values(),
         services=services.values(),
+        pool_answers=pool_answers,
         connections=connections,
         refusals=refusals,
     )
