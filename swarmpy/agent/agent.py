@@ -15,6 +15,7 @@ import grpc
 import structlog
 
 from swarmpy.agent.description import NodeDescriber
+from swarmpy.agent.disk_writer import DiskWriter, InlineWriter
 from swarmpy.agent.engine_watch import EngineWatch
 from swarmpy.agent.images.lazy import PushedImages
 from swarmpy.agent.logs import LogSource, local_logs
@@ -55,6 +56,7 @@ from swarmpy.agent.tasks.pull_reports import PullReports
 from swarmpy.agent.tasks.task_runner import RunnerContext
 from swarmpy.agent.tasks.worker import Worker
 from swarmpy.agent.transfers import NodeTransfers
+from swarmpy.core.cluster import slow_disk
 from swarmpy.core.cluster.free_disk import DEFAULT_MIN_FREE, MinFreeDisk
 from swarmpy.core.container.offline_start import Hold
 from swarmpy.core.dns.zone import DOMAIN
@@ -81,7 +83,7 @@ from swarmpy.interfaces.images import ImageStore
 from swarmpy.interfaces.ingress import DashboardRelay
 from swarmpy.pb.dispatcher_pb2 import AssignmentSet, CaUpdate, GossipAccess, Hello, OfflinePolicy
 from swarmpy.pb.dispatcher_pb2_grpc import DispatcherStub
-from swarmpy.pb.gossip_pb2 import GossipEndpoint
+from swarmpy.pb.gossip_pb2 import GossipEndpoint, SlowDisk
 from swarmpy.pb.local_pb2 import LocalLogsRequest, LocalLogsResponse
 from swarmpy.pb.objects_pb2 import ManagerStatus, Network, NodeFault, Task
 from swarmpy.pb.specs_pb2 import TaskSpec
@@ -110,6 +112,9 @@ class Agent:
     membership: GossipMembership
     transport: Transport
     disk: Disk
+    writer: DiskWriter = field(default_factory=InlineWriter)
+    slow_disk: Callable[[], SlowDisk | None] = lambda: None
+    """Returns the state directory's disk while it is slow. Call `announce` after a change."""
     directory: Path
     """The directory for task checkpoints; created if it is missing."""
     seal: FileCipher
@@ -230,6 +235,11 @@ class Agent:
         """Return the networks of the local tasks."""
         return [] if self._worker is None else self._worker.networks()
 
+    def announce(self) -> None:
+        """Update what this node announces by gossip."""
+        if self._worker is not None:
+            self._worker.notify_changed()
+
     def held_tasks(self) -> dict[Hold, set[str]]:
         """Return the services whose tasks do not start without a leader, by the cause."""
         if self._worker is None or self._offline is None or self._offline.had_leader:
@@ -269,6 +279,7 @@ class Agent:
         context = RunnerContext(
             runtime=self.runtime,
             checkpoints=TaskCheckpoints(self.disk, self.directory / "tasks", self.seal),
+            writer=self.writer,
             reporter=reporter,
             dependencies=dependencies,
             overlays=overlays,
@@ -503,9 +514,12 @@ class Agent:
 
     def _node_endpoints(self) -> list[GossipEndpoint]:
         """Return the gossip endpoints that describe the node itself."""
-        return (
-            [node_announcement(self.node_id, self.address)] if self.data_plane.keeps_clients else []
-        )
+        endpoints = []
+        if self.data_plane.keeps_clients:
+            endpoints.append(node_announcement(self.node_id, self.address))
+        if (disk := self.slow_disk()) is not None:
+            endpoints.append(slow_disk.announcement(self.node_id, disk))
+        return endpoints
 
     def _create_leases(self, dependencies: DependencyCache) -> Leases | None:
         if self.create_fence is None or self.lease_port is None:

@@ -22,6 +22,7 @@ from swarmpy.daemon.state_lock import lock_state_dir
 from swarmpy.daemon.supervise import RESTART_SIGNAL
 from swarmpy.errors import InvalidInput, SwarmPyError
 from swarmpy.observe.logging import configure
+from swarmpy.observe.thread_log_writer import ThreadLogWriter
 from swarmpy.raft.storage.disk import LocalDisk
 from swarmpy.rpc.event_loop import GrpcEventLoop
 from swarmpy.watchdog import enable_stack_dump
@@ -85,7 +86,7 @@ def _raise_open_file_limit() -> None:
 
 
 def main() -> int:
-    configure(sys.stderr, os.environ)
+    configure(sys.stderr, os.environ, ThreadLogWriter)
     enable_stack_dump()
     tune_gc()
     sys.setswitchinterval(SWITCH_INTERVAL_S)

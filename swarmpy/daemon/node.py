@@ -11,15 +11,18 @@ from functools import partial
 import structlog
 
 from swarmpy.agent.agent import Agent
+from swarmpy.agent.disk_writer import ThreadWriter
 from swarmpy.agent.network.listeners import NodeListeners
 from swarmpy.agent.tasks.checkpoint import TaskCheckpoints
 from swarmpy.agent.usage import host_memory
+from swarmpy.core.cluster.slow_disk import is_stalled
 from swarmpy.core.network.reserved_ports import GOSSIP
 from swarmpy.daemon import systemd
 from swarmpy.daemon.addresses import AddressWatch, is_on_host
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.daemon.dashboard.relay import TlsDashboardRelay
-from swarmpy.daemon.diagnostics.conditions import Reason, condition
+from swarmpy.daemon.diagnostics.conditions import Reason, condition, from_fault
+from swarmpy.daemon.diagnostics.disk_monitor import DiskMonitor
 from swarmpy.daemon.diagnostics.status import NodeStatus
 from swarmpy.daemon.heap import trim_heap
 from swarmpy.daemon.keys.data_key_file import KeyFiles
@@ -113,7 +116,9 @@ class Node:
         self._renewal: Renewal
         """Set once the TLS key has been decrypted."""
         self._listeners: NodeListeners
-        self._status = NodeStatus(self._clock, [])
+        self._disk_monitor = monitor = DiskMonitor(settings.state_dir, self._clock)
+        self._writer = ThreadWriter(lambda: is_stalled(monitor.slow_disk()))
+        self._status = NodeStatus(self._clock, [lambda: map(from_fault, monitor.faults())])
         self._exporter = Exporter(settings, self._status, self._clock)
         self._role_changed = asyncio.Event()
         self._gossip: GossipComponent | None = None
@@ -162,6 +167,7 @@ class Node:
                     group.create_task(addresses.run(), name="addresses"),
                     group.create_task(addresses.keep_placeholders(), name="placeholders"),
                     group.create_task(self._status.run(), name="status"),
+                    group.create_task(self._disk_monitor.run(), name="disk monitor"),
                     group.create_task(self._report_listening(), name="listening"),
                     group.create_task(trim_heap(self._clock), name="heap"),
                 ]
@@ -252,6 +258,8 @@ class Node:
             membership=gossip.neighbours,
             transport=self._transport,
             disk=self._disk,
+            writer=self._writer,
+            slow_disk=self._disk_monitor.slow_disk,
             directory=settings.state_dir / "agent",
             seal=seal,
             clock=self._clock,
@@ -296,6 +304,7 @@ class Node:
             listeners=listeners,
         )
         agent.fault_sources += [host.faults, runtime.faults, self._recoveries.faults]
+        self._disk_monitor.on_change = agent.announce
         agent.transfers.serve("image.build", build_handler(settings, self._clock, host_memory))
         if settings.address_change_pending:
             agent.apply_address_change()
@@ -303,7 +312,6 @@ class Node:
         addresses.before_move = agent.before_restart  # its leases are for the old address
         self._status.watch_agent(agent.session_state, runtime)
         self._status.agent = agent
-        agent.fault_sources.append(lambda: self._renewal.faults)
         docker_api = DockerApi(settings, agent, self._is_manager)
         roles = RoleRunner(
             settings,
@@ -321,7 +329,12 @@ class Node:
             self._exporter,
             listeners,
         )
-        agent.fault_sources += [roles.faults, lambda: self._config_faults]
+        agent.fault_sources += [
+            lambda: self._renewal.faults,
+            roles.faults,
+            lambda: self._config_faults,
+            self._disk_monitor.faults,
+        ]
         log.info("node_started", node=node_id, role=self._role_name())
         try:
             async with TaskGroup() as group:

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import random
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any, Protocol, TypeVar
@@ -33,6 +33,7 @@ from swarmpy.manager.version_gate import VersionGate
 from swarmpy.manager.write_size import check_write_size
 from swarmpy.observe.audit_log import AuditLog
 from swarmpy.pb.audit_pb2 import AuditEntry
+from swarmpy.pb.gossip_pb2 import SlowDisk
 from swarmpy.pb.objects_pb2 import Node
 from swarmpy.security.certificates import Authority
 from swarmpy.store.read_write_sets import WriteSet
@@ -208,6 +209,10 @@ class ManagerContext:
     sender: NotificationSender = field(default_factory=ProcessSender)
     executor: Executor = asyncio.to_thread
     git_backend: Callable[[], GitBackend] = no_git_backend
+    slow_disks: Callable[[], Mapping[str, SlowDisk]] = dict
+    """Returns the disks that are slow now, by node id. It needs no leader."""
+    is_consensus_blocked: Callable[[], bool] = lambda: False
+    """Returns whether Raft's thread is waiting, as it does in a write to a stalled disk."""
     control_methods: dict[str, Method] = field(default_factory=dict)
     """The control API by RPC name, for the calls that deploy a Git commit."""
     image_platforms: dict[str, list[str]] = field(default_factory=dict)

@@ -41,6 +41,7 @@ from swarmpy.manager.auth.permission import require_control
 from swarmpy.manager.auth.rbac import Subject
 from swarmpy.manager.cancel_scope import run_until_first_done
 from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.health.slow_disks import slow_disk_error
 from swarmpy.manager.server import (
     Behaviour,
     Context,
@@ -183,12 +184,14 @@ class ControlForwarder:
         """Return the leader's address, or LOCAL. Wait while there is no leader.
 
         Raises:
-            NoLeader: no leader was elected in time.
+            NoLeader: no leader was elected in time, or this one waits for its disk.
             NotLeader: another manager is the leader, and the call was already forwarded.
         """
         ctx = self._ctx
         while True:
             if ctx.is_leader:
+                if disk_error := slow_disk_error(ctx):
+                    raise disk_error
                 return LOCAL
             leadership = ctx.consensus.leadership
             address = ctx.leader_address()
@@ -205,7 +208,7 @@ class ControlForwarder:
                         "try again; if it persists, free disk space on the managers: "
                         "a manager with a full disk cannot vote"
                     )
-                raise error
+                raise slow_disk_error(ctx) or error
             await ctx.clock.sleep(RETRY_S)
 
     async def _forward(

@@ -9,13 +9,13 @@ from __future__ import annotations
 
 import asyncio
 import random
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import Any
 
 import grpc
 import structlog
 
-from swarmpy.errors import SwarmPyError
+from swarmpy.errors import NoLeader, SwarmPyError
 from swarmpy.ids import IdSource
 from swarmpy.interfaces import Clock, Consensus, GossipMembership, ImageResolver, Transport
 from swarmpy.interfaces.backups import BackupEngineFactory, no_backup_engine
@@ -35,6 +35,7 @@ from swarmpy.manager.dispatcher.streams import AgentStreams
 from swarmpy.manager.forwarding import ControlForwarder
 from swarmpy.manager.git.interface import GitBackend, no_git_backend
 from swarmpy.manager.health.exporter import ManagerExporter
+from swarmpy.manager.health.slow_disks import slow_disk_error
 from swarmpy.manager.kubernetes.interface import KubernetesBackend
 from swarmpy.manager.leader import CONTROLLERS, LeaderState
 from swarmpy.manager.notifications.lazy import report_quorum_loss
@@ -54,6 +55,7 @@ from swarmpy.manager.storage.leases.lazy import LeaseHandler
 from swarmpy.observe.audit_log import AuditLog
 from swarmpy.pb import audit_pb2, control_pb2, dispatcher_pb2, monitoring_pb2
 from swarmpy.pb.audit_pb2 import AuditEntry
+from swarmpy.pb.gossip_pb2 import SlowDisk
 from swarmpy.rpc.peer import Peer, peer_of
 from swarmpy.store.store import Store
 from swarmpy.task_group import TaskGroup
@@ -88,6 +90,8 @@ class Manager:
         sender: NotificationSender | None = None,
         executor: Executor = asyncio.to_thread,
         git_backend: Callable[[], GitBackend] = no_git_backend,
+        slow_disks: Callable[[], Mapping[str, SlowDisk]] = dict,
+        is_consensus_blocked: Callable[[], bool] = lambda: False,
     ) -> None:
         """`rng` generates join token secrets, so it must be a `random.SystemRandom` in production.
         `on_store_loop` is needed when another event loop serves the cluster port.
@@ -108,6 +112,8 @@ class Manager:
             sender or ProcessSender(),
             executor,
             git_backend,
+            slow_disks,
+            is_consensus_blocked,
         )
         self._transport = transport
         self._controllers = controllers
@@ -118,6 +124,10 @@ class Manager:
         self.exporter = ManagerExporter(self._ctx)
         self.join_server = JoinServer(self._ctx, transport, on_store_loop)
         self.sign_in_gateway = SignInGateway(self._ctx, transport, on_store_loop)
+
+    def slow_disk_error(self) -> NoLeader | None:
+        """Return why this manager cannot serve calls, if the cause is the disk of a manager."""
+        return slow_disk_error(self._ctx)
 
     def register(self, server: grpc.aio.Server) -> None:
         """Serve Control, Dispatcher, Audit and Monitoring. May be called for several servers."""

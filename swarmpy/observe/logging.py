@@ -7,7 +7,7 @@ import logging
 import os
 import re
 import threading
-from collections.abc import Mapping, MutableMapping
+from collections.abc import Callable, Mapping, MutableMapping
 from typing import Any, Final, TextIO
 
 import structlog
@@ -64,7 +64,11 @@ class LogWriter:
         return os.write(descriptor, data)
 
 
-def configure(stream: TextIO, environ: Mapping[str, str]) -> None:
+def configure(
+    stream: TextIO,
+    environ: Mapping[str, str],
+    create_writer: Callable[[TextIO], LogWriter] = LogWriter,
+) -> None:
     """Write all events at or above the level in SWARMPY_LOG (default: info) to `stream`.
 
     Tracebacks omit local variables, which may contain keys and tokens.
@@ -94,7 +98,7 @@ def configure(stream: TextIO, environ: Mapping[str, str]) -> None:
             ),
             structlog.processors.JSONRenderer(),
         ]
-    writer = LogWriter(stream)
+    writer = create_writer(stream)
     structlog.configure(
         processors=[
             structlog.contextvars.merge_contextvars,

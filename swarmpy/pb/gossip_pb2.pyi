@@ -204,6 +204,7 @@ class GossipEndpoint(_message.Message):
     NAME_FIELD_NUMBER: _builtins.int
     TUNNEL_KEY_FIELD_NUMBER: _builtins.int
     REPLICA_FIELD_NUMBER: _builtins.int
+    SLOW_DISK_FIELD_NUMBER: _builtins.int
     network_id: _builtins.str
     task_id: _builtins.str
     owner_id: _builtins.str
@@ -228,6 +229,10 @@ class GossipEndpoint(_message.Message):
     def replica(self) -> _health_pb2.ReplicaHealth:
         """announced by a node without a leader"""
 
+    @_builtins.property
+    def slow_disk(self) -> Global___SlowDisk:
+        """announced by a node while it has one"""
+
     def __init__(
         self,
         *,
@@ -244,14 +249,39 @@ class GossipEndpoint(_message.Message):
         name: _builtins.str = ...,
         tunnel_key: _builtins.bytes = ...,
         replica: _health_pb2.ReplicaHealth | None = ...,
+        slow_disk: Global___SlowDisk | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["replica", b"replica", "version", b"version"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["replica", b"replica", "slow_disk", b"slow_disk", "version", b"version"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "health", b"health", "name", b"name", "network_id", b"network_id", "owner_id", b"owner_id", "ports", b"ports", "removed", b"removed", "replica", b"replica", "service_id", b"service_id", "task_id", b"task_id", "tunnel_key", b"tunnel_key", "version", b"version", "vxlan_address", b"vxlan_address"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "health", b"health", "name", b"name", "network_id", b"network_id", "owner_id", b"owner_id", "ports", b"ports", "removed", b"removed", "replica", b"replica", "service_id", b"service_id", "slow_disk", b"slow_disk", "task_id", b"task_id", "tunnel_key", b"tunnel_key", "version", b"version", "vxlan_address", b"vxlan_address"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___GossipEndpoint: _TypeAlias = GossipEndpoint  # noqa: Y015
+
+@_typing.final
+class SlowDisk(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    PATH_FIELD_NUMBER: _builtins.int
+    WRITE_S_FIELD_NUMBER: _builtins.int
+    path: _builtins.str
+    """the node's state directory"""
+    write_s: _builtins.int
+    """how long the latest write has taken"""
+    def __init__(
+        self,
+        *,
+        path: _builtins.str = ...,
+        write_s: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["path", b"path", "write_s", b"write_s"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___SlowDisk: _TypeAlias = SlowDisk  # noqa: Y015
 
 @_typing.final
 class GossipDigest(_message.Message):

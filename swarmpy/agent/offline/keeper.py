@@ -12,12 +12,15 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Iterable
 from contextlib import suppress
+from copy import deepcopy
+from functools import partial
 from typing import Final
 
 import structlog
 
+from swarmpy.agent.disk_writer import Write
 from swarmpy.agent.offline import peers
-from swarmpy.agent.offline.files import AssignmentFiles
+from swarmpy.agent.offline.files import FILE_NAME, AssignmentFiles
 from swarmpy.agent.tasks.task_runner import RunnerContext
 from swarmpy.agent.tasks.worker import Worker
 from swarmpy.core.container.offline_restart import OFFLINE_AFTER_MS
@@ -124,7 +127,7 @@ class AssignmentKeeper:
 
     def _erase(self) -> None:
         self._has_assignments, self._stored_limits = False, None
-        self._files.erase()
+        self._context.writer.write_blocking(self._files.erase)
 
     async def _keep_writing(self) -> None:
         try:
@@ -133,18 +136,42 @@ class AssignmentKeeper:
                     async with asyncio.timeout(REFRESH_S):
                         await self._due.wait()
                 await self._context.clock.sleep(WRITE_DELAY_S)
-                self._save()
-                if self._due.is_set():
+                if not await self._save_in_background():
                     await self._context.clock.sleep(RETRY_S)
         finally:
             if self._due.is_set():
                 self._save()
 
+    async def _save_in_background(self) -> bool:
+        """Store a change for which the agent need not wait. Return whether that has succeeded."""
+        if not self._has_assignments or self._current_limits() != self._stored_limits:
+            self._save()
+            return not self._due.is_set()
+        self._due.clear()
+        try:
+            await self._context.writer.write(FILE_NAME, self._prepare_write())
+        except OSError as error:
+            self._retry_after(error)
+            return False
+        return True
+
     def _save(self) -> None:
+        """Store the assignments before the agent does anything else."""
         self._due.clear()
         if not self._has_assignments:
             return
-        gate, record, limits = self._gate, self._gate.record, self._current_limits()
+        limits = self._current_limits()
+        try:
+            self._context.writer.write_blocking(self._prepare_write())
+        except OSError as error:
+            self._retry_after(error)
+            if limits != self._stored_limits and not self._files.erase():
+                return
+        self._stored_limits = limits
+
+    def _prepare_write(self) -> Write:
+        """Update the record, and return a write of its current state."""
+        gate, record = self._gate, self._gate.record
         if gate.had_leader:
             record.task_ids[:] = self._worker.wanted_ids()
             del record.replaced_task_ids[:]
@@ -152,14 +179,12 @@ class AssignmentKeeper:
             record.address = self._context.dependencies.address
             record.running_at_ms = int(self._context.clock.now() * 1000)
         record.has_peers = self._has_peers()
-        try:
-            self._files.save(record, self._worker.tables)
-        except OSError as error:
-            log.warning("assignments_not_stored", error=str(error))
-            self._due.set()
-            if limits != self._stored_limits and not self._files.erase():
-                return
-        self._stored_limits = limits
+        tables = {name: dict(rows) for name, rows in self._worker.tables.items()}
+        return partial(self._files.save, deepcopy(record), tables)
+
+    def _retry_after(self, error: OSError) -> None:
+        log.warning("assignments_not_stored", error=str(error))
+        self._due.set()
 
     def _has_peers(self) -> bool:
         members = self._membership.picture.members.items()

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterable
+from functools import partial
 
-from swarmpy.agent.tasks.checkpoint import TaskCheckpoints
+from swarmpy.agent.disk_writer import DiskWriter
+from swarmpy.agent.tasks.checkpoint import BASELINE_SUFFIX, TaskCheckpoints
 from swarmpy.core.model.pod import mount_path
 from swarmpy.core.storage.model import data_of, written_keys
 from swarmpy.errors import SwarmPyError
@@ -21,8 +23,10 @@ OBSERVED_MS = 1_200_000
 class DataObserver:
     """The baseline is on disk, so that it outlasts a restart of the daemon or the host."""
 
-    def __init__(self, task: Task, runtime: Runtime, checkpoints: TaskCheckpoints) -> None:
-        self._runtime, self._checkpoints = runtime, checkpoints
+    def __init__(
+        self, task: Task, runtime: Runtime, checkpoints: TaskCheckpoints, writer: DiskWriter
+    ) -> None:
+        self._runtime, self._checkpoints, self._writer = runtime, checkpoints, writer
         self._unsaved, self._error = b"", "the node has no record of the earlier files"
         self.has_begun = task.HasField("data_watch") and bool(checkpoints.read_baseline(task.id))
 
@@ -32,7 +36,8 @@ class DataObserver:
         try:
             async with asyncio.timeout(BASELINE_TIMEOUT_S):
                 self._unsaved = await (await self._runtime.data_baseline(task)).dump()
-            self._checkpoints.write_baseline(task.id, self._unsaved)
+            save = partial(self._checkpoints.write_baseline, task.id, self._unsaved)
+            await self._writer.write(task.id + BASELINE_SUFFIX, save)
             self._unsaved = b""
         except (SwarmPyError, OSError) as error:
             self._error = _describe(error)

@@ -6,11 +6,12 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import dataclass, field
-from functools import cached_property
+from functools import cached_property, partial
 from math import inf
 
 import structlog
 
+from swarmpy.agent.disk_writer import DiskWriter
 from swarmpy.agent.images.lazy import PushedImages
 from swarmpy.agent.network.overlays import OverlaySync
 from swarmpy.agent.offline.gate import OfflineGate
@@ -97,6 +98,7 @@ class RunnerContext:
 
     runtime: Runtime
     checkpoints: TaskCheckpoints
+    writer: DiskWriter
     reporter: Reporter
     dependencies: DependencyCache
     overlays: OverlaySync
@@ -153,7 +155,7 @@ class TaskRunner:
         self._shutdown: asyncio.Event | None = None
         """Exists once the task is to stop for a host shutdown, and is set when it has."""
         self._wakeup = asyncio.Event()
-        self._data = DataObserver(task, context.runtime, context.checkpoints)
+        self._data = DataObserver(task, context.runtime, context.checkpoints, context.writer)
         self._requests = RequestCheck(context.read_connections)
         self._needs_sandbox = needs_sandbox(task.spec)
         self._pod_executor = PodExecutor(
@@ -214,14 +216,17 @@ class TaskRunner:
         if self._unassigned:
             return  # removal is under way; the next full set can assign the task again
         has_changed = _desired_fields(task) != _desired_fields(self._task)
-        is_ahead = task.status.state > self.status.state
         self._dirty |= has_changed
         self._task, self._was_reopened = task, False
-        if is_ahead:
-            self._observer.update(status=task.status)
-        if has_changed or is_ahead:
+        self._adopt_status_if_ahead()
+        if has_changed:
             self._observer.invalidate()  # otherwise it only confirms this node's own report
         self.reconsider()
+
+    def _adopt_status_if_ahead(self) -> None:
+        if self._task.status.state > self.status.state:
+            self._observer.update(status=self._task.status)
+            self._observer.invalidate()
 
     def unassign(self) -> None:
         """Stop and remove a task that is no longer assigned. `run` then returns."""
@@ -326,7 +331,7 @@ class TaskRunner:
 
     async def _next_step(self) -> Step:
         if self._dirty:
-            self._dirty = not self._try_checkpoint(self.status)
+            await self._checkpoint_changes()
         has_dependencies = not self._context.dependencies.missing(self._task)
         shutdown = self._shutdown
         await self._observer.refresh(self._target(), has_dependencies=has_dependencies)
@@ -384,7 +389,7 @@ class TaskRunner:
         return step if running else Wait(now_ms + HOLD_CHECK_MS)
 
     def _offline_since_ms(self) -> int | None:
-        """On a full disk, no replacement could be recorded, so the task restarts in place too."""
+        """A failing disk could record no replacement, so the task restarts in place too."""
         offline = self._context.offline
         if self._is_disk_failing and offline.has_leader and may_restart_offline(self._task):
             return self._context.time.now_ms() - OFFLINE_AFTER_MS
@@ -609,7 +614,8 @@ class TaskRunner:
             self._context.inventory_due.set()
         is_recoverable = status.state in RECOVERABLE_STATES and not status.containers
         is_recoverable &= not (status.host_shutdown or self.status.host_shutdown)
-        if not is_recoverable and not self._try_checkpoint(status):
+        assigned = self._task
+        if not is_recoverable and not await self._try_checkpoint(status):
             if status.state != self.status.state:
                 await self._wait_for_wakeup(DISK_RETRY_S)
                 return
@@ -628,14 +634,22 @@ class TaskRunner:
         self._observer.update(status=status)
         self._context.changed.set()
         self._context.reporter.report(self._task.id, status)
+        if self._task is not assigned:  # it was assigned again during the write
+            self._adopt_status_if_ahead()
 
-    def _try_checkpoint(self, status: TaskStatus) -> bool:
+    async def _checkpoint_changes(self) -> None:
+        self._dirty = False  # an assignment during the write sets it again
+        if not await self._try_checkpoint(self.status):
+            self._dirty = True
+
+    async def _try_checkpoint(self, status: TaskStatus) -> bool:
         """Checkpoint the task with this status. Return whether the write succeeded."""
         record = Task()
         record.CopyFrom(self._task)
         record.status.CopyFrom(status)
+        context = self._context
         try:
-            self._context.checkpoints.write(record)
+            await context.writer.write(record.id, partial(context.checkpoints.write, record))
         except OSError as error:
             log.warning("task_not_written", task=self._task.id, error=str(error))
             self._is_disk_failing = True
@@ -644,12 +658,18 @@ class TaskRunner:
         return not self._is_disk_failing
 
     async def _remove_checkpoint(self) -> None:
-        self._context.reporter.forget(self._task.id)
+        task_id, checkpoints = self._task.id, self._context.checkpoints
+        has_baseline = self._data.has_begun or self.status.data_check
+
+        def remove() -> None:
+            if has_baseline:
+                checkpoints.remove(task_id, BASELINE_SUFFIX)
+            checkpoints.remove(task_id)
+
+        self._context.reporter.forget(task_id)
         while True:
             try:
-                if self._data.has_begun or self.status.data_check:
-                    self._context.checkpoints.remove(self._task.id, BASELINE_SUFFIX)
-                self._context.checkpoints.remove(self._task.id)
+                await self._context.writer.write(task_id, remove)
             except OSError as error:
                 log.warning("task_not_removed", task=self._task.id, error=str(error))
                 await self._context.clock.sleep(DISK_RETRY_S)

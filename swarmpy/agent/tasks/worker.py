@@ -91,6 +91,10 @@ class Worker:
         self._context.changed.clear()
         return self.recent_tasks()
 
+    def notify_changed(self) -> None:
+        """Make `tasks_changed` return."""
+        self._context.changed.set()
+
     def tasks(self) -> list[Task]:
         """Return all local tasks, each with its last reported status."""
         return [runner.task for runner in self._runners.values()]

@@ -164,14 +164,15 @@ def _local_node(socket_path: Path, state_dir: Path | None) -> LocalNode:
     try:
         reported = LocalClient(socket_path).status()
     except (Unavailable, TimedOut) as error:
+        from swarmpy.daemon.diagnostics.stopped import (  # noqa: PLC0415  slow to import
+            stopped_conditions,
+            unresponsive_condition,
+        )
         from swarmpy.rpc.grpc_transport import is_listening  # noqa: PLC0415  slow to import
 
         if not isinstance(error, DaemonUnreachable) or is_listening(socket_path):
-            message, remedy = "the daemon does not respond", command_for(state_dir, "restart")
-            node.set_state("unresponsive", condition(Reason.UNRESPONSIVE, message, remedy))
+            node.set_state("unresponsive", unresponsive_condition(state_dir, socket_path))
         elif node.id:
-            from swarmpy.daemon.diagnostics.stopped import stopped_conditions  # noqa: PLC0415
-
             node.set_state("stopped", *stopped_conditions(state_dir))
         else:
             raise WrongState(

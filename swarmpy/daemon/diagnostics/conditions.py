@@ -26,14 +26,14 @@ class Reason(StrEnum):
     INVALID_CONFIGURATION = "InvalidConfiguration"
     DAMAGED_FILE = "DamagedFile"
     DISK_FULL = "DiskFull"
+    SLOW_DISK = "SlowDisk"
 
 
 def from_fault(fault: NodeFault) -> NodeCondition:
-    """A damaged file of a running agent is rebuilt once there is a leader."""
+    """A slow disk may recover, and a running agent rebuilds a damaged file once it has a leader."""
     reason = Reason(fault.reason)
-    return condition(
-        reason, fault.cause, fault.remedy, needs_operator=reason is not Reason.DAMAGED_FILE
-    )
+    may_clear = reason in {Reason.SLOW_DISK, Reason.DAMAGED_FILE}
+    return condition(reason, fault.cause, fault.remedy, needs_operator=not may_clear)
 
 
 def condition(

@@ -13,6 +13,7 @@ import structlog
 
 from swarmpy.agent.network.listeners import NodeListeners
 from swarmpy.core.auth.sso import SIGN_IN_PROTOCOL
+from swarmpy.core.cluster import slow_disk
 from swarmpy.core.cluster.capabilities import require_known
 from swarmpy.core.cluster.keyring import KEY_BYTES
 from swarmpy.daemon.bootstrap_state import BootstrapState
@@ -46,6 +47,7 @@ from swarmpy.manager.queries.selectors import cluster_settings
 from swarmpy.observe.audit_log import AuditLog
 from swarmpy.pb.dispatcher_pb2 import Hello, JoinQuorumRequest
 from swarmpy.pb.dispatcher_pb2_grpc import DispatcherStub
+from swarmpy.pb.gossip_pb2 import SlowDisk
 from swarmpy.pb.local_pb2 import NodeCondition
 from swarmpy.pb.objects_pb2 import ManagerStatus, NodeDescription
 from swarmpy.raft.node import RaftNode
@@ -150,6 +152,8 @@ class ManagerRole:
             kubernetes=LazyBackend(),
             backup_engine=backup_engine_factory(settings, clock),
             git_backend=git_backend_factory(settings),
+            slow_disks=self._slow_disks,
+            is_consensus_blocked=self._raft_loop.is_blocked,
         )
         self._port.register(
             JOIN_PROTOCOL, on_streams(self._manager.join_server.handle), needs_certificate=False
@@ -207,6 +211,14 @@ class ManagerRole:
         self._manager.register(server)
         serve_lock(server, NotLocked(), self._node_status)
 
+    def _slow_disks(self) -> dict[str, SlowDisk]:
+        disks = slow_disk.announced(self._neighbours.picture.endpoints.values())
+        disks.pop(self._node_id, None)  # the node's own measurement is newer
+        agent = self._node_status.agent
+        if agent is not None and (own := agent.slow_disk()) is not None:
+            disks[self._node_id] = own
+        return disks
+
     def _conditions(self) -> Iterator[NodeCondition]:
         members, address = self._raft.members(), self._settings.raft_address
         if self._node.is_disk_full or is_out_of_space(self._backup_writer.error):
@@ -226,6 +238,8 @@ class ManagerRole:
                 f"check that there is a leader, and that it can reach {address}; if this "
                 "manager has lost its Raft log, demote it and promote it again",
             )
+        elif disk_error := self._manager.slow_disk_error():
+            yield condition(Reason.NO_LEADER, disk_error.message, disk_error.remedy)
         elif self._raft.leadership.leader_id is None:
             reachable = self._raft.reachable()
             error = NoLeader.counted(len(reachable), len(members))

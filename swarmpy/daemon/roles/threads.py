@@ -23,6 +23,7 @@ T = TypeVar("T")
 
 POSTS_PER_ITERATION = 256
 """Posted callbacks that run before the main loop gets to do other work."""
+BLOCKED_S = 2.0
 
 
 class LoopThread:
@@ -31,6 +32,8 @@ class LoopThread:
     def __init__(self, name: str) -> None:
         self._name = name
         self._posts: deque[Callable[[], object]] = deque()
+        self._pinged_at_s: float | None = None
+        """When `is_blocked` sent the callback that the thread has not run yet."""
 
     @asynccontextmanager
     async def running(self) -> AsyncIterator[None]:
@@ -68,6 +71,19 @@ class LoopThread:
     async def run_on_main(self, work: Coroutine[Any, Any, T]) -> T:
         """Run `work` on the main loop and return its result. Call this from the thread."""
         return await _run_on(self._main_loop, work, self._thread_loop.call_soon_threadsafe)
+
+    def is_blocked(self) -> bool:
+        """Return whether the thread has run nothing since an earlier call, `BLOCKED_S` ago."""
+
+        def respond() -> None:
+            self._pinged_at_s = None
+
+        now_s, pinged_at_s = self._main_loop.time(), self._pinged_at_s
+        if pinged_at_s is not None:
+            return now_s - pinged_at_s >= BLOCKED_S
+        self._pinged_at_s = now_s
+        self._thread_loop.call_soon_threadsafe(respond)
+        return False
 
     def post(self, function: Callable[[], object]) -> None:
         """Schedule `function` on the main loop, in FIFO order. Call this from the thread."""

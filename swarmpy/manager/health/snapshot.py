@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from collections.abc import Mapping
+from dataclasses import dataclass, field
 from typing import Final
 
 from swarmpy.manager.context import ManagerContext
+from swarmpy.pb.gossip_pb2 import SlowDisk
 from swarmpy.store.view import View
 
 TABLES: Final = (
@@ -24,6 +26,8 @@ class Snapshot:
     reachable: frozenset[str]
     """The members that the observing manager can reach, including itself."""
     now_ms: int
+    slow_disks: Mapping[str, SlowDisk] = field(default_factory=dict)
+    """What the nodes announce, by node id."""
 
 
 def take_snapshot(ctx: ManagerContext) -> Snapshot:
@@ -33,4 +37,4 @@ def take_snapshot(ctx: ManagerContext) -> Snapshot:
         view.table(name).put_all(ctx.store.view.table(name).by_id())
     managers = frozenset(ctx.consensus.members())
     reachable = (ctx.consensus.reachable() | {ctx.node_id}) & managers
-    return Snapshot(view, managers, reachable, ctx.now_ms)
+    return Snapshot(view, managers, reachable, ctx.now_ms, ctx.slow_disks())

@@ -57,6 +57,7 @@ from swarmpy.manager.health.gateway import (
 )
 from swarmpy.manager.health.likely_causes import explain_failures
 from swarmpy.manager.health.offline import unstored_secrets_note
+from swarmpy.manager.health.slow_disks import problems_with_disk
 from swarmpy.manager.health.snapshot import Snapshot
 from swarmpy.manager.history.service_revisions import verdict_of
 from swarmpy.manager.queries.route_status import certificate_problems, problems_of_route
@@ -254,7 +255,8 @@ class _Summary:
         for node in self._view.nodes:
             self.totals.nodes += 1
             self.totals.nodes_ready += is_ready(node)
-            self._add(node_problems(node), "node", node.id, node_name(node, node.id))
+            problems = problems_with_disk(node, snapshot.slow_disks.get(node.id))
+            self._add(problems, "node", node.id, node_name(node, node.id))
 
     def add_paths(self) -> None:
         nodes = self._view.nodes.by_id()

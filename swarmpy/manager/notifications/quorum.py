@@ -16,6 +16,7 @@ from swarmpy.core.notifications.receivers import keeps_incidents
 from swarmpy.core.notifications.tracker import CHECK_S, DELAY_S, Tracker
 from swarmpy.errors import NoLeader, lost_managers_hint
 from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.health.slow_disks import slow_disk_error
 from swarmpy.manager.notifications.outbox import RETRIES_AT_ONCE, Outbox
 from swarmpy.pb.monitoring_pb2 import SEVERITY_CRITICAL, SEVERITY_OK, HealthProblem
 from swarmpy.task_group import TaskGroup
@@ -86,6 +87,8 @@ class QuorumReporter:
             remedy="start or unlock the other managers, or repair the network between them; "
             + lost_managers_hint(on_manager=True),
         )
+        if disk_error := slow_disk_error(ctx):
+            problem.cause, problem.remedy = disk_error.message, disk_error.remedy
         return [problem]
 
     def _is_reporter(self) -> bool:

@@ -69,16 +69,21 @@ async def test_hosts_are_measured_on_demand_and_once_for_several_callers(swarm: 
 
 @pytest.mark.parametrize("responds", [True, False])
 async def test_memory_pressure_names_services_if_the_node_responds(swarm, responds) -> None:
-    agent = await swarm.connect("w1")
+    agents = {node.id: await swarm.connect(node.id) for node in swarm.ctx.store.view.nodes}
+    agent = agents["w1"]
     await with_web(swarm)
     agent.send(disk=DiskReport(memory_pressure="only 9 MiB"))
     await settle()
     summary = HealthSummary(swarm.ctx, lambda: swarm.leader_state)
     health = asyncio.create_task(summary.get_health(GetHealthRequest()))
-    await settle()
+    await settle(rounds=200)
     if responds:
         report_usage(swarm, agent, cpu_seconds=1.0)
         await settle()
     await swarm.clock.advance(USAGE_TIMEOUT_S)
-    [problem] = (one for one in (await health).problems if one.reason == "MemoryPressure")
+    [problem] = (
+        one
+        for one in (await asyncio.wait_for(health, 30)).problems
+        if one.reason == "MemoryPressure"
+    )
     assert ("web (" in problem.cause) == responds

@@ -68,6 +68,8 @@ REASONS: Final = {one.code: one for one in (
         "disk](../operations/nodes.md#cloned-hosts)."),
     Reason("DiskPressure", "warning", "A node gets no new tasks because its engine's disk is "
         "nearly full."),
+    Reason("SlowDisk", "warning; critical if it is stalled", "Writes to a node's state directory "
+        "[are slow or stalled](../operations/nodes.md#slow-disks).", fails_node=True),
     Reason("MemoryPressure", "warning", "A node's host has [almost no memory "
         "available](../operations/nodes.md#memory-for-the-system)."),
     Reason("AddressMissing", "warning", "A node's host has lost an address. It gets no new "

@@ -1,0 +1,123 @@
+"""Real nodes name a disk that has stalled or is slow, and recover with it."""
+
+import json
+import os
+import subprocess
+from contextlib import contextmanager
+
+import pytest
+
+from tests.e2e.cluster import until
+from tests.e2e.hosts import run
+
+SLOW_SYNC = """
+import os, time
+from swarmpy.raft.storage.kernel_sync import KernelSync
+
+def slowly(sync):
+    def delayed(descriptor):
+        if os.path.exists({flag!r}):
+            time.sleep(4)
+        sync(descriptor)
+    return delayed
+
+os.fsync, os.fdatasync = slowly(os.fsync), slowly(os.fdatasync)
+KernelSync.open = lambda: None
+"""
+THAW_AFTER_S = 150
+
+
+def status(swarm, number):
+    args = ("status", "--state-dir", str(swarm.dir(number)), "--format", "json")
+    return json.loads(swarm.swarmpy(number, *args, code=None).stdout)
+
+
+def problems(swarm, number):
+    found = (status(swarm, number)["swarm"] or {}).get("problems", ())
+    return {one["reason"]: one for one in found}
+
+
+def start_three_managers(swarm):
+    swarm.init(1)
+    swarm.join(2, "manager")
+    swarm.join(3, "manager")
+    swarm.until_ready(1, managers=3, nodes=3)
+
+
+def until_healthy(swarm, *numbers):
+    until(lambda: all(status(swarm, one)["healthy"] for one in numbers), 90, "all is healthy")
+
+
+@pytest.fixture
+def own_disk(swarm, tmp_path):
+    """Put the state directory of node 1 on a file system of its own, and return that."""
+    if os.geteuid() != 0 or not os.path.exists("/dev/loop-control"):
+        pytest.skip("a loop device needs root")
+    image, mount_point = tmp_path / "disk.img", swarm.root / "disk"
+    run("truncate", "-s", "512M", str(image))
+    run("mkfs.ext4", "-q", str(image))
+    mount_point.mkdir()
+    run("mount", "-o", "loop", str(image), str(mount_point))
+    (mount_point / "state").mkdir(mode=0o700)
+    swarm.dir(1).mkdir()
+    run("mount", "--bind", str(mount_point / "state"), str(swarm.dir(1)))
+    yield mount_point
+    swarm.end()
+    run("umount", "--lazy", str(swarm.dir(1)), str(mount_point))
+
+
+@contextmanager
+def frozen(mount_point):
+    """Another process thaws it when its input ends or its time is up, also if the test dies."""
+    script = f'timeout {THAW_AFTER_S} cat; fsfreeze --unfreeze "$0"'
+    with subprocess.Popen(["sh", "-c", script, str(mount_point)], stdin=subprocess.PIPE):
+        run("fsfreeze", "--freeze", str(mount_point))
+        yield
+
+
+def test_the_only_manager_names_its_stalled_disk(swarm, own_disk):
+    swarm.init(1)
+    until_healthy(swarm, 1)
+    with frozen(own_disk):
+        until(lambda: "disk_slow" in swarm.log_tail(1), 40, "the log names the disk")
+        until(lambda: "NoLeader" in problems(swarm, 1), 40, "the manager cannot lead")
+        node = status(swarm, 1)["node"]
+        assert node["conditions"][0]["reason"] == "SlowDisk"
+        assert f"{swarm.dir(1)} is stalled: a write has taken" in node["conditions"][0]["message"]
+        assert str(swarm.dir(1)) in swarm.swarmpy(1, "node", "ls", code=1).stderr
+    until_healthy(swarm, 1)
+
+
+def test_the_other_managers_name_the_stalled_disk_of_their_former_leader(swarm, own_disk):
+    start_three_managers(swarm)
+    with frozen(own_disk):
+        until(lambda: "SlowDisk" in problems(swarm, 2), 60, "another manager names the disk")
+        until(lambda: "QuorumAtRisk" in problems(swarm, 2), 60, "the manager is missed")
+        found = problems(swarm, 2)
+        assert found["SlowDisk"]["name"] == "n1"
+        assert found["QuorumAtRisk"]["caused_by"] == found["SlowDisk"]["id"]
+        assert "NodeDown" not in found
+    until_healthy(swarm, 1, 2, 3)
+
+
+def test_managers_that_cannot_elect_a_leader_name_their_slow_disks(swarm):
+    flag, injected = swarm.root / "slow", swarm.root / "injected"
+    injected.mkdir()
+    (injected / "sitecustomize.py").write_text(SLOW_SYNC.format(flag=str(flag)))
+    swarm.environment["PYTHONPATH"] = str(injected)
+    start_three_managers(swarm)
+    flag.touch()
+    swarm.stop(1)
+    swarm.start(1)
+
+    def names_the_disks():
+        found = problems(swarm, 2).get("NoLeader", {})
+        return f"on n3, the disk of {swarm.dir(3)} is slow" in found.get("cause", "")
+
+    until(names_the_disks, 90, "the disks explain why there is no leader")
+    printed = json.dumps(status(swarm, 2))
+    assert "a write has taken 4 s" in printed
+    assert "firewall" not in printed
+    assert "force-new-cluster" not in printed
+    flag.unlink()
+    until_healthy(swarm, 1, 2, 3)
