@@ -1,4 +1,4 @@
-"""Runs the agent's frequent writes in order, so that a slow disk does not block the event loop."""
+"""Runs a node's frequent writes in order, so that a slow disk does not block the event loop."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ Write: TypeAlias = Callable[[], object]
 
 
 class DiskWriter(Protocol):
-    """Writes run one at a time, in the order of the calls. Each call raises its write's error."""
+    """Writes run one at a time, in the order of the calls. Waiting for one raises its error."""
 
     async def write(self, key: str, work: Write) -> None:
         """Return once `work` has finished. It must replace or remove all that `key` stands for.
@@ -22,6 +22,9 @@ class DiskWriter(Protocol):
         On a stalled disk, raise OSError without waiting further. Such a write still runs later,
         unless it has not begun when the next one with its key is requested.
         """
+
+    def write_later(self, key: str, work: Write) -> None:
+        """Like `write`, without waiting: nothing depends on `work`, which handles its errors."""
 
     def write_blocking(self, work: Write) -> None:
         """Block the event loop until `work` has finished, however long that takes."""
@@ -31,6 +34,9 @@ class InlineWriter:
     """A `DiskWriter` without a thread, for simulations."""
 
     async def write(self, key: str, work: Write) -> None:
+        self.write_later(key, work)
+
+    def write_later(self, key: str, work: Write) -> None:
         del key
         work()
 
@@ -48,9 +54,7 @@ class ThreadWriter:
         """By key, the writes for which no caller waits any longer."""
 
     async def write(self, key: str, work: Write) -> None:
-        if (superseded := self._unfinished.pop(key, None)) is not None:
-            superseded.cancel()
-        queued = self._thread.submit(work)
+        queued = self._submit(key, work)
         finished = asyncio.wrap_future(queued)
         finished.add_done_callback(_ignore_error)
         try:
@@ -63,8 +67,16 @@ class ThreadWriter:
                 self._unfinished[key] = queued
         finished.result()
 
+    def write_later(self, key: str, work: Write) -> None:
+        self._unfinished[key] = self._submit(key, work)
+
     def write_blocking(self, work: Write) -> None:
         self._thread.submit(work).result()
+
+    def _submit(self, key: str, work: Write) -> Future[object]:
+        if (superseded := self._unfinished.pop(key, None)) is not None:
+            superseded.cancel()
+        return self._thread.submit(work)
 
 
 def _ignore_error(finished: asyncio.Future[object]) -> None:

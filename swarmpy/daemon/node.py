@@ -44,7 +44,7 @@ from swarmpy.daemon.roles.backends import (
 )
 from swarmpy.daemon.roles.data_plane import open_data_plane, policy_fault
 from swarmpy.daemon.roles.docker_socket import DockerApi
-from swarmpy.daemon.roles.gossip import GossipComponent
+from swarmpy.daemon.roles.gossip import GossipComponent, StoredGossipConfig
 from swarmpy.daemon.roles.host_network import HostNetwork
 from swarmpy.daemon.roles.listeners import node_listeners
 from swarmpy.daemon.roles.runner import RoleRunner
@@ -238,9 +238,7 @@ class Node:
         )
         log.info("data_plane_selected", data_plane=choice.name, reason=choice.reason)
         overlay = await asyncio.to_thread(create_overlay, settings, node_id, self._clock)
-        self._gossip = gossip = GossipComponent(
-            settings, lambda: self._identity, self._disk, self._clock, self._known, seal
-        )
+        self._gossip = gossip = self._create_gossip(seal)
         gossip.outlive_daemon(self._traffic)
         ingress = IngressClient(self._traffic) if self._traffic.hello.ingress_ports else None
         host = HostNetwork(settings, node_id, choice.name, self._clock, gossip.neighbours)
@@ -355,6 +353,12 @@ class Node:
         finally:
             self._status.forget_agent()
             await runtime.close()
+
+    def _create_gossip(self, seal: FileCipher) -> GossipComponent:
+        stored = StoredGossipConfig(self._disk, self._settings.state_dir, seal, self._writer)
+        return GossipComponent(
+            self._settings, lambda: self._identity, self._disk, self._clock, self._known, stored
+        )
 
     async def _run_gossip(
         self, gossip: GossipComponent, agent: Agent, addresses: AddressWatch
@@ -476,7 +480,9 @@ class Node:
         )
 
     async def _on_managers(self, api_addresses: Sequence[str]) -> None:
-        self._known.update_addresses(api_addresses)
+        self._writer.write_later(
+            "managers", partial(self._known.update_addresses, [*api_addresses])
+        )
 
     def _on_gossip(self, gossip: GossipComponent, access: GossipAccess) -> None:
         gossip.configure(access)

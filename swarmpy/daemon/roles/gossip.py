@@ -16,6 +16,7 @@ from typing import Final
 import structlog
 from google.protobuf.message import DecodeError
 
+from swarmpy.agent.disk_writer import DiskWriter
 from swarmpy.daemon.known_managers import KnownManagers
 from swarmpy.daemon.leave_marker import LeaveMarker
 from swarmpy.daemon.settings import Settings
@@ -43,8 +44,9 @@ FILE_NAME: Final = "gossip.pb"
 class StoredGossipConfig:
     """The gossip keys and peer addresses, in an encrypted file in the state directory."""
 
-    def __init__(self, disk: Disk, state_dir: Path, seal: FileCipher) -> None:
+    def __init__(self, disk: Disk, state_dir: Path, seal: FileCipher, writer: DiskWriter) -> None:
         self._disk = disk
+        self._writer = writer
         self._path = state_dir / FILE_NAME
         self._seal = seal
         self._access = self._read()
@@ -61,8 +63,13 @@ class StoredGossipConfig:
         self._access = GossipAccess()
         self._access.CopyFrom(access)
         data = access.SerializeToString(deterministic=True)
+        self._writer.write_later(
+            FILE_NAME, partial(self._write, self._seal.encrypt(data, FILE_NAME))
+        )
+
+    def _write(self, encrypted: bytes) -> None:
         try:
-            self._disk.replace(self._path, self._seal.encrypt(data, FILE_NAME))
+            self._disk.replace(self._path, encrypted)
         except OSError as error:  # it stays in memory, and managers resend it
             log.warning("gossip_keys_not_saved", error=str(error))
 
@@ -98,10 +105,10 @@ class GossipComponent:
         disk: Disk,
         clock: Clock,
         managers: KnownManagers,
-        seal: FileCipher,
+        stored: StoredGossipConfig,
     ) -> None:
         self._managers = managers
-        self._stored = StoredGossipConfig(disk, settings.state_dir, seal)
+        self._stored = stored
         self._leave_marker = LeaveMarker(disk, settings.state_dir)
         me = identity()
         self._node_id = me.node_id

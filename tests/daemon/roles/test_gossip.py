@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from swarmpy.agent.disk_writer import InlineWriter
 from swarmpy.daemon.known_managers import KnownManagers
 from swarmpy.daemon.leave_marker import LeaveMarker
 from swarmpy.daemon.roles.gossip import FILE_NAME, StoredGossipConfig
@@ -31,7 +32,9 @@ ACCESS = GossipAccess(
 
 
 def known(directory: Path, node_id: str = "n1") -> StoredGossipConfig:
-    return StoredGossipConfig(LocalDisk(), directory, seal(node_id, random.Random(1)))
+    return StoredGossipConfig(
+        LocalDisk(), directory, seal(node_id, random.Random(1)), InlineWriter()
+    )
 
 
 def test_keys_and_addresses_survive_a_restart_and_are_encrypted_on_disk(

@@ -3,7 +3,8 @@
 import json
 import os
 import subprocess
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
+from pathlib import Path
 
 import pytest
 
@@ -45,16 +46,19 @@ def start_three_managers(swarm):
 
 
 def until_healthy(swarm, *numbers):
-    until(lambda: all(status(swarm, one)["healthy"] for one in numbers), 90, "all is healthy")
+    with suppress(AssertionError):  # the assertion below shows the problems
+        until(lambda: all(status(swarm, one)["healthy"] for one in numbers), 60, "all is healthy")
+    for number in numbers:
+        assert (found := status(swarm, number))["healthy"], found
 
 
 @pytest.fixture
 def own_disk(swarm, tmp_path):
     """Put the state directory of node 1 on a file system of its own, and return that."""
-    if os.geteuid() != 0 or not os.path.exists("/dev/loop-control"):
+    if os.geteuid() != 0 or not Path("/dev/loop-control").exists():
         pytest.skip("a loop device needs root")
     image, mount_point = tmp_path / "disk.img", swarm.root / "disk"
-    run("truncate", "-s", "512M", str(image))
+    run("truncate", "-s", "16G", str(image))
     run("mkfs.ext4", "-q", str(image))
     mount_point.mkdir()
     run("mount", "-o", "loop", str(image), str(mount_point))
@@ -107,8 +111,7 @@ def test_managers_that_cannot_elect_a_leader_name_their_slow_disks(swarm):
     swarm.environment["PYTHONPATH"] = str(injected)
     start_three_managers(swarm)
     flag.touch()
-    swarm.stop(1)
-    swarm.start(1)
+    swarm.kill(1)
 
     def names_the_disks():
         found = problems(swarm, 2).get("NoLeader", {})
@@ -120,4 +123,5 @@ def test_managers_that_cannot_elect_a_leader_name_their_slow_disks(swarm):
     assert "firewall" not in printed
     assert "force-new-cluster" not in printed
     flag.unlink()
+    swarm.start(1)
     until_healthy(swarm, 1, 2, 3)
