@@ -33,6 +33,7 @@ class FakeAgent:
         self.received: list[ManagerMessage] = []
         self.error: SwarmPyError | None = None
         self.ended = False
+        self.quick_usage_id = ""
         self.may_read = asyncio.Event()
         self.may_read.set()
         self._outbox: asyncio.Queue[AgentMessage | None] = asyncio.Queue()
@@ -77,6 +78,7 @@ class FakeAgent:
 
     async def _receive(self, message: ManagerMessage) -> None:
         if message.usage.quick:  # periodic samples for the metric history, which go unanswered
+            self.quick_usage_id = message.usage.id
             return
         await self.may_read.wait()
         copy = ManagerMessage()

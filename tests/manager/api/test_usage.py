@@ -76,9 +76,10 @@ async def test_memory_pressure_names_services_if_the_node_responds(swarm, respon
     await settle()
     summary = HealthSummary(swarm.ctx, lambda: swarm.leader_state)
     health = asyncio.create_task(summary.get_health(GetHealthRequest()))
-    await settle(rounds=200)
+    await settle()
     if responds:
-        report_usage(swarm, agent, cpu_seconds=1.0)
+        usages = [TaskUsage(task_id=key, memory_bytes=5 << 20) for key in ("t1", "t2")]
+        agent.send(usage=UsageReport(request_id=agent.quick_usage_id, usages=usages))
         await settle()
     await swarm.clock.advance(USAGE_TIMEOUT_S)
     [problem] = (
@@ -86,4 +87,4 @@ async def test_memory_pressure_names_services_if_the_node_responds(swarm, respon
         for one in (await asyncio.wait_for(health, 30)).problems
         if one.reason == "MemoryPressure"
     )
-    assert ("web (" in problem.cause) == responds
+    assert ("web (10 MiB)" in problem.cause) == responds
