@@ -184,14 +184,12 @@ class ControlForwarder:
         """Return the leader's address, or LOCAL. Wait while there is no leader.
 
         Raises:
-            NoLeader: no leader was elected in time, or this one waits for its disk.
+            NoLeader: no leader was elected in time.
             NotLeader: another manager is the leader, and the call was already forwarded.
         """
         ctx = self._ctx
         while True:
             if ctx.is_leader:
-                if disk_error := slow_disk_error(ctx):
-                    raise disk_error
                 return LOCAL
             leadership = ctx.consensus.leadership
             address = ctx.leader_address()

@@ -35,7 +35,7 @@ from swarmpy.manager.dispatcher.streams import AgentStreams
 from swarmpy.manager.forwarding import ControlForwarder
 from swarmpy.manager.git.interface import GitBackend, no_git_backend
 from swarmpy.manager.health.exporter import ManagerExporter
-from swarmpy.manager.health.slow_disks import slow_disk_error
+from swarmpy.manager.health.slow_disks import refused_during_stall, slow_disk_error
 from swarmpy.manager.kubernetes.interface import KubernetesBackend
 from swarmpy.manager.leader import CONTROLLERS, LeaderState
 from swarmpy.manager.notifications.lazy import report_quorum_loss
@@ -233,7 +233,9 @@ class Manager:
 
     def _control_behaviour(self, method: Method) -> Behaviour:
         """Return the gRPC behaviour for a control API method."""
-        return audited(self._ctx, method, self._forwarder.behaviour_of(method), self._identify_peer)
+        forwarded = self._forwarder.behaviour_of(method)
+        recorded = audited(self._ctx, method, forwarded, self._identify_peer)
+        return refused_during_stall(self._ctx, method, recorded)
 
     def _audit_behaviour(self, method: Method) -> Behaviour:
         """Return the gRPC behaviour for a unary method that each manager serves locally."""

@@ -139,7 +139,7 @@ class Worker:
                 faults[task.service_id] = NodeFault(
                     reason=ENGINE_ERROR,
                     cause=f"the engine cannot run the health check of {task.service_name}: {error}",
-                    remedy="check the disks and the engine's log on that host: journalctl -u docker",
+                    remedy="on that host, check the disks and journalctl -u docker",
                     service_id=task.service_id,
                 )
         return list(faults.values())

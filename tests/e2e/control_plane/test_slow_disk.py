@@ -88,7 +88,8 @@ def test_the_only_manager_names_its_stalled_disk(swarm, own_disk):
         node = status(swarm, 1)["node"]
         assert node["conditions"][0]["reason"] == "SlowDisk"
         assert f"{swarm.dir(1)} is stalled: a write has taken" in node["conditions"][0]["message"]
-        assert str(swarm.dir(1)) in swarm.swarmpy(1, "node", "ls", code=1).stderr
+        assert str(swarm.dir(1)) in swarm.swarmpy(1, "network", "create", "x", code=1).stderr
+        assert status(swarm, 1)["node"]["state"] == "not-ready", "the write has blocked nothing"
     until_healthy(swarm, 1)
 
 

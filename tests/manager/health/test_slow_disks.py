@@ -1,10 +1,12 @@
 """A slow disk explains a missing leader, and a node that seems to be down."""
 
+import asyncio
 from dataclasses import replace
 
 import pytest
 
-from swarmpy.manager.health.slow_disks import slow_disk_error
+from swarmpy.errors import NoLeader
+from swarmpy.manager.health.slow_disks import slow_disk_error, unless_disk_stalls
 from swarmpy.manager.health.summary import health_of
 from swarmpy.pb.gossip_pb2 import SlowDisk
 from swarmpy.pb.monitoring_pb2 import SEVERITY_CRITICAL, SEVERITY_WARNING
@@ -51,3 +53,10 @@ async def test_only_the_disk_of_a_manager_explains_a_missing_leader():
     assert slow_disk_error(ctx) is None
     ctx = replace(ctx, slow_disks=lambda: {LEADER: SLOW})
     assert f"on {LEADER}, the disk of /state is slow" in slow_disk_error(ctx).message
+
+
+async def test_a_call_that_began_before_the_stall_ends_with_its_cause():
+    ctx = await leader_context()
+    ctx = replace(ctx, slow_disks=lambda: {LEADER: STALLED}, is_consensus_blocked=lambda: True)
+    with pytest.raises(NoLeader, match="/state is stalled"):
+        await unless_disk_stalls(ctx, asyncio.sleep(30))
