@@ -228,7 +228,8 @@ class ProcessRuntime:
         """Return at once, because no other tool shares this runtime."""
 
     async def disk(self) -> DiskSpace:
-        self._root.mkdir(parents=True, exist_ok=True)
+        if not self._root.is_dir():  # mkdir blocks on a stalled disk even if the directory exists
+            self._root.mkdir(parents=True, exist_ok=True)
         return await asyncio.to_thread(disk_space, str(self._root))
 
     async def storage(self, *, measure: bool) -> NodeStorage:

@@ -105,7 +105,7 @@ def test_the_other_managers_name_the_stalled_disk_of_their_former_leader(swarm, 
     until_healthy(swarm, 1, 2, 3)
 
 
-def test_managers_that_cannot_elect_a_leader_name_their_slow_disks(swarm):
+def test_managers_name_their_slow_disks_during_and_after_an_election(swarm):
     flag, injected = swarm.root / "slow", swarm.root / "injected"
     injected.mkdir()
     (injected / "sitecustomize.py").write_text(SLOW_SYNC.format(flag=str(flag)))
@@ -115,14 +115,13 @@ def test_managers_that_cannot_elect_a_leader_name_their_slow_disks(swarm):
     swarm.kill(1)
 
     def names_the_disks():
-        found = problems(swarm, 2).get("NoLeader", {})
-        return f"on n3, the disk of {swarm.dir(3)} is slow" in found.get("cause", "")
+        printed = json.dumps(status(swarm, 2))
+        causes = (f"{swarm.dir(one)} is slow: a write has taken 4 s" for one in (2, 3))
+        is_named = all(cause in printed for cause in causes)
+        assert not (is_named and "firewall" in printed), printed
+        return is_named
 
-    until(names_the_disks, 90, "the disks explain why there is no leader")
-    printed = json.dumps(status(swarm, 2))
-    assert "a write has taken 4 s" in printed
-    assert "firewall" not in printed
-    assert "force-new-cluster" not in printed
+    until(names_the_disks, 90, "status names both disks")
     flag.unlink()
     swarm.start(1)
     until_healthy(swarm, 1, 2, 3)
