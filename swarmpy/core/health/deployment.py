@@ -20,14 +20,35 @@ from swarmpy.core.model.task import (
 )
 from swarmpy.core.storage.model import writes_data
 from swarmpy.pb.causes_pb2 import CAUSE_UNHEALTHY
-from swarmpy.pb.objects_pb2 import Task
+from swarmpy.pb.objects_pb2 import Task, TaskStatus
 from swarmpy.pb.types_pb2 import TASK_STATE_FAILED, TASK_STATE_STARTING
 
 GRACE_MS: Final = 150_000
 """For a failure that may not be the deployment's. A hung task is replaced within this time."""
-DEADLINE_REMEDY: Final = (
-    "to allow more time, set x-swarmpy.update.progress_deadline (--update-progress-deadline)"
-)
+_DEADLINE: Final = "x-swarmpy.update.progress_deadline (--update-progress-deadline)"
+_START_PERIOD: Final = "healthcheck.start_period (--health-start-period)"
+DEADLINE_REMEDY: Final = f"to allow more time, set {_DEADLINE}"
+
+
+def time_setting(status: TaskStatus) -> str:
+    """Return the setting that has ended the wait for a task that was never healthy, or else ""."""
+    if status.may_be_migrating:
+        return _DEADLINE
+    if not status.failing_checks:
+        has_no_result = status.check_time_s > 0 and not status.has_health_check
+        return _DEADLINE if has_no_result else ""
+    if status.failing_checks[0].was_healthy:
+        return ""
+    has_used_up_retries = status.failing_checks[0].since_ms > 0
+    return _START_PERIOD if has_used_up_retries else _DEADLINE
+
+
+def describe_failed_check(status: TaskStatus) -> str:
+    """Describe the check that has failed a deployment, and how to allow more time. "" if none."""
+    description, setting = describe_failing_check(status), time_setting(status)
+    if description and setting:
+        return f"{description}; to allow more time, set {setting}"
+    return description
 
 
 def failure_due_ms(task: Task, start_ms: float) -> float:

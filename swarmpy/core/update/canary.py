@@ -20,6 +20,7 @@ from dataclasses import replace
 from math import ceil
 from typing import TypeAlias
 
+from swarmpy.core.health.deployment import describe_failed_check
 from swarmpy.core.model import events
 from swarmpy.core.model.actions import Action, SetDesiredState, SetRollout
 from swarmpy.core.model.canary import describe_responses, has_active_canary
@@ -189,7 +190,7 @@ def _task_failure(update: Update) -> str:
         last = max(failed, key=oldest_first)
         return f"{events.task_name(last)}: {events.termination_reason(last)}"
     for slot in update.progress.at(UpdateStage.FAILED):
-        failure = events.describe_failing_check(slot.holders[-1].status)
+        failure = describe_failed_check(slot.holders[-1].status)
         return failure or "a new task did not become ready"
     return ""
 

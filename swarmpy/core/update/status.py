@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 
 from swarmpy.core.findings.causes import coded, set_message
-from swarmpy.core.health.deployment import DEADLINE_REMEDY
+from swarmpy.core.health.deployment import DEADLINE_REMEDY, describe_failed_check
 from swarmpy.core.model import events
 from swarmpy.core.model.actions import Action, Decision, SetRollout
 from swarmpy.core.model.pod import crash_loop_message
@@ -226,7 +226,7 @@ def _failure_message(progress: UpdateProgress) -> str:
     failed = progress.at(UpdateStage.FAILED)
     if _are_still_starting(failed):
         task = failed[-1].holders[-1]
-        reason = events.describe_failing_check(task.status) or _LATE
+        reason = describe_failed_check(task.status) or _LATE
         count = f"{len(failed)} of {len(progress.slots)} tasks did not become healthy"
         return coded(CAUSE_UNHEALTHY, f"{count}; {events.task_name(task)}: {reason}")
     ended = [

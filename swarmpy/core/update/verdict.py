@@ -19,7 +19,12 @@ from dataclasses import dataclass, replace
 from math import inf
 
 from swarmpy.core.findings.causes import coded
-from swarmpy.core.health.deployment import DEADLINE_REMEDY, default_deadline_ms, failure_due_ms
+from swarmpy.core.health.deployment import (
+    DEADLINE_REMEDY,
+    default_deadline_ms,
+    describe_failed_check,
+    failure_due_ms,
+)
 from swarmpy.core.model import events
 from swarmpy.core.model.actions import NO_ACTION, Action, Decision, SetRollout, SetVerdict
 from swarmpy.core.model.events import format_ms_as_seconds, task_name
@@ -365,6 +370,7 @@ class Convergence:
         message = f"{task_name(task)}: {events.describe_failing_check(task.status)}"
         if self.now_ms < due_ms:
             return Assessment(REVISION_OUTCOME_IN_PROGRESS, message, int(due_ms))
+        message = f"{task_name(task)}: {describe_failed_check(task.status)}"
         return Assessment(REVISION_OUTCOME_FAILED, coded(CAUSE_UNHEALTHY, message))
 
     def _steady_ms(self, crashes: Sequence[Task]) -> int:
