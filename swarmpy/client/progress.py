@@ -7,7 +7,6 @@ from dataclasses import dataclass, field
 
 from swarmpy.client.cache import ObjectCache
 from swarmpy.core.findings.causes import warnings_of
-from swarmpy.core.model.canary import describe_phase
 from swarmpy.core.model.events import (
     describe_failing_check,
     node_name,
@@ -212,6 +211,7 @@ def progress_of(
         )  # fmt: skip
     from swarmpy.core.status.fallback import pause_message  # noqa: PLC0415  not for listings
     from swarmpy.core.status.migrations import migration_phase  # noqa: PLC0415
+    from swarmpy.core.status.update_phase import describe_phase  # noqa: PLC0415
 
     return ServiceProgress(
         service_id=service.id,
@@ -227,7 +227,7 @@ def progress_of(
         is_stalled=is_stalled(rollout),
         is_skipped=is_skipped(service),
         rollback_command=replicas.rollback_command,
-        phase=migration_phase(replicas) or describe_phase(service),
+        phase=migration_phase(replicas) or describe_phase(replicas),
         canary=rollout.canary if has_canary else None,
         blocked=replicas.blocked,
         failing=_failing(replicas, since_version),

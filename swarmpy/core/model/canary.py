@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from swarmpy.core.model.events import format_ms_as_seconds
-from swarmpy.core.model.service import SETTLED_ROLLOUT_STATES, is_pulling, is_restored
+from swarmpy.core.model.service import SETTLED_ROLLOUT_STATES, is_restored
 from swarmpy.pb.objects_pb2 import (
     CANARY_STATE_BLOCKED,
     CANARY_STATE_INCONCLUSIVE,
@@ -65,13 +65,6 @@ def describe_canary(canary: CanaryStatus) -> str:
         elapsed = f"{elapsed_s} of {format_ms_as_seconds(canary.duration_ms)}"
         return f"canary at {canary.percent}%, {elapsed}: {describe_responses(canary)}"
     return canary.message
-
-
-def describe_phase(service: Service) -> str:
-    """Return what an update does before it replaces tasks: a canary or a pull. Otherwise ""."""
-    if has_active_canary(service):
-        return describe_canary(service.rollout.canary)
-    return "pulling the new image" if is_pulling(service) else ""
 
 
 def describe_responses(canary: CanaryStatus) -> str:

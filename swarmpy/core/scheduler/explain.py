@@ -79,7 +79,7 @@ _STATE_DESCRIPTIONS: Mapping[TaskState.ValueType, str] = {
     TASK_STATE_PENDING: "is no longer needed",
     TASK_STATE_ASSIGNED: "is waiting to be accepted",
     TASK_STATE_ACCEPTED: "has been accepted",
-    TASK_STATE_PREPARING: "is being prepared (pulling the image, creating the container)",
+    TASK_STATE_PREPARING: "is being prepared",
     TASK_STATE_READY: "is prepared and waiting to start",
     TASK_STATE_STARTING: "is started but not yet healthy",
     TASK_STATE_RUNNING: "is running",

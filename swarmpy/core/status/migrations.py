@@ -14,9 +14,11 @@ from swarmpy.core.model.service import is_current_version
 from swarmpy.core.model.task import is_live, may_have_started, since_ms
 from swarmpy.core.status.problem import Problem
 from swarmpy.core.status.replicas import Replicas
+from swarmpy.core.storage.model import writes_data
 from swarmpy.core.update.update import deadline_ms
 from swarmpy.pb.monitoring_pb2 import SEVERITY_WARNING
 from swarmpy.pb.objects_pb2 import ROLLOUT_STATE_PAUSED, Service, Task, Verdict
+from swarmpy.pb.specs_pb2 import DEPENDENCY_CONDITION_COMPLETED
 
 ORDINARY_START_MS: Final = 10_000
 """A shorter start is no problem in `status`."""
@@ -42,7 +44,9 @@ def _deadline_ms(service: Service, task: Task) -> int:
 def migration_phase(replicas: Replicas) -> str:
     """Return the line for a deployment that waits for a migration, or ""."""
     until_ms = migration_deadline_ms(replicas.service, _migrating_tasks(replicas))
-    return f"{_describe_wait(until_ms)}; {_way_back(replicas)}" if until_ms else ""
+    if not until_ms:
+        return ""
+    return f"{_describe_wait(replicas, until_ms)}; {_way_back(replicas)}"
 
 
 def migration_problems(replicas: Replicas, verdict: Verdict, now_ms: int) -> Iterator[Problem]:
@@ -54,7 +58,8 @@ def migration_problems(replicas: Replicas, verdict: Verdict, now_ms: int) -> Ite
     until_ms = migration_deadline_ms(replicas.service, tasks)
     if now_ms < until_ms:
         remedy = f"see swarmpy service logs {replicas.service.spec.name}; {_way_back(replicas)}"
-        yield Problem(SEVERITY_WARNING, "MayBeMigrating", _describe_wait(until_ms), remedy)
+        cause = _describe_wait(replicas, until_ms)
+        yield Problem(SEVERITY_WARNING, "MayBeMigrating", cause, remedy)
 
 
 def _migrating_tasks(replicas: Replicas) -> list[Task]:
@@ -65,8 +70,16 @@ def _migrating_tasks(replicas: Replicas) -> list[Task]:
     return [task for task in tasks if is_current_version(service, task)]
 
 
-def _describe_wait(until_ms: int) -> str:
-    return f"it may be migrating its database, and is awaited until {format_utc_time(until_ms)}"
+def _describe_wait(replicas: Replicas, until_ms: int) -> str:
+    work = "upgrading its data" if _may_be_the_database(replicas) else "migrating its database"
+    return f"it may be {work}, and is awaited until {format_utc_time(until_ms)}"
+
+
+def _may_be_the_database(replicas: Replicas) -> bool:
+    """Return whether it has data of its own, and depends on no service that keeps running."""
+    conditions = {one.condition for one in replicas.service.spec.depends_on}
+    has_server = bool(conditions - {DEPENDENCY_CONDITION_COMPLETED})
+    return not has_server and any(map(writes_data, replicas.tasks))
 
 
 def _way_back(replicas: Replicas) -> str:

@@ -13,7 +13,6 @@ from typing import Final, NamedTuple
 
 from swarmpy.core.container.messages import describe_exit_code
 from swarmpy.core.findings.causes import warning_cause
-from swarmpy.core.model.canary import describe_phase
 from swarmpy.core.model.events import node_name, task_name, termination_reason
 from swarmpy.core.model.node import has_engine_error
 from swarmpy.core.model.pod import CRASH_LOOP_THRESHOLD, crash_loop_message
@@ -44,6 +43,7 @@ from swarmpy.core.status.replicas import Replicas, ReplicaState
 from swarmpy.core.status.restore_point import with_way_back
 from swarmpy.core.status.retirement import WAITS, removal_problems
 from swarmpy.core.status.unhealthy import unhealthy_problems
+from swarmpy.core.status.update_phase import describe_phase
 from swarmpy.pb.causes_pb2 import CAUSE_NOT_LISTENING, CAUSE_NOT_PUBLISHED
 from swarmpy.pb.monitoring_pb2 import SEVERITY_CRITICAL, SEVERITY_WARNING
 from swarmpy.pb.objects_pb2 import (
@@ -175,8 +175,8 @@ def _state(
         *((reason in causes, state, causes.get(reason, "")) for reason, state in _STATE_OF.items()),
         (rollout == ROLLOUT_STATE_ROLLING_BACK, ServiceState.ROLLING_BACK, ""),
         ("RolledBack" in causes, ServiceState.ROLLED_BACK, service.rollout.message),
-        (service.paused, ServiceState.UPDATES_PAUSED, describe_phase(service)),
-        (rollout == ROLLOUT_STATE_UPDATING, ServiceState.UPDATING, describe_phase(service)),
+        (service.paused, ServiceState.UPDATES_PAUSED, describe_phase(replicas)),
+        (rollout == ROLLOUT_STATE_UPDATING, ServiceState.UPDATING, describe_phase(replicas)),
         (awaited, ServiceState.WAITING, f"waiting for {', '.join(awaited)}"),
         (is_job(service) or runs_to_completion(service), ServiceState.RUNNING, ""),
         (replicas.ready < replicas.desired, ServiceState.STARTING, ""),

@@ -133,7 +133,7 @@ def waiting_for(row: Task, reason: str) -> Task:
         ),
         (
             task("t", on="a", state=TASK_STATE_PREPARING),
-            "is being prepared (pulling the image, creating the container) on host-a",
+            "is being prepared on host-a",
         ),
         (
             with_error(
