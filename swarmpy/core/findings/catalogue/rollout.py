@@ -17,6 +17,18 @@ REMOVED_AT_ONCE = note(
     "{objects} will be removed at once, even if this deployment fails",
     "swarmpy stack rollback undoes that",
 )
+ROLLBACK_WITHOUT_DATA_PROTECTION = note(
+    "RollbackWithoutDataProtection",
+    "failure_action: rollback turns off the protection of data for {objects}: after a failure, the "
+    "previous version starts even on data that the new one has converted or is migrating",
+    "without that setting, a failed deployment is rolled back only where that is safe",
+)
+PAUSE_DISABLES_STACK_ROLLBACK = note(
+    "PauseDisablesStackRollback",
+    "failure_action: {action} on {objects} turns off the automatic rollback of the whole stack: "
+    "if one service fails, the others keep their new version",
+    "to roll them back together, remove that setting",
+)
 OUTCOME_NOT_AWAITED = warning(
     "OutcomeNotAwaited",
     "a client before 0.4 reports success while a new service can still fail",

@@ -14,6 +14,7 @@ from swarmpy.core.model.field_search import has_any
 from swarmpy.core.model.file_versions import newest_of
 from swarmpy.core.model.kubernetes.kubernetes_index import TEMPLATE_PATHS
 from swarmpy.core.model.references import networks_of
+from swarmpy.core.model.service import rules_of
 from swarmpy.core.network.address_checks import has_ipv6, hides_ipv6_clients
 from swarmpy.core.routes.host_redirect import services_of
 from swarmpy.core.routes.hosts.host_claims import (
@@ -30,6 +31,7 @@ from swarmpy.core.stack.origin import describe_deployer
 from swarmpy.core.stack.plan import StackPlan
 from swarmpy.core.stack.reruns import is_running_migration
 from swarmpy.core.stack.rollback.restrictions import with_restrictions
+from swarmpy.core.storage.model import data_of, writes_data
 from swarmpy.errors import InUse, StateConflict
 from swarmpy.manager.api.lookup import caller_may
 from swarmpy.manager.auth.namespaces import Namespaces, name_of
@@ -42,7 +44,8 @@ from swarmpy.pb.control_pb2 import DeployStackRequest
 from swarmpy.pb.findings_pb2 import Finding
 from swarmpy.pb.http_pb2 import RouteSpec
 from swarmpy.pb.objects_pb2 import Route, Stack, StackRevision
-from swarmpy.pb.specs_pb2 import StackSpec
+from swarmpy.pb.specs_pb2 import ServiceSpec, StackSpec
+from swarmpy.pb.types_pb2 import FAILURE_ACTION_CONTINUE, FAILURE_ACTION_ROLLBACK
 from swarmpy.rpc.call_warnings import warn
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
@@ -270,6 +273,36 @@ def immediate_removals(request: DeployStackRequest, planned: StackPlan) -> Itera
     names = [one.name for one in removed if one.kind in kinds]
     if names and (planned.create_services or planned.update_services):
         yield rollout.REMOVED_AT_ONCE(*names)
+
+
+def failure_actions(view: View, spec: StackSpec, planned: StackPlan) -> Iterator[Finding]:
+    """Name the failure actions that turn off a safeguard, if a deployment changes a service."""
+    changed = {row.spec.name for row in planned.create_services}
+    changed.update(new.name for _, new in planned.update_services)
+    if not changed:
+        return
+    with_data = {one.name for one in spec.services if _has_data(view, one)}
+    for one in spec.services:
+        action = one.update.failure_action
+        if rules_of(one).is_kubernetes:
+            continue
+        used = {one.name, *(dependency.service for dependency in one.depends_on)}
+        if action == FAILURE_ACTION_ROLLBACK and one.name in changed and used & with_data:
+            yield rollout.ROLLBACK_WITHOUT_DATA_PROTECTION(one.name)
+        if len(spec.services) == 1:
+            continue
+        if one.name in spec.pausing:
+            yield rollout.PAUSE_DISABLES_STACK_ROLLBACK(one.name, action="pause")
+        elif action == FAILURE_ACTION_CONTINUE:
+            yield rollout.PAUSE_DISABLES_STACK_ROLLBACK(one.name, action="continue")
+
+
+def _has_data(view: View, spec: ServiceSpec) -> bool:
+    """Only its tasks show the volumes of its image."""
+    if any(data.is_written for data in data_of(spec.task)):
+        return True
+    rows = view.services.by("name", spec.name)
+    return any(writes_data(task) for row in rows for task in view.tasks.by("service_id", row.id))
 
 
 def unawaited_outcome(request: DeployStackRequest, planned: StackPlan) -> Iterator[Finding]:
