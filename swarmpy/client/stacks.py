@@ -22,6 +22,7 @@ from swarmpy.pb.control_pb2 import (
     RemoveStackResponse,
     StackSummary,
 )
+from swarmpy.pb.deployment_report_pb2 import DeploymentReport
 from swarmpy.pb.findings_pb2 import Finding
 from swarmpy.pb.objects_pb2 import (
     ROLLOUT_STATE_ROLLED_BACK,
@@ -167,6 +168,15 @@ class StackCalls(Calls):
         request = ListStackRevisionsRequest(stack=name)
         response = await self._connection.read(lambda c: c.ListStackRevisions, request)
         return list(response.revisions)
+
+    async def deployment_report(self, name: str) -> DeploymentReport | None:
+        """Return what a stack runs after its newest deployment has failed, and the next step.
+
+        The result is None if that deployment has not failed, or the manager is older than 0.7.
+        """
+        request = ListStackRevisionsRequest(stack=name)
+        response = await self._connection.read(lambda c: c.ListStackRevisions, request)
+        return response.report if response.HasField("report") else None
 
     async def _revision(self, name: str, number: int = 0) -> StackRevision:
         """Return a revision of a stack, by default the latest. Raises NotFound."""

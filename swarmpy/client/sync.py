@@ -295,6 +295,7 @@ class SyncClient:
     deploy_loaded = _blocking(Client.deploy_loaded)
     plan_stack = _blocking(Client.plan_stack)
     stack_revisions = _blocking(Client.stack_revisions)
+    deployment_report = _blocking(Client.deployment_report)
     last_good_revision = _blocking(Client.last_good_revision)
     push_image = _blocking(Client.push_image)
     preview_push = _blocking(Client.preview_push)

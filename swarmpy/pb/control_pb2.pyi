@@ -12,6 +12,7 @@ from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from swarmpy.pb import access_pb2 as _access_pb2
 from swarmpy.pb import binds_pb2 as _binds_pb2
+from swarmpy.pb import deployment_report_pb2 as _deployment_report_pb2
 from swarmpy.pb import dispatcher_pb2 as _dispatcher_pb2
 from swarmpy.pb import findings_pb2 as _findings_pb2
 from swarmpy.pb import git_pb2 as _git_pb2
@@ -3061,18 +3062,24 @@ class ListStackRevisionsResponse(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     REVISIONS_FIELD_NUMBER: _builtins.int
+    REPORT_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def revisions(self) -> _containers.RepeatedCompositeFieldContainer[_objects_pb2.StackRevision]:
         """oldest first"""
+
+    @_builtins.property
+    def report(self) -> _deployment_report_pb2.DeploymentReport:
+        """set if the newest one has failed"""
 
     def __init__(
         self,
         *,
         revisions: _abc.Iterable[_objects_pb2.StackRevision] | None = ...,
+        report: _deployment_report_pb2.DeploymentReport | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["report", b"report"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["revisions", b"revisions"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["report", b"report", "revisions", b"revisions"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

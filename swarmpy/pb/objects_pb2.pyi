@@ -1171,6 +1171,7 @@ class ResponseCounts(_message.Message):
     ERRORS_FIELD_NUMBER: _builtins.int
     UNAVAILABLE_FIELD_NUMBER: _builtins.int
     SPEC_VERSION_FIELD_NUMBER: _builtins.int
+    STACK_REVISION_FIELD_NUMBER: _builtins.int
     requests: _builtins.int
     errors: _builtins.int
     """responses with a 5xx status"""
@@ -1180,6 +1181,8 @@ class ResponseCounts(_message.Message):
     """In Service.error_responses: the version that the errors are attributed to, or 0. While that
     version is the current one, a lack of requests does not end the problem.
     """
+    stack_revision: _builtins.int
+    """In Service.error_responses: the stack's revision with which they began, or 0. Only for status."""
     def __init__(
         self,
         *,
@@ -1187,10 +1190,11 @@ class ResponseCounts(_message.Message):
         errors: _builtins.int = ...,
         unavailable: _builtins.int = ...,
         spec_version: _builtins.int = ...,
+        stack_revision: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["errors", b"errors", "requests", b"requests", "spec_version", b"spec_version", "unavailable", b"unavailable"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["errors", b"errors", "requests", b"requests", "spec_version", b"spec_version", "stack_revision", b"stack_revision", "unavailable", b"unavailable"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

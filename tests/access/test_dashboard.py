@@ -46,7 +46,9 @@ EXPECTED_VIEWS = {
     ),
     **rows(ANYONE, "kind_objects", kind="pods"),
     **rows("view", "kind_object", kind="deployments", namespace="NS", name="web"),
-    **rows("view", "stack stack_commits stack_history stack_log_sources", id="NS"),
+    **rows(
+        "view", "failed_deployment stack stack_commits stack_history stack_log_sources", id="NS"
+    ),
     **rows("view", "service service_history service_configuration placement", id="NS_web"),
     **rows("view", "graphs task_choices", service="NS_web"),
     **rows("view", "task last_output", id="NS-task"),

@@ -122,6 +122,7 @@ async def test_no_view_fails_or_has_the_value_of_a_secret(rule) -> None:
             ("cron_job", {"name": "b_nightly"}),
             ("stack", {"id": "b"}),
             ("stack_history", {"id": "shop"}),
+            ("failed_deployment", {"id": "shop"}),
             ("stack_source", {"name": "shop"}),
             ("secrets", {"name": "b_pw"}),
             ("kind_objects", {"kind": "secrets"}),

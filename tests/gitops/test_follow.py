@@ -482,8 +482,11 @@ async def test_a_failed_commit_ends_with_what_serves(team):
     await team.run(FOLLOW)
     bad = team.push("Break it", WEB % "crash")
     await team.run("stack follow shop --now --detach")
-    for flags in ("--now", f"--approve {bad}"):
-        assert "previous version of shop_web" in await team.run(f"stack follow shop {flags}", 4)
+    for flags, serving in (
+        ("--now", "previous version of shop_web"),
+        (f"--approve {bad}", "shop_web   previous (revision 1)"),
+    ):
+        assert serving in await team.run(f"stack follow shop {flags}", 4)
         assert team.images() == ["web:1"]
 
 

@@ -174,7 +174,8 @@ def test_the_rollback_of_a_task_without_traffic_does_not_wait_for_a_pull():
 def test_the_rollback_of_a_stack_that_was_stopped_ends_when_the_previous_version_serves():
     example = known_failures.EXAMPLES / "failed-migration-after-a-stop.json"
     lines = simulate(from_json(example.read_text())).results[-1].command.lines
-    assert any("the previous version of shop_web" in line.text for line in lines)
+    [row] = (line.text for line in lines if line.text.startswith("shop_web  "))
+    assert "previous (revision 1)  " in row
 
 
 def commits(*steps, approves=False):

@@ -5,10 +5,12 @@ import inspect
 import pytest
 
 from swarmpy.core.model.task import is_serving
+from swarmpy.pb.monitoring_pb2 import GetHealthRequest
 from swarmpy.pb.types_pb2 import FAILURE_ACTION_ROLLBACK, PUBLISH_MODE_ROUTED
 from swarmpy.testing.simulation import Swarm
 from swarmpy.testing.virtual_loop import run
 from tests.ingress.counting import CountingIngress
+from tests.simulation.test_health import Scene
 from tests.simulation.test_stack_rollback import deploy
 from tests.simulation.test_verdicts import app, names, on, problems, serving, shop
 
@@ -41,6 +43,12 @@ class Site:
     def state(self):
         revisions = sorted(self.swarm.newest_view().stack_revisions, key=lambda row: row.number)
         return *names([revisions[-1].outcome]), *serving(self.swarm)
+
+    async def error_responses(self):
+        """Return the text of that problem in `status`, or ""."""
+        health = await self.swarm.client().GetHealth(GetHealthRequest(), timeout=15)
+        found = (one for one in health.problems if one.reason == "ErrorResponses")
+        return "".join(f"{one.cause}; {one.remedy}" for one in found)
 
     def task_id(self, name):
         tasks = filter(is_serving, self.swarm.newest_view().tasks)
@@ -132,6 +140,65 @@ async def test_errors_with_another_cause_are_only_a_problem(site, cause):
     assert site.state() == ("succeeded", "web:2")
     [web] = site.swarm.newest_view().services.by("name", "shop_web")
     assert web.error_responses.errors == web.error_responses.requests > 0
+
+
+def unjudged(version, **options):
+    spec = app(version, **options)
+    spec.update.ignore_responses = True
+    return spec
+
+
+@pytest.mark.parametrize("is_behind_proxy", [False, True])
+@simulated
+async def test_errors_name_their_deployment_and_end_with_its_rollback(site, is_behind_proxy):
+    proxy = [unjudged(1, name="nginx")] if is_behind_proxy else []
+    await site.release(*proxy, unjudged(1))
+    await site.release(*proxy, unjudged(2), wait_s=70)
+    text = await site.error_responses()
+    assert "revision 2" in text
+    assert "swarmpy stack rollback shop" in text
+    await Scene(site.swarm).client.rollback_stack("shop")
+    await site.swarm.run_for(50)  # without any request
+    assert await site.error_responses() == ""
+
+
+@pytest.mark.parametrize("data", ["its own", "a database"])
+@simulated
+async def test_errors_advise_no_rollback_onto_data_that_may_be_migrated(site, data):
+    database = [app(1, name="db", data=True)] if data == "a database" else []
+    await site.release(unjudged(1, data=not database), *database)
+    await site.release(unjudged(2, data=not database), *database, wait_s=70)
+    text = await site.error_responses()
+    assert "revision 2" in text
+    assert "rollback" not in text
+
+
+@simulated
+async def test_errors_after_a_rollback_advise_no_other(site):
+    await site.release(unjudged(1))
+    await site.release(unjudged(2), wait_s=0)
+    site.status = 200
+    await site.send(20)
+    await site.release(unjudged(3))
+    await Scene(site.swarm).client.rollback_stack("shop")
+    site.status = 500
+    await site.send(90)
+    text = await site.error_responses()
+    assert "revision 4" in text
+    assert "rollback" not in text
+
+
+@simulated
+async def test_errors_after_a_good_start_name_no_deployment(site):
+    site.status = 200
+    await site.release(app(1))
+    await site.release(app(2), wait_s=60)
+    site.status = 500
+    await site.send(70)
+    text = await site.error_responses()
+    assert "5xx" in text
+    assert "revision" not in text
+    assert "rollback" not in text
 
 
 @pytest.mark.parametrize(("before_s", "image"), [(1, "web:2"), (4, "web:1")])

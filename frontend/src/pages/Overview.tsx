@@ -42,6 +42,7 @@ export function Overview() {
   return (
     <Page title="Overview">
       <HealthSummary health={health} />
+      {health.data && <Notes notes={health.data.notes} />}
       {activity.data?.empty && access && <NextSteps access={access} />}
       {health.data && <Totals totals={health.data.totals} />}
       {access?.nodes && <NodeMap />}
@@ -75,7 +76,7 @@ function HealthSummary({ health }: { health: Live<Health> }) {
   const isStale = useIsStale();
   return (
     <Loaded view={health}>
-      {({ problems, totals }) => {
+      {({ problems, notes, totals }) => {
         const total = totals.critical + totals.warnings;
         if (!total && isStale) {
           return (
@@ -93,7 +94,7 @@ function HealthSummary({ health }: { health: Live<Health> }) {
         }
         if (!total) {
           return (
-            <Notice tone="ok" title="Everything is healthy">
+            <Notice tone="ok" title={notes.length ? "No problems" : "Everything is healthy"}>
               No failing services, pending tasks or other problems.
             </Notice>
           );
@@ -133,6 +134,19 @@ function HealthSummary({ health }: { health: Live<Health> }) {
         );
       }}
     </Loaded>
+  );
+}
+
+function Notes({ notes }: { notes: Problem[] }) {
+  if (!notes.length) return null;
+  return (
+    <>
+      {notes.map((note) => (
+        <Notice key={note.id + note.reason} tone={note.tone} title={capitalize(note.cause)}>
+          {capitalize(note.remedy)}
+        </Notice>
+      ))}
+    </>
   );
 }
 

@@ -1,6 +1,7 @@
 import { Pencil, Plus } from "lucide";
 import { Actions, NewObject, type Offer } from "../components/Actions";
 import { Card, Facts, Icon, Notice, ObjectPage, Page, Time } from "../components/basics";
+import { FailedDeployment } from "../components/FailedDeployment";
 import { Commits, History } from "../components/History";
 import { type BackupSummary, RestorePoints } from "../components/RestorePoints";
 import { Replicas, type Status, StatusBadge } from "../components/status";
@@ -146,6 +147,7 @@ function Stack({ id }: { id: string }) {
           }
         >
           {stack.restore && <RestoreNotice {...stack.restore} />}
+          {stack.has_history && <FailedDeployment id={stack.id} />}
           {stack.notices.map(([label, tone, reason]) => (
             <Notice key={label} tone={tone} title={capitalize(label)}>
               <p>{capitalize(reason)}</p>

@@ -34,5 +34,7 @@ type Total =
   | "warnings";
 export interface Health {
   problems: Problem[];
+  /** Risks, such as data without a backup. They do not count as problems. */
+  notes: Problem[];
   totals: Record<Total, number>;
 }

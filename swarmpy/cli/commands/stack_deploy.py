@@ -47,20 +47,13 @@ from swarmpy.core.findings.catalogue import accepted_codes
 from swarmpy.core.findings.catalogue.origin import PROJECT_CHANGED
 from swarmpy.core.findings.catalogue.storage import STACK_MAY_BE_RENAMED
 from swarmpy.core.findings.policy import is_refused
-from swarmpy.core.model.service import (
-    dependency_wait,
-    runs_to_completion,
-    update_pause_reason,
-)
 from swarmpy.core.stack.origin import running_revision
 from swarmpy.errors import (
-    CannotBePlaced,
     InvalidInput,
     InvalidManifest,
     NotFound,
     PermissionDenied,
     SwarmPyError,
-    Unhealthy,
     WrongState,
 )
 from swarmpy.pb.control_pb2 import (
@@ -359,13 +352,7 @@ def _execute(command: Command, deployment: Deployment) -> None:
     show_deployed(response.changes)
     for note in older_notes(response):
         render.note(note)
-    try:
-        wait(client, response, flags, "deployment", undo_command(response))
-    except (Unhealthy, CannotBePlaced) as error:
-        with suppress(SwarmPyError):
-            if "serving" not in error.fields:
-                _warn_of_kept_versions(client, response)
-        raise
+    wait(client, response, flags, "deployment", undo_command(response))
 
 
 def _report(command: Command, deployment: Deployment, response: DeployStackResponse) -> None:
@@ -418,21 +405,3 @@ def _refuse_to_prune(planned: DeployStackResponse) -> None:
         )
     for change in removed:
         render.warn(f"--prune=false does not keep {change.kind} {change.name}")
-
-
-def _warn_of_kept_versions(client: SyncClient, response: DeployStackResponse) -> None:
-    """Name the services whose update the failure of a deployment has neither ended nor undone."""
-    changes = (x for x in response.changes if (x.kind, x.action) == ("service", "updated"))
-    updated = {x.name for x in changes if [one.field for one in x.fields] != ["state"]}
-    versions = {row.id: row.spec_version for row in response.services if row.spec.name in updated}
-    if names := sorted(
-        row.spec.name
-        for row in client.stack(response.stack.name).services
-        if row.spec_version == versions.get(row.id) and not update_pause_reason(row)
-        if not (dependency_wait(row) or runs_to_completion(row))
-        if row.spec_version > 1  # a first version that was tried again has nothing to undo
-    ):
-        render.warn(
-            f"the deployment has failed, but these services keep their new version: "
-            f"{', '.join(names)}; to undo it: swarmpy stack rollback {response.stack.name}"
-        )

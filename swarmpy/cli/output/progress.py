@@ -64,10 +64,23 @@ def wait(client: SyncClient, target: Asked, flags: WaitFlags, what: str, undo: s
     """Wait for `target` to converge, unless --detach is set. Raises as `Client.wait` does.
 
     Before an error is raised, the last log lines and the warnings of the failing task are printed.
+    A stack's failed deployment ends the command with its report instead.
     `what` and `undo` are as in `explain_interrupt`.
     """
     if flags.detach:
         return
+    if not isinstance(target, DeployStackResponse):
+        _wait_and_explain(client, target, flags, what, undo)
+        return
+    from swarmpy.cli.output.deployment_report import ending_with_report  # noqa: PLC0415  not for listings
+
+    with ending_with_report(client, target):
+        _wait_and_explain(client, target, flags, what, undo)
+
+
+def _wait_and_explain(
+    client: SyncClient, target: Asked, flags: WaitFlags, what: str, undo: str
+) -> None:
     try:
         with explain_interrupt(what, undo):
             _wait(client, target, flags)

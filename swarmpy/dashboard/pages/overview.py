@@ -41,14 +41,19 @@ async def _may_list_secrets(ctx: ViewContext) -> bool:
 
 
 async def health(ctx: ViewContext) -> Json:
-    """Return the swarm's problems, or only those of the object `id`."""
+    """Return the swarm's problems and notes, or only those of the object `id`."""
     found = await ctx.client.health()
     object_id = ctx.params.text("id", "")
     problems = [item for item in found.problems if object_id in {"", item.id}]
     totals = {
         field.name: getattr(found.totals, field.name) for field in found.totals.DESCRIPTOR.fields
     }
-    return {"problems": [_problem(item) for item in problems[:PROBLEMS_MAX]], "totals": totals}
+    notes = [item for item in found.notes if object_id in {"", item.id}]
+    return {
+        "problems": [_problem(item) for item in problems[:PROBLEMS_MAX]],
+        "notes": [_problem(item) | {"tone": "info"} for item in notes[:PROBLEMS_MAX]],
+        "totals": totals,
+    }
 
 
 def _problem(problem: HealthProblem) -> Json:

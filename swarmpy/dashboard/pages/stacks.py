@@ -11,6 +11,7 @@ from swarmpy.core.auth.rbac import STACK_HISTORY_RESOURCES, needed_to_deploy
 from swarmpy.core.model.service import is_job, phase, rules_of
 from swarmpy.core.stack.history import as_shown, describe_outcome
 from swarmpy.core.stack.origin import describe_origin
+from swarmpy.core.stack.report_text import next_step, table_rows
 from swarmpy.dashboard.cache import SwarmState
 from swarmpy.dashboard.pages.commits import follow_offer, git_statuses
 from swarmpy.dashboard.pages.restore_points import backup_summary, restore_notice
@@ -224,6 +225,21 @@ async def history(ctx: ViewContext) -> Json:
     return {"revisions": models[::-1]}
 
 
+async def failed_deployment(ctx: ViewContext) -> Json:
+    """Return what a stack runs if its newest deployment has failed."""
+    report = await ctx.client.deployment_report(ctx.state.stack(ctx.params.text("id")).name)
+    if report is None:
+        return {"report": None}
+    return {
+        "report": {
+            "revision": report.revision,
+            "rows": [list(row) for row in table_rows(report)],
+            "not_restored": report.not_restored,
+            "next_step": next_step(report),
+        }
+    }
+
+
 async def set_stopped(client: Client, params: Params) -> Json:
     name, stops = params.reference("name"), params.flag("stop")
     await (client.stop_services if stops else client.start_services)(stack=name)
@@ -252,5 +268,8 @@ VIEWS = {
     "stacks": View(stacks, TABLES, STATUS_REFRESH_S),
     "stack": View(stack, (*TABLES, *OBJECT_TABLES.values()), STATUS_REFRESH_S),
     "stack_history": View(history, ("stacks", "services"), STATUS_REFRESH_S, throttle_s=1),
+    "failed_deployment": View(
+        failed_deployment, ("stacks", "services"), STATUS_REFRESH_S, throttle_s=1
+    ),
 }
 ACTIONS = {"roll_back_stack": roll_back, "remove_stack": remove, "stop_stack": set_stopped}

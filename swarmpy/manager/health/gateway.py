@@ -46,6 +46,8 @@ def gateway_problems(status: ServiceStatus, now_ms: int) -> list[Problem]:
         kind = "503 from its tasks" if counts.unavailable >= counts.errors else "a 5xx response"
         cause = f"about {counts.errors / counts.requests:.0%} of its requests get {kind}"
         remedy = f"see swarmpy service logs {status.service.spec.name}, and the services behind it"
+        if counts.stack_revision:
+            cause += f", since the deployment of revision {counts.stack_revision}"
         return [Problem(SEVERITY_WARNING, "ErrorResponses", cause, remedy)]
     remedy = "check the route's port and its protocol (http, https or h2c), and any backend_tls; "
     remedy += f"then see: swarmpy service logs {status.service.spec.name}"

@@ -8,16 +8,15 @@ from swarmpy.core.status.migrated_database import is_failing, with_likely_cause
 from swarmpy.core.status.problem import Problem
 from swarmpy.core.status.replicas import Replicas
 from swarmpy.core.storage.model import written_keys
-from swarmpy.manager.health.snapshot import Snapshot
 from swarmpy.manager.queries.volumes import volume_finder
 from swarmpy.pb.objects_pb2 import Service
 from swarmpy.store.view import View
 
 
 def explain_failures(
-    snapshot: Snapshot, replicas: Replicas, problems: Sequence[Problem]
+    view: View, replicas: Replicas, problems: Sequence[Problem], now_ms: int
 ) -> Sequence[Problem]:
-    view, service = snapshot.view, replicas.service
+    service = replicas.service
     if not is_failing(service, problems):
         return problems
     rows = view.services.by("stack_id", service.stack_id) if service.stack_id else [service]
@@ -26,7 +25,7 @@ def explain_failures(
         for row in rows
     }
     restored_at_ms = _restored_at_ms(view, rows)
-    return with_likely_cause(replicas, problems, stack, restored_at_ms, snapshot.now_ms)
+    return with_likely_cause(replicas, problems, stack, restored_at_ms, now_ms)
 
 
 def _restored_at_ms(view: View, services: Sequence[Service]) -> int:

@@ -9,7 +9,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from copy import deepcopy
 from functools import partial
-from itertools import product
+from itertools import chain, product
 from operator import attrgetter
 from typing import Final
 
@@ -38,6 +38,7 @@ from swarmpy.core.update.verdict import is_open, revoked, start_of
 from swarmpy.errors import SwarmPyError
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.verdicts import neighbors_of
+from swarmpy.manager.health.error_origin import has_changed_version, revision_at_fault
 from swarmpy.manager.health.gateway import is_version_at_fault
 from swarmpy.manager.history.service_revisions import current_revision, store_verdict
 from swarmpy.manager.queries.service_status import service_lookup
@@ -132,7 +133,7 @@ class ResponseMonitor:
         is_attributed = stored.errors > 0 and stored.spec_version == service.spec_version
         found = lasting_errors(windows, is_reported=stored.errors > 0)
         if found is None:
-            is_unresolved = is_attributed and not last_requests_succeeded(windows)
+            is_unresolved = is_attributed and not _may_have_ended(view, service, windows)
             return stored if is_unresolved else ResponseCounts()
         counts = ResponseCounts(
             requests=found.requests, errors=found.all_5xx, unavailable=found.unavailable
@@ -140,6 +141,10 @@ class ResponseMonitor:
         status = service_status(service, service_lookup(view), now_ms)
         if is_attributed or is_version_at_fault(status, now_ms - found.duration_ms, now_ms):
             counts.spec_version = service.spec_version
+        counts.stack_revision = stored.stack_revision
+        if not stored.errors:
+            reached = chain(*_reached_by(view, service))
+            counts.stack_revision = revision_at_fault(view, service, reached, windows)
         return counts
 
     def _verdicts(self, view: View) -> Iterator[tuple[str, Verdict]]:
@@ -178,6 +183,18 @@ class ResponseMonitor:
                 elif windows[-1].errors > windows[-1].successes and not has_failed:
                     verdict.responses.extend(ResponseWindow(**one._asdict()) for one in windows)
                     yield service.id, verdict
+
+
+def _may_have_ended(view: View, routed: Service, windows: Sequence[Window]) -> bool:
+    """Return whether requests have succeeded, or reach another version, since the last error."""
+    if last_requests_succeeded(windows):
+        return True
+    error_times = (one.start_ms for one in windows if one.all_5xx)
+    last_error_ms = max(error_times, default=routed.updated_at_ms)
+    return any(
+        has_changed_version(view.tasks.by("service_id", row.id), last_error_ms)
+        for row in chain(*_reached_by(view, routed))
+    )
 
 
 def _retention_ms(view: View, service_id: str) -> int:

@@ -50,6 +50,7 @@ from swarmpy.core.storage.standby.quota import is_unlimited
 from swarmpy.manager.auth.rbac import namespace_of, permission_for
 from swarmpy.manager.health.causes import is_planned, lost_nodes, mark_consequences
 from swarmpy.manager.health.certificates import certificate_states, dns_problems, expiry_problems
+from swarmpy.manager.health.error_origin import with_way_out
 from swarmpy.manager.health.gateway import (
     gateway_problems,
     not_answering_problems,
@@ -275,9 +276,10 @@ class _Summary:
                 continue
             gateway = gateway_problems(status, self._snapshot.now_ms)
             gateway = not_answering_problems(status) or gateway  # its timeouts are also 5xx
+            gateway = [with_way_out(self._view, service, one) for one in gateway]
             gateway += own_proxy_problems(status, self._view)
             problems = (*status.problems, *gateway, *undone_migration(self._view, service))
-            explained = explain_failures(self._snapshot, replicas, problems)
+            explained = explain_failures(self._view, replicas, problems, self._snapshot.now_ms)
             self._add_for_row(explained, "service", service)
             totals.tasks_pending += len(replicas.pending)
             if not is_job(service):

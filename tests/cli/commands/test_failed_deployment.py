@@ -2,6 +2,8 @@
 
 import pytest
 
+from tests.simulation.test_deployment_report import report, versions
+
 
 @pytest.mark.parametrize("action", ["pause", "rollback"])
 def test_a_failed_deployment_names_the_services_that_keep_their_new_version(run, tmp_path, action):
@@ -24,8 +26,12 @@ services:
     assert "warning" not in deploy(1, 1).stderr
     result = deploy(2, 2, crash)
     assert result.exit_code == 4
-    assert "new version: shop_web; to undo it: swarmpy stack rollback shop" in result.stderr
-    assert "new version: " not in deploy(2, 3, crash).stderr
+    rows, step = report(result.stderr)
+    assert (rows.keys(), versions(rows)["web"]) == ({"web", "api", "waiting"}, "new (revision 2)")
+    assert "shop_api" in rows["waiting"][1]
+    assert step.endswith("swarmpy stack rollback shop")
+    assert "SERVICE" not in result.stdout
+    assert "web" not in report(deploy(2, 3, crash).stderr)[0]
 
 
 def test_a_failed_deployment_ends_with_what_serves(run, tmp_path):
@@ -41,10 +47,9 @@ services:
 
     assert deploy(1).exit_code == 0
     result = deploy(2, "{fake.exit_after_s: '1', fake.exit_code: '1'}")
-    previous, cron = result.stderr.splitlines()[-1].split("; ")
+    rows, _ = report(result.stderr)
     assert result.exit_code == 4
-    assert all(text in previous for text in ("the previous version", "shop_web", "shop_api"))
-    assert cron == "the previous version of these cron jobs: shop_report"
+    assert versions(rows) == dict.fromkeys(("web", "api", "report"), "previous (revision 1)")
     assert "failure_action" not in run("stack", "export", "shop").stdout
 
 

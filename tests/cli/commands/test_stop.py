@@ -6,6 +6,7 @@ from swarmpy import SyncClient
 from swarmpy.core.model.task import is_live
 from swarmpy.pb.objects_pb2 import REVISION_OUTCOME_SUCCEEDED
 from tests.operator_sim.compose import WORKLOAD
+from tests.simulation.test_deployment_report import report
 
 pytestmark = pytest.mark.slow
 
@@ -221,5 +222,5 @@ def test_a_service_that_a_failed_deployment_only_starts_has_no_new_version(ok, t
     edit(tmp_path, "fake.log: hello", 'fake.exit_after_s: "0", fake.exit_code: "1"')
     edit(tmp_path, "image: agent", "image: agent2")
     output = ok("stack deploy --no-rollback", 4)
-    assert "keep their new version: shop_agent;" in output
+    assert report(output)[0].keys() == {"agent", "web"}
     assert "the update of shop_web is paused" in output

@@ -359,6 +359,25 @@ def test_the_tasks_of_a_dead_node_move(page: Page, swarm) -> None:
     expect(page.get_by_text("Everything is healthy")).to_be_visible()
 
 
+def test_a_failed_deployment_and_the_notes_of_status_are_shown(page: Page, swarm) -> None:
+    text = (
+        "services: {web: {image: swarmpy/hello:1, volumes: ['data:/data'], %s}}\nvolumes: {data: }"
+    )
+    deploy = ("stack", "deploy", "-c", "-", "notes")
+    try:
+        swarm.must(*deploy, stdin=text % "")
+        expect(page.get_by_text("No backup of notes_data")).to_be_visible()
+        expect(page.get_by_text("Everything is healthy")).to_have_count(0)
+        assert swarm.run(*deploy, stdin=text % "command: ['false']").returncode == 4
+        go(page, "/stacks/notes")
+        table = page.get_by_role("region", name="What runs")
+        expect(table.get_by_role("row", name="notes_web")).to_contain_text("previous (revision 1)")
+        expect(page.get_by_text("swarmpy service logs notes_web")).to_be_visible()
+        check_page(page, "stack-failed-deployment")
+    finally:
+        swarm.must("stack", "rm", "--volumes", "notes")
+
+
 class Relay(socketserver.ThreadingTCPServer):
     """Forwards connections to a local port, except while it is cut."""
 

@@ -5,7 +5,8 @@ from __future__ import annotations
 import re
 from dataclasses import dataclass
 
-FINDING = re.compile(r"(?:risk|warning|note): (.*) \[(\w+)\]")
+FINDING = re.compile(r"(?:(?:risk|warning|note): |(?=\w+   ))(.*) \[(\w+)\]")
+"""A line with a finding, or a row of a failed deployment's table that has one as its reason."""
 
 
 @dataclass(frozen=True)

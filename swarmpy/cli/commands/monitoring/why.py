@@ -1,4 +1,4 @@
-"""`swarmpy why`: shows the result of every scheduler filter on every node."""
+"""`swarmpy why`: shows what a stack runs, or the result of every scheduler filter on every node."""
 
 from __future__ import annotations
 
@@ -11,26 +11,36 @@ from swarmpy import SyncClient
 from swarmpy.cli.flags.base import Format, FormatOption
 from swarmpy.cli.lazy import command_app
 from swarmpy.cli.output import render
-from swarmpy.cli.task_lookup import in_project
+from swarmpy.cli.output.serialize import enum_value_name
+from swarmpy.cli.task_lookup import find_native, in_project
 from swarmpy.core.model.events import task_name
 from swarmpy.core.model.node import is_down
 from swarmpy.core.model.task import should_run
+from swarmpy.core.stack.history import as_shown, describe_outcome
 from swarmpy.pb.control_pb2 import Explanation, NodeVerdict, TaskExplanation
+from swarmpy.pb.deployment_report_pb2 import DeploymentReport
+from swarmpy.pb.objects_pb2 import RevisionOutcome
 
 app = command_app()
 
 
 @app.command()
 def why(
-    ref: Annotated[str, typer.Argument(metavar="SERVICE|TASK")],
+    ref: Annotated[str, typer.Argument(metavar="STACK|SERVICE|TASK")],
     output: FormatOption = Format.TABLE,
 ) -> None:
-    """Explain the scheduling of a service or task.
+    """Explain what a stack runs, or the scheduling of a service or task.
 
-    Shows why each task was placed on its node, or why it is unschedulable.
+    For a stack whose last deployment has failed, shows the version that each changed service runs,
+    and the next step. For a service or task, shows why each task was placed on its node, or why it
+    is unschedulable.
     """
     with SyncClient.connect() as client:
-        explanation = client.explain(in_project(client, ref))
+        name = in_project(client, ref)
+        if _is_stack(client, name):
+            _explain_stack(client, name, output)
+            return
+        explanation = client.explain(name)
         if output is not Format.TABLE:
             render.inspect(explanation, output)
             return
@@ -43,6 +53,32 @@ def why(
 
             for line in recovery_lines(client, lost):
                 render.echo(line)
+
+
+def _is_stack(client: SyncClient, name: str) -> bool:
+    """A service or task of the same name comes first."""
+    return not find_native(client, name) and any(one.stack.name == name for one in client.stacks())
+
+
+def _explain_stack(client: SyncClient, name: str, output: Format) -> None:
+    from swarmpy.cli.output.deployment_report import report_lines  # noqa: PLC0415  slow to import
+
+    report = client.deployment_report(name)
+    if output is not Format.TABLE:
+        render.inspect(report or DeploymentReport(), output)
+        return
+    revisions = client.stack_revisions(name)
+    if not revisions:
+        render.echo(f"{name} has no deployment of a Compose file")
+        return
+    newest = as_shown(revisions[-1], revisions)
+    outcome = enum_value_name(RevisionOutcome.DESCRIPTOR, newest.outcome).replace("_", " ")
+    detail = newest.outcome_message if report else describe_outcome(newest)
+    heading = f"the last deployment of {name} is revision {newest.number} ({outcome})"
+    render.echo(f"{heading}: {detail}" if detail else heading)
+    if report is not None:
+        for line in ("", *report_lines(report)):
+            render.echo(line)
 
 
 def _print(explanation: Explanation, hostnames: Mapping[str, str]) -> None:

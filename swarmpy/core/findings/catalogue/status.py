@@ -110,7 +110,8 @@ REASONS: Final = {one.code: one for one in (
     Reason("ErrorResponses", "warning", "For 30 s, a quarter or more of a service's requests "
         "through the ingress got a 5xx response, and more than five did. Extra failing requests "
         "do not count while successes keep the rate that they had in the last 15 minutes. It "
-        "lasts until requests succeed, the version changes or the route is removed.",
+        "lasts until requests succeed, the route is removed, or the version of the service or of "
+        "one behind it changes. It names the deployment with which it began.",
         stage_of="TasksFailing"),
     Reason("PortNotListening", "warning; critical if it is every task", "A task gets requests, "
         "but [listens](../guides/published-ports.md#when-a-task-gets-traffic) on none of the "

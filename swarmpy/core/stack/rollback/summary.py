@@ -1,11 +1,10 @@
-"""Tells the user what a stack has after its automatic rollback."""
+"""Writes the line of a stack's history that says what it had when its automatic rollback ended."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 
 from swarmpy.core.model.service import (
-    dependency_wait,
     desired_replicas,
     is_job,
     phase,
@@ -14,11 +13,14 @@ from swarmpy.core.model.service import (
 from swarmpy.core.model.task import is_serving, may_become_healthy
 from swarmpy.core.routes.host_redirect import services_of
 from swarmpy.core.stack.outcome import StackState
+from swarmpy.core.stack.rollback.running import running_version
 from swarmpy.core.stack.rollback.services import active_services
 from swarmpy.core.stack.rollback.target import RollbackTarget, rollback_spec
-from swarmpy.pb.objects_pb2 import ChangedService, Service
+from swarmpy.pb.deployment_report_pb2 import RUNNING_VERSION_PREVIOUS
+from swarmpy.pb.objects_pb2 import ChangedService, Service, StackRevision
 
 _PREVIOUS = "the previous version"
+_NOT_RESTORED = "still as deployed: "
 
 
 def summary(target: RollbackTarget, state: StackState, kept: Mapping[str, str]) -> str:
@@ -27,8 +29,7 @@ def summary(target: RollbackTarget, state: StackState, kept: Mapping[str, str]) 
     groups: dict[str, list[str]] = {}
     for entry, service in active_services(report.services, state):
         if entry.kept_because or not (is_job(service) or runs_to_completion(service)):
-            is_added = entry.name not in target.source_of(entry.name).spec_versions
-            names = groups.setdefault(_what_runs(entry, service, state, is_added=is_added), [])
+            names = groups.setdefault(_what_runs(service, target.newest, state), [])
             names.append(
                 _with_reason(entry.name, entry.kept_because or _undone_source(target, entry))
             )
@@ -41,8 +42,13 @@ def summary(target: RollbackTarget, state: StackState, kept: Mapping[str, str]) 
         parts.append(f"{_PREVIOUS} of these cron jobs: {', '.join(cron_jobs)}")
     others = [*(_with_reason(*one) for one in kept.items()), *_unrestored_settings(target)]
     if others:
-        parts.append(f"still as deployed: {', '.join(others)}")
+        parts.append(_NOT_RESTORED + ", ".join(others))
     return f"the stack now has {'; '.join(parts)}"
+
+
+def not_restored(revision: StackRevision) -> str:
+    """Return the part of a revision's summary that is not about versions, only for display."""
+    return revision.rollback.summary.partition(_NOT_RESTORED)[2]
 
 
 def _with_reason(name: str, reason: str) -> str:
@@ -55,19 +61,15 @@ def _undone_source(target: RollbackTarget, entry: ChangedService) -> str:
     return f"that of revision {number}" if number > target.base.number else ""
 
 
-def _what_runs(
-    entry: ChangedService, service: Service, state: StackState, *, is_added: bool
-) -> str:
+def _what_runs(service: Service, newest: StackRevision, state: StackState) -> str:
     tasks = state.tasks[service.id]
-    serving = {task.spec_version for task in tasks if is_serving(task)}
     runs_once = is_job(service) or runs_to_completion(service)
-    if not (serving or runs_once):
+    if not (runs_once or any(map(is_serving, tasks))):
         new = (task for task in tasks if task.spec_version > service.proven_version)
         return "no healthy task" if any(map(may_become_healthy, new)) else "no ready task"
-    if not entry.kept_because or dependency_wait(service):
+    if running_version(service, newest, state) == RUNNING_VERSION_PREVIOUS:
         return _PREVIOUS
-    is_new = is_added or runs_once or service.spec_version in serving
-    return "the new version" if is_new else _PREVIOUS
+    return "the new version"
 
 
 def _unrestored_settings(target: RollbackTarget) -> Iterator[str]:

@@ -20,6 +20,7 @@ from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.events import record_user_action
 from swarmpy.manager.history import stack_revisions
 from swarmpy.manager.kubernetes.orphans import retain_claims
+from swarmpy.manager.queries.deployment_report import report_of
 from swarmpy.manager.queries.git_sources import git_state
 from swarmpy.manager.queries.service_status import service_lookup
 from swarmpy.manager.queries.stack_ownership import (
@@ -86,7 +87,9 @@ class Stacks:
     ) -> ListStackRevisionsResponse:
         view = await self._ctx.read()
         stack = view.stacks.resolve(request.stack)
-        return ListStackRevisionsResponse(revisions=stack_revisions.history(view, stack.id))
+        revisions = stack_revisions.history(view, stack.id)
+        report = report_of(view, revisions, self._ctx.now_ms)
+        return ListStackRevisionsResponse(revisions=revisions, report=report)
 
     async def list_stacks(self, _request: ListStacksRequest) -> ListStacksResponse:
         view = await self._ctx.read()
