@@ -352,5 +352,5 @@ def test_a_service_is_not_rolled_back_to_a_port_that_a_new_service_has_taken():
         replace(web, published=0), replace(web, name="green"), Service("worker", flaw="early-crash")
     )
     run = operate(deploy(web, Service("worker")), release)
-    assert f"shop_web (shop_green uses port {web.published})" in run.results[1].command.stderr
+    assert f"shop_green uses port {web.published}" in run.results[1].command.stderr
     assert [task.version for task in run.tasks if task.service == "web"] == [1, 2]

@@ -179,18 +179,24 @@ class _Reporter:
             # `aftermath` has no finding while a task is up between its first two crashes.
             files, command = describe_changes(changes), replicas.rollback_command
             return STAYS_DOWN(service.spec.name, changes=files, command=command)
+        text = failure.text
+        if service.proven_version and (obstacle := self._obstacle(service.spec.name)):
+            text += f"; it was not rolled back: {obstacle}"
         return kinds.VERSION_FAILED(
             service.spec.name,
             cause=failure.cause,
-            cause_text=failure.text,
+            cause_text=text,
             remedy_text=failure.remedy,
         )
 
+    def _obstacle(self, name: str) -> str:
+        """Return why the automatic rollback has left a service as deployed, or ""."""
+        entries = self._newest.rollback.services
+        return next((entry.kept_because for entry in entries if entry.name == name), "")
+
     def _why_kept(self, name: str) -> str:
-        rollback = self._newest.rollback
-        for entry in rollback.services:
-            if entry.name == name and entry.kept_because:
-                return entry.kept_because
+        if obstacle := self._obstacle(name):
+            return obstacle
         if not self._before.number:
             return "it has no previous version"
         if not self._newest.HasField("rollback"):
