@@ -97,12 +97,18 @@ async def test_no_rollback_is_advised_onto_a_migrated_database(team):
 
 @simulated()
 async def test_no_rollback_is_advised_past_an_earlier_failure_that_has_migrated(team):
-    await deploy(team, file(DB, service("web", 1), service("api", 1)))
-    await deploy(team, file(DB, service("web", "crash"), service("api", 2)), "--no-rollback", 4)
-    bad = file(DB, service("web", "crash2"), service("api", 2, "environment: {A: b}"))
-    await deploy(team, bad, "--no-rollback", 4)
+    def stack(api, web, step):
+        worker = service("worker", 1, f"environment: {{STEP: '{step}'}}")
+        return file(DB, service("api", api), service("web", web), worker)
+
+    await deploy(team, stack(1, 1, 1))
+    await deploy(team, stack(2, "crash", 1), "--no-rollback", 4)
     await team.sleep(20)
-    assert "rollback" not in report(await team.run("why shop"))[1]
+    await deploy(team, stack(2, "crash2", 2), "--no-rollback", 4)
+    await team.sleep(20)
+    rows, step = report(await team.run("why shop"))
+    assert versions(rows) == {"web": "previous (revision 1)", "worker": "new (revision 3)"}
+    assert "rollback" not in step
 
 
 @simulated()
