@@ -162,6 +162,7 @@ def _write_command(
     update_to_empty: WriteMethod | None = None,
 ) -> Callable[..., None]:
     """Return a command that reads the content, calls `write` and prints the result."""
+    is_secret_update = update_to_empty is not None
 
     def command(  # noqa: PLR0913, PLR0917  one parameter per flag
         name: Annotated[str, typer.Argument(metavar="NAME")],
@@ -175,6 +176,7 @@ def _write_command(
         stack: StackOption = "",
         decrypt: DecryptOption = None,
         allow_empty_secrets: AllowEmptySecretsOption = False,
+        yes: YesOption = False,
     ) -> None:
         if template_driver not in {"", "golang"}:
             raise typer.BadParameter(
@@ -186,7 +188,8 @@ def _write_command(
         content = read_content(file, from_file, from_literal, from_env_file, decrypt=decrypt)
         method = update_to_empty if update_to_empty and allow_empty_secrets else write
         with SyncClient.connect() as client:
-            result = method(
+            store = partial(
+                method,
                 client,
                 name,
                 content.data,
@@ -195,9 +198,10 @@ def _write_command(
                 labels=labels(label or []),
                 stack=stack,
             )
+            result = Guard(yes=yes).run(store) if is_secret_update else store()
         render.echo(format_result(name, result))
 
-    if update_to_empty is None:  # only `secret update` has the last flag
+    if not is_secret_update:  # only that command has the last two flags
         parameters = list(signature(command).parameters.values())
-        command.__signature__ = Signature(parameters[:-1])  # type: ignore[attr-defined]
+        command.__signature__ = Signature(parameters[:-2])  # type: ignore[attr-defined]
     return command

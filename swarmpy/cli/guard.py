@@ -99,7 +99,7 @@ class Guard:
             yield target, call(target)
 
     def effects(self, call: Callable[[], object], estimate: Estimate = tuple) -> list[Effect]:
-        """Return what an SDK call would do, or nothing if nobody can be asked. Raises as it."""
+        """Return what an SDK call would do, or nothing without a terminal. Raises its errors."""
         if not self.questions.can_ask:
             return []
         try:

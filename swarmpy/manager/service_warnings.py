@@ -9,7 +9,7 @@ from swarmpy.core.container.images import digests_for, images_of
 from swarmpy.core.findings.catalogue import traffic
 from swarmpy.core.findings.catalogue.fallback import OLD_VERSION_ON_CHANGED_DATA
 from swarmpy.core.findings.catalogue.rollout import NEXT_COMMIT_REVERTS
-from swarmpy.core.findings.catalogue.storage import DATA_NOT_BOUND
+from swarmpy.core.findings.catalogue.storage import DATA_NOT_BOUND, SLOT_VOLUMES_DELETED
 from swarmpy.core.model.service import (
     desired_replicas,
     is_job,
@@ -31,7 +31,7 @@ from swarmpy.core.storage.sharing import concurrent_writers
 from swarmpy.core.storage.volumes.binding import concurrency
 from swarmpy.core.update.strategies import starts_first
 from swarmpy.manager.auth.admission import RPC
-from swarmpy.manager.queries.volumes import volume_finder
+from swarmpy.manager.queries.volumes import unretained_volumes, volume_finder
 from swarmpy.manager.storage.users import is_workload
 from swarmpy.pb.findings_pb2 import Finding
 from swarmpy.pb.objects_pb2 import REVISION_OUTCOME_FAILED, Revision, Service, Task, Volume
@@ -47,6 +47,7 @@ def warn_of_service_changes(tx: Transaction) -> None:
     if not RPC.get():
         return
     _warn_of_next_commit(tx)
+    _warn_of_unretained_volumes(tx)
     stored, written = volume_finder(tx.view), {x.spec.name: x for _, x in tx.volumes.written()}
 
     def find(key: str) -> Volume | None:
@@ -67,6 +68,11 @@ def warn_of_service_changes(tx: Transaction) -> None:
             if serving and not (is_job(new) or runs_to_completion(new)):
                 for finding in _unheld_traffic(new, serving):
                     warn(finding)
+
+
+def _warn_of_unretained_volumes(tx: Transaction) -> None:
+    if names := sorted(row.spec.name for row in unretained_volumes(tx) if row.node_ids):
+        warn(SLOT_VOLUMES_DELETED(*names))
 
 
 def _warn_of_changed_data(view: View, old: Service | None, new: Service) -> None:

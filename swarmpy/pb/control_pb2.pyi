@@ -2709,7 +2709,7 @@ class StackChange(_message.Message):
     """it is removed only when the deployment has succeeded"""
     @_builtins.property
     def fields(self) -> _containers.RepeatedCompositeFieldContainer[Global___FieldChange]:
-        """for updated objects"""
+        """for created objects, only those that give access"""
 
     def __init__(
         self,

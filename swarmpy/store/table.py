@@ -93,6 +93,8 @@ class Table(Generic[M]):
             return found
         if "name" in self.schema.indexes and (named := self.by("name", reference)):
             return named[0]
+        if not self.schema.has_id_prefixes:
+            raise NotFound.named(self.kind, reference)
         ids = [str(row.id) for row in self]  # type: ignore[attr-defined]
         matches = [row_id for row_id in ids if reference and row_id.startswith(reference)]
         if not matches:

@@ -106,6 +106,8 @@ class Schema:
     indexes: Mapping[str, ValuesOf]
     immutable_indexes: frozenset[str] = frozenset()
     """Indexes on fields that never change, which need no update when a row is replaced."""
+    has_id_prefixes: bool = True
+    """Whether a unique prefix of an id refers to a row."""
 
 
 _SPEC_NAME: ValuesOf = lambda row: (row.spec.name,)  # noqa: E731
@@ -299,6 +301,7 @@ SCHEMAS: tuple[Schema, ...] = (
             "has_restore": lambda stack: ("yes",) if stack.HasField("restore") else (),
             "has_dropped_restore": lambda stack: ("yes",) if stack.last_restore.stopped_ids else (),
         },
+        has_id_prefixes=False,  # users know only the name, and a short one could match another id
     ),
     Schema(
         "stack_revisions",

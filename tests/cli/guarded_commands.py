@@ -41,6 +41,14 @@ metadata: {name: open, namespace: shop}
 spec: {type: NodePort, selector: {app: api}, ports: [{port: 80}]}
 """
 WITH_API = ("apply -f on.yaml --wait",)
+WITH_SECRET = ("create -n shop secret generic k --from-literal k=only",)
+OTHER_SECRET = {
+    "secret.yaml": "{apiVersion: v1, kind: Secret, metadata: {name: k, namespace: shop}, "
+    "stringData: {k: other}}"
+}
+ADMINER = {
+    "more.yaml": "include: [shop.yaml]\nservices: {adminer: {image: web:1, ports: ['88:80']}}"
+}
 PORT_CLOSED = (
     "service update --publish-add 5432:5432 shop_db -y",
     "service update --publish-rm 5432 shop_db",
@@ -83,6 +91,17 @@ ASKS = [
     Case("cronjob rm", "shop_report", "remove cron job shop_report"),
     Case("volume rm", "shop_data", DATA, deletes=True, before=("service rm shop_db -y",)),
     Case("secret rm", "shop_key", "secret shop_key", True, ("secret create key - --stack shop",)),
+    Case(
+        "secret update",
+        "shop_key shop.yaml",
+        "secret shop_key",
+        True,
+        ("secret create key - --stack shop",),
+    ),
+    Case("secret rm", "shop_k", "secret shop_k", True, WITH_SECRET),
+    Case("kubectl delete", "-n shop secret k", "secret shop_k", True, WITH_SECRET),
+    Case("kubectl apply", "-f secret.yaml", "secret shop_k", True, WITH_SECRET, OTHER_SECRET),
+    Case("stack deploy", deploy("more.yaml"), "port 80/tcp of service shop_adminer", files=ADMINER),
     Case("config rm", "shop_key", "config shop_key", True, ("config create key - --stack shop",)),
     Case(
         "balancer create",
@@ -158,7 +177,7 @@ NEVER_ASKS = {
     "It adds or starts something, and what ran keeps running or is replaced.": named("""
         rebalance; stack: backup restart start;
         service: create pause resume promote restart start; cronjob: create run resume;
-        config: create update; secret: create update; image: push; registry: login;
+        config: create update; secret: create; image: push; registry: login;
         network: create attach; balancer: select weigh; ingress: acme; repository: add;
         volume: create backup; notify: add; kubectl: run autoscale label annotate;
         kubectl rollout: pause resume restart; kubectl set: image env resources selector

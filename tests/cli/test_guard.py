@@ -157,6 +157,16 @@ def test_a_retention_policy_does_not_delete_volumes_unasked(shell, person, line)
     assert shown.count("the data of volume") == (1 if "scale" in line else 2)
 
 
+def test_a_plan_and_a_script_are_told_what_a_retention_policy_deletes(shell):
+    deploy(shell, SLOTS)
+    Path("shop.yaml").write_text(SLOTS.replace("replicas: 2", "replicas: 1"))
+    planned = shell("stack plan shop -c shop.yaml --resolve-image never", code=2).stderr
+    assert "shop_data-shop_db-1 [SlotVolumesDeleted]" in planned
+    removed = shell("stack rm shop").stderr
+    assert "[SlotVolumesDeleted]" in removed
+    assert "stays on" not in removed
+
+
 @pytest.mark.parametrize(
     "line",
     [
@@ -194,6 +204,14 @@ def test_silence_never_deletes_what_a_removal_has_kept(shell, person, keeps_vari
     assert person.silent_answers == []
 
 
+def test_a_changed_config_map_asks_nothing(shell, person):
+    deploy(shell, SHOP + GUARD)
+    shell("create -n shop configmap a --from-literal k=1")
+    for value in "abc":
+        shell(f"""patch -n shop configmap a -p '{{"data": {{"k": "{value}"}}}}'""")
+    assert person.silent_answers == []
+
+
 def test_a_rollback_that_drops_a_routes_restriction_needs_an_answer(shell, person):
     site = GUARD + "services: {web: {image: web:1, x-swarmpy: {ingress: {host: a.test, %s}}}}"
     deploy(shell, site % "port: 80")
@@ -202,6 +220,25 @@ def test_a_rollback_that_drops_a_routes_restriction_needs_an_answer(shell, perso
     assert "open access to route shop_web" in shell("stack rollback shop -d", code=6).stderr
     shell("stack rollback shop -d --accept RouteExposed")
     assert len(person.silent_answers) == 1
+
+
+def test_an_open_route_beside_a_restricted_one_needs_an_answer(shell, person):
+    site = GUARD + "services: {web: {image: web:1, x-swarmpy: {ingress: [%s]}}}"
+    restricted = "{host: a.test, port: 80, allow: [10.0.0.0/8]}"
+    deploy(shell, site % restricted)
+    person.answer = False
+    Path("shop.yaml").write_text(site % f"{restricted}, {{host: b.test, port: 80}}")
+    line = "stack deploy shop -c shop.yaml -d --resolve-image never"
+    assert "open access to route shop_web-2" in shell(line, code=6).stderr
+
+
+def test_a_name_is_not_taken_for_the_id_of_other_data(shell, swarm, person):
+    deploy(shell, SHOP)
+    shell("service rm shop_db")
+    shell(f"stack rm {swarm.only('stacks').id[:3]} --volumes", code=1)
+    person.answer = False
+    assert "shop_data" in shell(f"volume rm {swarm.only('volumes').id[:3]}", code=6).stderr
+    assert not swarm.only("volumes").removing
 
 
 def test_a_target_that_becomes_removable_during_the_command_is_asked_about(shell, person):

@@ -160,7 +160,7 @@ def _report(stack: str, names: list[str], response: UpdateStackVariablesResponse
     elif response.follows_git:
         render.note(f"to apply the change now: swarmpy stack follow {stack} --now")
     else:
-        render.note(f"to apply the change now: swarmpy stack env apply {stack}")
+        render.note(f"to apply the change to running services: swarmpy stack env apply {stack}")
 
 
 @env.command("apply")

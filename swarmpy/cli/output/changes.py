@@ -38,13 +38,15 @@ def show_deployed(changes: Sequence[StackChange]) -> None:
     """Print a line for each object of a deployment, and on stderr why each workload changes."""
     for change in changes:
         render.echo(f"{change.action:9} {change.kind} {change.name}")
-        if change.fields and change.kind in {"service", "cron job"}:
+        if reasons(change) and change.kind in {"service", "cron job"}:
             render.note(f"    {change.name}: {', '.join(reasons(change))}")
     note_deferred(changes)
 
 
 def reasons(change: StackChange) -> list[str]:
     """Return why an object changes, without any value."""
+    if change.action == "created":
+        return []
     return list(dict.fromkeys(map(_reason, change.fields)))
 
 

@@ -27,6 +27,13 @@ def exposed_routes(before: Sequence[RouteSpec], after: Sequence[RouteSpec]) -> I
         yield ROUTE_EXPOSED(name, lost="tls", effect_text="serves requests without TLS that had it")
 
 
+def newly_open_routes(before: Sequence[RouteSpec], after: Sequence[RouteSpec]) -> list[str]:
+    """Return the names of the unrestricted routes to services that have had no such route."""
+    was_open = {name for route in before if not _is_restricted(route) for name in _backends(route)}
+    unrestricted = (route for route in after if not _is_restricted(route))
+    return [route.name for route in unrestricted if not _backends(route) <= was_open]
+
+
 def _is_restricted(route: RouteSpec) -> bool:
     return bool(restrictions(route.filters))
 

@@ -10,10 +10,12 @@ from dataclasses import dataclass, field
 from typing import Any, TypeAlias
 
 from swarmpy.core.model.actions import DeleteRow
+from swarmpy.core.routes.filter import restrictions
 from swarmpy.core.stack.masking import masked_routes
 from swarmpy.core.stack.spec_diff import differences
 from swarmpy.errors import AlreadyExists
 from swarmpy.pb.control_pb2 import StackChange
+from swarmpy.pb.http_pb2 import RouteSpec
 from swarmpy.pb.objects_pb2 import (
     Account,
     LoadBalancer,
@@ -130,4 +132,8 @@ def _change(table: str, name: str, obj: StackObject | None, desired: Any) -> Sta
     if action == "updated" and isinstance(obj, Route):
         before, after = masked_routes(obj.spec, desired)
         change.fields.extend(differences(before, after, {}))
+    elif action == "created" and isinstance(desired, RouteSpec):
+        [added] = masked_routes(desired)
+        access = RouteSpec(matches=added.matches, filters=restrictions(added.filters))
+        change.fields.extend(differences(RouteSpec(), access, {}))
     return change

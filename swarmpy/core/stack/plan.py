@@ -40,7 +40,15 @@ from swarmpy.pb.objects_pb2 import (
     Task,
     Volume,
 )
-from swarmpy.pb.specs_pb2 import CronJobSpec, NetworkSpec, ServiceSpec, StackSpec, VolumeSpec
+from swarmpy.pb.specs_pb2 import (
+    CronJobSpec,
+    EndpointSpec,
+    NetworkSpec,
+    ServiceSpec,
+    StackSpec,
+    VolumeSpec,
+)
+from swarmpy.pb.types_pb2 import PUBLISH_MODE_ROUTED
 
 __all__ = ["CurrentState", "NameIndex", "StackPlan", "plan", "resolve_references"]
 
@@ -198,7 +206,11 @@ def plan(
             *_changes("volume", volumes.actions, updates(current.volumes, volumes.update)),
             *_changes("config", _file_actions(configs, {obj.row_id for obj in deleted})),
             *_changes("secret", _file_actions(secrets, {obj.row_id for obj in deleted})),
-            *_changes("service", services.actions, updates(current.services, services.update)),
+            *_changes(
+                "service",
+                services.actions,
+                {**_published_ports(services.create), **updates(current.services, services.update)},
+            ),
             *_changes("cron job", cron_jobs.actions, updates(current.cron_jobs, cron_jobs.update)),
             *rules.changes,
         ),
@@ -262,3 +274,13 @@ def _fields(
         spec.name: list(map(without_passwords, differences(by_id[object_id], spec, display_names)))
         for object_id, spec in updates
     }
+
+
+def _published_ports(created: Iterable[Service]) -> dict[str, Sequence[FieldChange]]:
+    """Return the published ports of each new service as changed fields, by name."""
+    fields: dict[str, Sequence[FieldChange]] = {}
+    for service in created:
+        ports = [one for one in service.spec.endpoint.ports if one.mode != PUBLISH_MODE_ROUTED]
+        changes = differences(EndpointSpec(), EndpointSpec(ports=ports), {}, "endpoint")
+        fields[service.spec.name] = list(changes)
+    return fields

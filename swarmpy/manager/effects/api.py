@@ -19,7 +19,7 @@ from swarmpy.rpc.call_warnings import reported_to
 PREVIEWED_CALLS = (
     *("DeployStack", "RemoveStack", "RestoreStack", "FollowStack", "UpdateStackVariables"),
     *("SetStopped", "ScaleService", "UpdateService", "RollbackService", "RemoveService"),
-    *("UpdateCronJob", "RemoveCronJob", "RemoveConfig", "RemoveSecret"),
+    *("UpdateCronJob", "RemoveCronJob", "RemoveConfig", "RemoveSecret", "UpdateSecret"),
     *("RemoveVolume", "RestoreSnapshot", "PruneDivergedCopies", "RemoveRepository"),
     *("CreateLoadBalancer", "UpdateLoadBalancer"),
     *("ApplyObjects", "DeleteObjects", "WriteKubernetesObjects"),

@@ -5,27 +5,28 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterator
 from typing import Any, TypeAlias
 
-from swarmpy.core.findings.policy import unaccepted
+from swarmpy.core.findings.catalogue.traffic import ROUTE_EXPOSED
 from swarmpy.core.model.events import port_name
-from swarmpy.core.model.file_versions import family_of
+from swarmpy.core.model.file_versions import family_of, newest_of
 from swarmpy.core.model.guard import effect_on, effect_on_data, effect_on_overwritten
-from swarmpy.core.model.kubernetes.claims import outlives_claim
 from swarmpy.core.model.service import (
     desired_replicas,
-    desired_slots,
     is_job_finished,
     is_one_off,
-    is_stateful,
     phase,
 )
-from swarmpy.core.model.volumes import data_kind, describe, is_dispensable, is_slot_volume
+from swarmpy.core.model.volumes import data_kind, describe, is_dispensable
 from swarmpy.core.network.loopback import loopback_address
+from swarmpy.core.stack.exposure import newly_open_routes
 from swarmpy.core.storage.policy_changes import keeps_less
 from swarmpy.manager.api.lookup import caller_may
-from swarmpy.manager.api.stack.stack_warnings import lost_protection
+from swarmpy.manager.api.stack.stack_warnings import declared_routes, lost_protection
 from swarmpy.manager.git.interface import GitBackend
 from swarmpy.manager.queries.selectors import selected_tasks
+from swarmpy.manager.queries.stack_ownership import is_from_kubernetes
+from swarmpy.manager.queries.volumes import unretained_volumes
 from swarmpy.pb.access_pb2 import AccessQuestion
+from swarmpy.pb.control_pb2 import RemoveVolumeRequest
 from swarmpy.pb.effects_pb2 import (
     EFFECT_KIND_DELETES_VALUE,
     EFFECT_KIND_OPENS_ACCESS,
@@ -34,8 +35,8 @@ from swarmpy.pb.effects_pb2 import (
     Effect,
 )
 from swarmpy.pb.git_pb2 import GitSource
-from swarmpy.pb.objects_pb2 import CronJob, LoadBalancer, Service, Stack, Volume
-from swarmpy.pb.specs_pb2 import VOLUME_RETENTION_DELETE, StackSpec
+from swarmpy.pb.objects_pb2 import Config, CronJob, LoadBalancer, Secret, Service, Stack, Volume
+from swarmpy.pb.specs_pb2 import StackSpec
 from swarmpy.pb.stack_variables_pb2 import StackVariables, UpdateStackVariablesRequest
 from swarmpy.pb.types_pb2 import PUBLISH_MODE_ROUTED
 from swarmpy.store.transaction import TableWriter, Transaction
@@ -46,9 +47,8 @@ _InputsRow: TypeAlias = StackVariables | GitSource
 
 def effects_of(tx: Transaction, request: Any, git: Callable[[], GitBackend]) -> list[Effect]:
     """Return the effects of the transaction that a request has led to."""
-    mentions_volumes = bool(getattr(request, "volumes", False))
     return [
-        *_deleted_volumes(tx, mentions_volumes=mentions_volumes),
+        *_deleted_volumes(tx, request),
         *_unretained_volumes(tx),
         *_overwritten_data(tx),
         *_deleted_copies(tx),
@@ -85,30 +85,22 @@ def _has_data(volume: Volume) -> bool:
     return bool(volume.node_ids or volume.candidate_node_ids or volume.HasField("standby"))
 
 
-def _deleted_volumes(tx: Transaction, *, mentions_volumes: bool) -> Iterator[Effect]:
+def _deleted_volumes(tx: Transaction, request: Any) -> Iterator[Effect]:
     removed_stack_ids = _removed_stack_ids(tx)
     for old, new in _changed(tx.volumes):
-        if new.removing and not old.removing and _has_data(old):
-            is_implied = old.stack_id in removed_stack_ids and not mentions_volumes
-            yield effect_on_data(old, _stack_of(tx.view, old), implied=is_implied)
+        if old.removing or not new.removing or not _has_data(old):
+            continue
+        if isinstance(request, RemoveVolumeRequest):  # a short name can be a prefix of another id
+            is_implied = request.volume != old.id and old.id.startswith(request.volume)
+        else:
+            has_flag = getattr(request, "volumes", False)
+            is_implied = old.stack_id in removed_stack_ids and not has_flag
+        yield effect_on_data(old, _stack_of(tx.view, old), implied=is_implied)
 
 
 def _unretained_volumes(tx: Transaction) -> Iterator[Effect]:
-    """Yield the slot volumes that their retention policy deletes after the transaction."""
-    for _, service in _changed(tx.services):
-        for stored in tx.view.volumes.by("service_id", service.id):
-            volume = tx.volumes.find(stored.id)
-            if volume is None or volume.removing or outlives_claim(volume):
-                continue
-            if is_slot_volume(volume) and _has_data(volume) and _is_unretained(volume, service):
-                yield effect_on_data(volume, _stack_of(tx.view, volume), implied=True)
-
-
-def _is_unretained(volume: Volume, service: Service) -> bool:
-    if phase(service).is_leaving:
-        return volume.spec.when_deleted == VOLUME_RETENTION_DELETE
-    is_scaled_away = is_stateful(service) and volume.slot not in desired_slots(service)
-    return is_scaled_away and volume.spec.when_scaled == VOLUME_RETENTION_DELETE
+    for volume in filter(_has_data, unretained_volumes(tx)):
+        yield effect_on_data(volume, _stack_of(tx.view, volume), implied=True)
 
 
 def _overwritten_data(tx: Transaction) -> Iterator[Effect]:
@@ -147,16 +139,40 @@ def _deleted_files(tx: Transaction) -> Iterator[Effect]:
     """Yield the secrets and configs that no Compose file can create again."""
     removed_stack_ids = _removed_stack_ids(tx)
     for kind, resource in (("secret", "secrets"), ("config", "configmaps")):
-        rows = tx.table(f"{kind}s").removed()
+        rows = list(_removed_families(tx, f"{kind}s"))
+        if kind == "secret":  # nobody can read an earlier version of one
+            rows += _replaced_secrets(tx)
         for stack_id in removed_stack_ids:
             rows += tx.view.table(f"{kind}s").by("stack_id", stack_id)
         for row in rows:
             stack = _stack_of(tx.view, row)
-            if stack is None or not row.standalone:
+            is_undeclared = row.standalone or is_from_kubernetes(tx.view, (kind, family_of(row)))
+            if stack is None or not is_undeclared:
                 continue
             listing = AccessQuestion(verb="list", resource=resource, namespace=stack.name)
             subject = f"{kind} {family_of(row)}" if caller_may(tx.view, listing) else f"{kind}s"
             yield effect_on(EFFECT_KIND_DELETES_VALUE, subject, stack)
+
+
+def _removed_families(tx: Transaction, table: str) -> Iterator[Config | Secret]:
+    """Yield the removed versions of the configs or secrets of which no version stays."""
+    writer = tx.table(table)
+    written = {family_of(new) for _, new in writer.written()}
+    for row in writer.removed():
+        versions = tx.view.table(table).by("family", family_of(row))
+        if family_of(row) not in written and not any(writer.find(one.id) for one in versions):
+            yield row
+
+
+def _replaced_secrets(tx: Transaction) -> Iterator[Secret]:
+    """Yield the secrets that get a new version without all of their present content."""
+    for stored, new in tx.secrets.written():
+        old = newest_of(tx.view.secrets.by("family", family_of(new))) if stored is None else stored
+        if old is None:
+            continue
+        keeps_entries = dict(old.spec.entries).items() <= dict(new.spec.entries).items()
+        if old.spec.data != new.spec.data or not keeps_entries:
+            yield old
 
 
 def _lost_inputs(tx: Transaction, request: Any, git: Callable[[], GitBackend]) -> Iterator[Effect]:
@@ -239,12 +255,14 @@ def _is_scheduled(cron_job: CronJob) -> bool:
 
 
 def _published_ports(tx: Transaction) -> Iterator[Effect]:
-    """Yield the ports of existing services that other hosts can reach for the first time."""
+    """Yield the ports that other hosts can reach for the first time."""
     view = tx.view
-    for old, new in _changed(tx.services):
-        for port in sorted(_public_ports(new) - _public_ports(old)):
-            subject = f"port {port} of service {old.spec.name}"
-            yield effect_on(EFFECT_KIND_OPENS_ACCESS, subject, _stack_of(view, old))
+    for old, new in tx.services.written():
+        if not _is_deployed(view, new.stack_id):
+            continue
+        for port in sorted(_public_ports(new) - _public_ports(old or Service())):
+            subject = f"port {port} of service {new.spec.name}"
+            yield effect_on(EFFECT_KIND_OPENS_ACCESS, subject, _stack_of(view, new))
     for old_balancer, balancer in tx.load_balancers.written():
         known = set() if old_balancer is None else _balanced_ports(old_balancer)
         for port in sorted(_balanced_ports(balancer) - known):
@@ -278,13 +296,24 @@ def _balanced_stacks(view: View, balancer: LoadBalancer) -> list[Stack]:
 
 
 def _exposed_routes(tx: Transaction, accepted: Collection[str]) -> Iterator[Effect]:
+    if ROUTE_EXPOSED.code in accepted:
+        return
     stack_ids = {row.stack_id for _, row in tx.routes.written()}
     stack_ids.update(row.stack_id for row in tx.routes.removed())
     for stack in filter(None, map(tx.view.stacks.find, sorted(stack_ids))):
-        routes = (row.spec for row in tx.view.routes.by("stack_id", stack.id))
-        findings = lost_protection(tx, StackSpec(routes=routes), stack.id)
-        for finding in unaccepted(findings, accepted):
-            yield effect_on(EFFECT_KIND_OPENS_ACCESS, f"route {finding.objects[0]}", stack)
+        before = [row.spec for row in tx.view.routes.by("stack_id", stack.id)]
+        findings = lost_protection(tx, StackSpec(routes=before), stack.id)
+        names = {name for finding in findings for name in finding.objects}
+        if _is_deployed(tx.view, stack.id):
+            after = [row.spec for row in declared_routes(tx, stack.id) if row.stack_id == stack.id]
+            names.update(newly_open_routes(before, after))
+        for name in sorted(names):
+            yield effect_on(EFFECT_KIND_OPENS_ACCESS, f"route {name}", stack)
+
+
+def _is_deployed(view: View, stack_id: str) -> bool:
+    """A first deployment opens nothing that was closed."""
+    return bool(view.services.by("stack_id", stack_id))
 
 
 def _removed_network_policies(tx: Transaction) -> Iterator[Effect]:

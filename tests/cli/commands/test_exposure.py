@@ -115,6 +115,16 @@ def test_a_plan_lists_the_changed_fields_of_a_route(stack):
     assert fields == ["filters[ip_allow_list]", "tls"]
 
 
+def test_a_plan_lists_the_hosts_and_ports_that_it_adds(stack):
+    stack({"web": routed(SITE | LOGIN)}, "deploy", "-q")
+    web = routed(SITE | LOGIN, SITE | {"host": "www.test"}, SITE | LOGIN | {"host": "new.test"})
+    shown = stack({"web": web, "adminer": {"image": "web:1", "ports": ["8088:80"]}}, "plan").stdout
+    assert "hosts: [www.test]" in shown
+    assert "published: 8088" in shown
+    assert shown.count("filters[basic_auth]: nothing ->") == 1
+    assert HASH not in shown
+
+
 def with_passwords(value):
     user = f"ada:$$2y$$05$${value}"
     route = SITE | {"basic_auth": [user], "request_headers": {"Authorization": value}}

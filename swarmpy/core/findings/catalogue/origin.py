@@ -23,7 +23,8 @@ TAG_MOVED_SINCE_REMOVAL = note(
 STALE_CHECKOUT = note(
     "StaleCheckout",
     "{object} runs commit {commit}, deployed by {user}, and this checkout lacks its changes",
-    "pull or merge that commit to keep them",
+    "pull or merge that commit to keep them; if a squash merge has edited them, add "
+    "--accept StaleCheckout",
 )
 STACK_NAMED_LIKE_SERVICE = note(
     "StackNamedLikeService",

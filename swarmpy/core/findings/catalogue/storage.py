@@ -182,6 +182,10 @@ DATA_NOT_BOUND = warning(
     "constrain it to one node, or use swarmpy stack deploy",
 )
 VOLUMES_DELETED = risk("VolumesDeleted", "also deleting volumes and their data: {objects}")
+SLOT_VOLUMES_DELETED = note(
+    "SlotVolumesDeleted",
+    "the retention policy deletes these volumes and their data with their replicas: {objects}",
+)
 STACK_MAY_BE_RENAMED = warning(
     "StackMayBeRenamed",
     "{object} is a new stack with its own volumes; if its directory was called {others}, the data "

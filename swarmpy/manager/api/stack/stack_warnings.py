@@ -84,7 +84,7 @@ def shared_hosts(tx: Transaction, spec: StackSpec, stack_id: str, now_ms: int) -
 
 def _shadowing(tx: Transaction, stack_id: str, now_ms: int) -> tuple[dict[str, list[str]], ...]:
     """Return the URLs that this stack takes from each other stack, and those that it loses."""
-    view, own = tx.view, deepcopy(_declared_routes(tx, stack_id))
+    view, own = tx.view, deepcopy(declared_routes(tx, stack_id))
     for row in own:
         row.created_at_ms = row.created_at_ms or now_ms
     rivals = [one for row in own for one in rivals_of(view, row) if one.stack_id != stack_id]
@@ -105,7 +105,7 @@ def released_hosts(tx: Transaction, stack_id: str) -> Iterator[Finding]:
     rivals = [one for row in changed for one in rivals_of(view, row)]
     for loser, winner, where in shadowed_matches(rivals):
         if winner.stack_id == stack_id != loser.stack_id:
-            kept = {key for row in _declared_routes(tx, stack_id) for key in match_keys(row)}
+            kept = {key for row in declared_routes(tx, stack_id) for key in match_keys(row)}
             if kept.isdisjoint(match_keys(winner) & match_keys(loser)):
                 yield traffic.HOST_RELEASED(where, owner=_owner(view, loser))
 
@@ -117,7 +117,7 @@ def lost_hosts(tx: Transaction, spec: StackSpec, stack_id: str) -> Iterator[Find
     routes = [row for row in changed if row.stack_id == stack_id and not row.retiring]
     if not routes:
         return
-    declared = _declared_routes(tx, stack_id)
+    declared = declared_routes(tx, stack_id)
     kept = {pattern for row in declared for pattern, _ in patterns_of(row.spec)}
     narrowed = {wider for pattern in kept for wider in covering_patterns(pattern)}
     services = {one.name for one in spec.services}
@@ -143,7 +143,7 @@ def lost_protection(tx: Transaction, previous: StackSpec, stack_id: str) -> Iter
             before.append(row.spec)
         else:  # after an automatic rollback, it keeps the restrictions of the failed release
             before += with_restrictions(row)
-    return exposed_routes(before, [row.spec for row in _declared_routes(tx, stack_id)])
+    return exposed_routes(before, [row.spec for row in declared_routes(tx, stack_id)])
 
 
 def _is_working(view: View, route: Route, host: str) -> bool:
@@ -194,7 +194,7 @@ def concurrent_deployment(
         yield CONCURRENT_DEPLOYMENT(request.spec.name, revision=newest.number, user=user)
 
 
-def _declared_routes(tx: Transaction, stack_id: str) -> list[Route]:
+def declared_routes(tx: Transaction, stack_id: str) -> list[Route]:
     """Return a stack's routes after the transaction, except the retiring ones."""
     created = (row for old, row in tx.routes.written() if old is None)
     stored = (tx.routes.find(row.id) for row in tx.view.routes.by("stack_id", stack_id))

@@ -27,6 +27,7 @@ from swarmpy.manager.queries.stack_ownership import (
     removed_undeclared,
 )
 from swarmpy.manager.queries.stack_variables import readable_values
+from swarmpy.manager.queries.volumes import unretained_volumes
 from swarmpy.manager.storage.anonymous import kept_notes
 from swarmpy.manager.storage.backups.scheduler import LeaderBackups
 from swarmpy.manager.storage.binds import (
@@ -124,7 +125,8 @@ class Stacks:
             removed = (row.id for _, row in tx.services.written() if row.removing)
             directories = record_directories(tx, found.name, None, removed)
             binds = removal_notes(tx.view, directories)
-            rows = tx.view.volumes.by("stack_id", found.id)
+            deleted_ids = {row.id for row in unretained_volumes(tx)}
+            rows = [x for x in tx.view.volumes.by("stack_id", found.id) if x.id not in deleted_ids]
             named = kept_volume_notes(found.name, rows, tx.view.nodes.by_id())
             volumes = [] if request.volumes else [*named, *kept_notes(tx.view, found.name)]
             return RemoveStackResponse(
