@@ -21,7 +21,7 @@ FILES = {
     name: text.replace("postgres:17", "swarmpy/hello:1")
     for name, text in re.findall(r"```yaml\n# (\S+)\n(.*?)```", GUIDE, re.DOTALL)
 }
-INVITATIONS, VARIABLES, (STAGING, PRODUCTION) = (
+INVITATIONS, VARIABLES, (STAGING, PRODUCTION), _COPY_OF_DATA = (
     block.splitlines() for block in re.findall(r"```sh\n(.*?)```", GUIDE, re.DOTALL)
 )
 URL = "https://git.example.com/shop.git"
