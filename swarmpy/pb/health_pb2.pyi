@@ -7,6 +7,7 @@ from collections import abc as _abc
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
 from google.protobuf.internal import containers as _containers
+from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 import builtins as _builtins
 import sys
 import typing as _typing
@@ -17,6 +18,26 @@ else:
     from typing_extensions import TypeAlias as _TypeAlias, Never as _Never
 
 DESCRIPTOR: _descriptor.FileDescriptor
+
+class _CheckObstacle:
+    ValueType = _typing.NewType("ValueType", _builtins.int)
+    V: _TypeAlias = ValueType  # noqa: Y015
+
+class _CheckObstacleEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_CheckObstacle.ValueType], _builtins.type):
+    DESCRIPTOR: _descriptor.EnumDescriptor
+    CHECK_OBSTACLE_UNSPECIFIED: _CheckObstacle.ValueType  # 0
+    CHECK_OBSTACLE_CANNOT_START: _CheckObstacle.ValueType  # 1
+    """such as a program that the image lacks"""
+    CHECK_OBSTACLE_TIMED_OUT: _CheckObstacle.ValueType  # 2
+
+class CheckObstacle(_CheckObstacle, metaclass=_CheckObstacleEnumTypeWrapper):
+    """Why the latest run of a health check has given no result of its own. It only selects the remedy."""
+
+CHECK_OBSTACLE_UNSPECIFIED: CheckObstacle.ValueType  # 0
+CHECK_OBSTACLE_CANNOT_START: CheckObstacle.ValueType  # 1
+"""such as a program that the image lacks"""
+CHECK_OBSTACLE_TIMED_OUT: CheckObstacle.ValueType  # 2
+Global___CheckObstacle: _TypeAlias = CheckObstacle  # noqa: Y015
 
 @_typing.final
 class UnhealthyPolicy(_message.Message):
@@ -65,6 +86,7 @@ class FailingCheck(_message.Message):
     SINCE_MS_FIELD_NUMBER: _builtins.int
     WAS_HEALTHY_FIELD_NUMBER: _builtins.int
     INTERVAL_S_FIELD_NUMBER: _builtins.int
+    OBSTACLE_FIELD_NUMBER: _builtins.int
     container: _builtins.str
     """its name, in a pod"""
     run_id: _builtins.str
@@ -80,6 +102,7 @@ class FailingCheck(_message.Message):
     was_healthy: _builtins.bool
     """this run has passed it before"""
     interval_s: _builtins.float
+    obstacle: Global___CheckObstacle.ValueType
     def __init__(
         self,
         *,
@@ -92,10 +115,11 @@ class FailingCheck(_message.Message):
         since_ms: _builtins.int = ...,
         was_healthy: _builtins.bool = ...,
         interval_s: _builtins.float = ...,
+        obstacle: Global___CheckObstacle.ValueType = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["command", b"command", "container", b"container", "digest", b"digest", "interval_s", b"interval_s", "is_from_image", b"is_from_image", "output", b"output", "run_id", b"run_id", "since_ms", b"since_ms", "was_healthy", b"was_healthy"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["command", b"command", "container", b"container", "digest", b"digest", "interval_s", b"interval_s", "is_from_image", b"is_from_image", "obstacle", b"obstacle", "output", b"output", "run_id", b"run_id", "since_ms", b"since_ms", "was_healthy", b"was_healthy"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

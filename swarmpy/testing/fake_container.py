@@ -14,6 +14,7 @@ fake.unhealthy_after_s   the health check fails from this time on              n
 fake.recovers_after_s    that failure ends at this time                        never
 fake.health_output       the output of the failing check
 fake.check_error = yes   that failure is a fault of the engine
+fake.check_obstacle      CANNOT_START or TIMED_OUT, for that failure
 fake.ports               the TCP ports it listens on, separated by commas      the awaited ones
 fake.listens_after_s     it listens on them from this time on                  0
 fake.stop_s              time to exit after the stop signal                    0
@@ -44,6 +45,7 @@ from swarmpy.core.container.step import stop_grace_period_s
 from swarmpy.core.health.check import schedule_of
 from swarmpy.errors import TaskRefused
 from swarmpy.pb.dispatcher_pb2 import LogLine, LogOptions
+from swarmpy.pb.health_pb2 import CheckObstacle
 from swarmpy.pb.objects_pb2 import Task
 from swarmpy.pb.specs_pb2 import ContainerSpec
 from swarmpy.pb.types_pb2 import MOUNT_TYPE_VOLUME, PortBinding
@@ -140,6 +142,7 @@ class FakeContainer:
         running = self.is_running(now)
         healthy, unhealthy = self._health(now)
         has_check_error = unhealthy and bool(self.label("check_error"))
+        obstacle = self.label("check_obstacle") if unhealthy else ""
         return Container(
             task_id=self.task.id,
             container_id=f"fake-{self.task.id}{self.name and '-'}{self.name}{self._id_suffix}",
@@ -148,6 +151,7 @@ class FakeContainer:
             healthy=healthy,
             unhealthy=unhealthy and not has_check_error,
             has_check_error=has_check_error,
+            check_obstacle=CheckObstacle.Value(f"CHECK_OBSTACLE_{obstacle or 'UNSPECIFIED'}"),
             health_output=self.label("health_output") if unhealthy else "",
             health_schedule=schedule_of(self.spec.health_check),
             ports=self.ports if running else (),

@@ -13,6 +13,7 @@ class CountingIngress(FakeIngress):
     def __init__(self):
         super().__init__()
         self.config = RouteConfig(seed=1)
+        self.pool_answers = []
 
     async def install(self, table):
         self.config.update(diff_tables(self.tables[-1] if self.tables else IngressTable(), table))
@@ -21,6 +22,7 @@ class CountingIngress(FakeIngress):
     async def report(self):
         report, pools = await super().report(), _services(self.config.pools(), 0.0)
         report.services.extend(merge_reports([IngressReport(services=pools)]).services)
+        report.pool_answers.extend(self.pool_answers)
         return report
 
     def count(self, task_id, status):

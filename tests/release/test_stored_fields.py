@@ -47,6 +47,7 @@ SAFE_TO_IGNORE: dict[str, str] = {
     "DeployStackRequest.applies_variables": "without it, the request is an ordinary deployment",
     "Service.unanswered_since_ms": "only status reads it, and the next new leader corrects it",
     "StackRevision.restores": "it is only shown in the history",
+    "FailingCheck.obstacle": "without it, the remedy of every failed check is more time to start",
     "ResponseCounts.stack_revision": "without it, ErrorResponses names no deployment",
     "Repository.unreadable_snapshot_ids": "only status reads it, and each listing replaces it",
     "Cluster.raft_log": "it only goes into a tag; without tags, snapshots are ordered by time",

@@ -176,6 +176,21 @@ async def test_a_check_that_never_passes_names_start_period(team):
 
 
 @simulated()
+async def test_more_time_is_not_advised_for_a_check_that_cannot_start(team):
+    missing = NEVER_HEALTHY.replace("}", ", fake.check_obstacle: CANNOT_START}")
+    error, step = await never_healthy(team, [], missing)
+    assert "start_period" not in error + step
+    assert "healthcheck.test" in step
+
+
+@simulated()
+async def test_a_check_that_times_out_names_its_timeout(team):
+    slow = NEVER_HEALTHY.replace("}", ", fake.check_obstacle: TIMED_OUT}")
+    for text in await never_healthy(team, [], slow):
+        assert "healthcheck.timeout" in text
+
+
+@simulated()
 async def test_a_deadline_that_ends_the_wait_for_a_check_is_named(team):
     slow = "environment: {fake.healthy_after_s: '1e9'}"
     for text in await never_healthy(

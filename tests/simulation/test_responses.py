@@ -5,6 +5,7 @@ import inspect
 import pytest
 
 from swarmpy.core.model.task import is_serving
+from swarmpy.pb.http_pb2 import PoolAnswers
 from swarmpy.pb.monitoring_pb2 import GetHealthRequest
 from swarmpy.pb.types_pb2 import FAILURE_ACTION_ROLLBACK, PUBLISH_MODE_ROUTED
 from swarmpy.testing.simulation import Swarm
@@ -49,6 +50,17 @@ class Site:
         health = await self.swarm.client().GetHealth(GetHealthRequest(), timeout=15)
         found = (one for one in health.problems if one.reason == "ErrorResponses")
         return "".join(f"{one.cause}; {one.remedy}" for one in found)
+
+    async def hang(self, name):
+        """Leave two requests to a service unanswered, and return the text of that problem."""
+        for waited_s in range(1, 50):
+            waiting = [{"sent_ago_s": waited_s, "waited_s": waited_s}] * 2
+            pool = PoolAnswers(name=f"shop_{name}:80", unanswered=waiting)
+            self.swarm.hosts["m1"].ingress.pool_answers = [pool]
+            await self.swarm.run_for(1)
+        health = await self.swarm.client().GetHealth(GetHealthRequest(), timeout=15)
+        [problem] = (one for one in health.problems if one.reason == "NotAnswering")
+        return f"{problem.cause}; {problem.remedy}"
 
     def task_id(self, name):
         tasks = filter(is_serving, self.swarm.newest_view().tasks)
@@ -171,6 +183,32 @@ async def test_errors_advise_no_rollback_onto_data_that_may_be_migrated(site, da
     text = await site.error_responses()
     assert "revision 2" in text
     assert "rollback" not in text
+
+
+@pytest.mark.parametrize("data", [False, True])
+@simulated
+async def test_a_hang_on_probation_names_its_deployment_instead_of_a_restart(site, data):
+    await site.release(app(1, data=data))
+    await site.release(app(2, data=data), wait_s=0)
+    await site.swarm.run_for(15)
+    text = await site.hang("web")
+    assert "revision 2" in text
+    assert "restart" not in text
+    assert ("swarmpy stack rollback shop" in text) != data
+
+
+@simulated
+async def test_a_later_hang_names_the_needed_services_and_no_deployment(site):
+    site.status = 200
+    for version in (1, 2):
+        proxy = app(version, name="nginx")
+        proxy.depends_on.add(service="shop_web")
+        await site.release(proxy, app(1))
+    await site.swarm.run_for(700)
+    text = await site.hang("nginx")
+    assert "(shop_web)" in text
+    assert "swarmpy service restart shop_nginx" in text
+    assert "revision" not in text
 
 
 @simulated

@@ -129,6 +129,7 @@ async def test_a_migration_is_awaited_and_explained(scene, image, behavior, keys
     task_id, problem = newest_task(scene).id, (await status(scene))["MayBeMigrating"]
     assert not waiting.done()
     assert "swarmpy stack rollback shop" in problem.remedy
+    assert not any("healthcheck." in one.remedy for one in (await status(scene)).values())
     assert any(problem.cause in one and "stack rollback shop" in one for one in await waiting)
     await scene.run_for(5)
     assert scene.runs() == {(task_id, 1)}

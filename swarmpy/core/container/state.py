@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from swarmpy.core.findings.causes import coded
 from swarmpy.core.health.check import Schedule
 from swarmpy.pb.causes_pb2 import CAUSE_UNHEALTHY
+from swarmpy.pb.health_pb2 import CHECK_OBSTACLE_UNSPECIFIED, CheckObstacle
 from swarmpy.pb.types_pb2 import PortBinding, Probe
 
 
@@ -80,6 +81,8 @@ class Container:
     health_schedule: Schedule | None = field(default=None, compare=False)
     has_check_error: bool = False
     """A disk or engine fault kept its latest health checks from running: its health is unknown."""
+    check_obstacle: CheckObstacle = CHECK_OBSTACLE_UNSPECIFIED
+    """Why its latest health check has given no result of its own."""
 
     @property
     def unhealthy_reason(self) -> str:

@@ -20,6 +20,7 @@ from swarmpy.core.model.task import (
 )
 from swarmpy.core.storage.model import writes_data
 from swarmpy.pb.causes_pb2 import CAUSE_UNHEALTHY
+from swarmpy.pb.health_pb2 import CHECK_OBSTACLE_CANNOT_START, CHECK_OBSTACLE_TIMED_OUT
 from swarmpy.pb.objects_pb2 import Task, TaskStatus
 from swarmpy.pb.types_pb2 import TASK_STATE_FAILED, TASK_STATE_STARTING
 
@@ -27,19 +28,31 @@ GRACE_MS: Final = 150_000
 """For a failure that may not be the deployment's. A hung task is replaced within this time."""
 _DEADLINE: Final = "x-swarmpy.update.progress_deadline (--update-progress-deadline)"
 _START_PERIOD: Final = "healthcheck.start_period (--health-start-period)"
+_TIMEOUT: Final = "healthcheck.timeout (--health-timeout)"
 DEADLINE_REMEDY: Final = f"to allow more time, set {_DEADLINE}"
 
 
+def cannot_start_check(status: TaskStatus) -> bool:
+    """Return whether the command of a check that has never passed cannot start."""
+    return any(
+        check.obstacle == CHECK_OBSTACLE_CANNOT_START and not check.was_healthy
+        for check in status.failing_checks
+    )
+
+
 def time_setting(status: TaskStatus) -> str:
-    """Return the setting that has ended the wait for a task that was never healthy, or else ""."""
+    """Return the setting that allows a task that was never healthy more time; "" if none helps."""
     if status.may_be_migrating:
         return _DEADLINE
     if not status.failing_checks:
         has_no_result = status.check_time_s > 0 and not status.has_health_check
         return _DEADLINE if has_no_result else ""
-    if status.failing_checks[0].was_healthy:
+    check = status.failing_checks[0]
+    if check.was_healthy or cannot_start_check(status):
         return ""
-    has_used_up_retries = status.failing_checks[0].since_ms > 0
+    if check.obstacle == CHECK_OBSTACLE_TIMED_OUT:
+        return f"{_TIMEOUT} or {_START_PERIOD}"
+    has_used_up_retries = check.since_ms > 0
     return _START_PERIOD if has_used_up_retries else _DEADLINE
 
 

@@ -143,6 +143,7 @@ def _failing_check(
     if container.unhealthy and not is_outdated:
         check.since_ms = min(check.since_ms or now_ms, now_ms)  # the clock may have been set back
     check.output = container.health_output or check.output
+    check.obstacle = container.check_obstacle
     return check
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from swarmpy.core.health.deployment import time_setting
+from swarmpy.core.health.deployment import cannot_start_check, time_setting
 from swarmpy.core.model.events import termination_reason
 from swarmpy.core.model.service import is_job, is_stalled, runs_to_completion
 from swarmpy.core.model.slots import oldest_first
@@ -20,7 +20,7 @@ class Failure(NamedTuple):
     remedy: str
 
 
-def describe_failure(replicas: Replicas, verdict: Verdict) -> Failure:
+def describe_failure(replicas: Replicas, verdict: Verdict) -> Failure:  # noqa: PLR0911
     """Describe the failure of the version that has this verdict, also after its rollback."""
     service, name = replicas.service, replicas.service.spec.name
     correct = f"correct the cause and deploy again; swarmpy service logs {name} may show it"
@@ -41,6 +41,10 @@ def describe_failure(replicas: Replicas, verdict: Verdict) -> Failure:
             text = f"the new version failed: {termination_reason(task)}"
             return Failure("Terminated", text, replicas.restart_hint or correct)
     for task in tasks:
+        if cannot_start_check(task.status):
+            remedy = f"add the check's program to the image of {name}, or correct "
+            remedy += "healthcheck.test, and deploy again"
+            return Failure("NeverHealthy", "the new version's health check cannot start", remedy)
         if setting := time_setting(task.status):
             remedy = f"if {name} only starts slowly, raise {setting} and deploy again; "
             remedy += f"otherwise see swarmpy service logs {name}"

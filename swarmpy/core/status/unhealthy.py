@@ -56,6 +56,8 @@ def _remedy(task: Task) -> str:
         return (
             f"{logs}; if it hangs although all that it needs works: swarmpy service restart {name}"
         )
+    if task.status.may_be_migrating:
+        return f"{logs}, and wait: a restart or a deployment could interrupt a migration"
     wait = f"{logs}, and wait if it is still importing or recovering"
     if task.health_rule.version_was_healthy:
         return f"{wait}; if not, and all that it needs works: swarmpy service restart {name}"

@@ -1,4 +1,4 @@
-"""Relates a service's 5xx responses to the deployment or the rollback that began or ended them.
+"""Relates a service's failed requests to the deployment or the rollback that began or ended them.
 
 Only `status` uses this. Whether such responses fail a version is core/update/response_verdict.py.
 """
@@ -6,6 +6,7 @@ Only `status` uses this. Whether such responses fail a version is core/update/re
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
+from typing import Final
 
 from swarmpy.core.model.slots import oldest_first
 from swarmpy.core.model.task import is_serving, is_terminated, readiness_since_ms, since_ms
@@ -23,6 +24,8 @@ from swarmpy.manager.history.stack_revisions import revisions_of, state_of
 from swarmpy.pb.deployment_report_pb2 import RUNNING_VERSION_BOTH, RUNNING_VERSION_NEW
 from swarmpy.pb.objects_pb2 import Service, Task, Verdict
 from swarmpy.store.view import View
+
+_NEW_VERSIONS: Final = frozenset({RUNNING_VERSION_NEW, RUNNING_VERSION_BOTH})
 
 
 def revision_at_fault(
@@ -62,15 +65,35 @@ def _has_failed_from_start(verdict: Verdict, working_ms: int, failing_ms: int) -
 
 def with_way_out(view: View, service: Service, problem: Problem) -> Problem:
     """Add to the remedy of ErrorResponses how to undo the deployment with which they began."""
-    if problem.reason == "ErrorResponses" and (way_out := _way_out(view, service)):
-        return problem._replace(remedy=f"{problem.remedy}; {way_out}")
-    return problem
+    if problem.reason != "ErrorResponses":
+        return problem
+    undo = way_out(view, service, service.error_responses.stack_revision)
+    return problem._replace(remedy=f"{problem.remedy}; {undo}") if undo else problem
 
 
-def _way_out(view: View, service: Service) -> str:
-    """There is none after a rollback, or once another deployment has followed."""
+def revision_of_hang(view: View, service: Service) -> int:
+    """Return the stack's newest revision number if the service hung during its probation, or 0."""
     revisions = revisions_of(view, service.stack_id)
-    if not revisions or revisions[-1].number != service.error_responses.stack_revision:
+    if not revisions or undo_target(revisions) is None:
+        return 0
+    newest, hung_ms = revisions[-1], service.unanswered_since_ms
+    if hung_ms < newest.created_at_ms or service.spec.name not in changed_services(revisions):
+        return 0
+    state = state_of(view, service.stack_id)
+    if running_version(service, newest, state) not in _NEW_VERSIONS:
+        return 0
+    verdict = deployed_version(service, newest, state).verdict
+    is_on_probation = not verdict.succeeded_at_ms or hung_ms < verdict.probation_until_ms
+    return newest.number if is_on_probation else 0
+
+
+def way_out(view: View, service: Service, revision_number: int) -> str:
+    """Return how to undo the deployment with which a service began to fail, or "".
+
+    There is no way after a rollback, or once another deployment has followed.
+    """
+    revisions = revisions_of(view, service.stack_id)
+    if not revisions or revisions[-1].number != revision_number:
         return ""
     newest, state = revisions[-1], state_of(view, service.stack_id)
     if newest.rollback.is_running or undo_target(revisions) is None:
@@ -80,7 +103,7 @@ def _way_out(view: View, service: Service) -> str:
         return with_way_back(remedy, state.services[names[0]])
     changed = (state.services[x] for x in changed_services(revisions) & state.services.keys())
     versions = {running_version(row, newest, state) for row in changed}
-    if newest.rollback.restored or versions.isdisjoint({RUNNING_VERSION_NEW, RUNNING_VERSION_BOTH}):
+    if newest.rollback.restored or versions.isdisjoint(_NEW_VERSIONS):
         return ""
     return f"to undo the deployment: swarmpy stack rollback {newest.spec.name}"
 

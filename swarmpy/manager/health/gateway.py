@@ -13,6 +13,7 @@ from swarmpy.core.routes.other_proxies.own_proxy import site_kind, watches
 from swarmpy.core.status.node import node_problems
 from swarmpy.core.status.problem import Problem
 from swarmpy.core.status.service import ServiceState, ServiceStatus
+from swarmpy.manager.health.error_origin import revision_of_hang, way_out
 from swarmpy.pb import http_pb2 as http
 from swarmpy.pb.monitoring_pb2 import SEVERITY_CRITICAL, SEVERITY_WARNING
 from swarmpy.store.view import View
@@ -54,7 +55,7 @@ def gateway_problems(status: ServiceStatus, now_ms: int) -> list[Problem]:
     return [Problem(SEVERITY_WARNING, "BadGateway", f"every request gets 502: {cause}", remedy)]
 
 
-def not_answering_problems(status: ServiceStatus) -> list[Problem]:
+def not_answering_problems(status: ServiceStatus, view: View) -> list[Problem]:
     """Return the problem of a service that hangs, unless another one has a more exact cause."""
     service = status.service
     if not service.unanswered_since_ms or service.gateway_error:
@@ -63,10 +64,15 @@ def not_answering_problems(status: ServiceStatus) -> list[Problem]:
         return []
     name, since = service.spec.name, format_utc_time(service.unanswered_since_ms)
     cause = f"its tasks have answered no request of the ingress since {since}"
-    remedy = (
-        f"see swarmpy service logs {name}; if it hangs although all that it needs works: "
-        f"swarmpy service restart {name}"
-    )
+    remedy = f"see swarmpy service logs {name}"
+    if needed := [one.service for one in service.spec.depends_on]:
+        remedy += f", and check the services that it needs ({', '.join(needed)})"
+    if revision := revision_of_hang(view, service):
+        cause += f", soon after the deployment of revision {revision}"
+    if undo := way_out(view, service, revision):
+        remedy += f"; {undo}"
+    else:
+        remedy += f"; if it hangs although all that it needs works: swarmpy service restart {name}"
     return [Problem(SEVERITY_WARNING, "NotAnswering", cause, remedy)]
 
 

@@ -275,8 +275,8 @@ class _Summary:
             if not self._may_read(resource_of(service), service):
                 continue
             gateway = gateway_problems(status, self._snapshot.now_ms)
-            gateway = not_answering_problems(status) or gateway  # its timeouts are also 5xx
             gateway = [with_way_out(self._view, service, one) for one in gateway]
+            gateway = not_answering_problems(status, self._view) or gateway  # timeouts are 5xx too
             gateway += own_proxy_problems(status, self._view)
             problems = (*status.problems, *gateway, *undone_migration(self._view, service))
             explained = explain_failures(self._view, replicas, problems, self._snapshot.now_ms)

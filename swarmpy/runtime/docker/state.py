@@ -13,6 +13,7 @@ from swarmpy.core.health.check import INTERVAL_S, Schedule, schedule_of
 from swarmpy.core.model.protocol import PROTOCOLS
 from swarmpy.errors import EngineUnavailable
 from swarmpy.interfaces import Usage
+from swarmpy.pb import health_pb2
 from swarmpy.pb.types_pb2 import HealthCheck, PortBinding, Probe
 from swarmpy.runtime.docker.anonymous_volumes.records import anonymous_mounts
 from swarmpy.runtime.docker.client import open_stream
@@ -74,6 +75,8 @@ HEALTH_OUTPUT_MAX_CHARS = 200
 """The maximum number of characters of health check output in a status message."""
 EXEC_FAILED = "OCI runtime exec failed"
 CHECK_TIMED_OUT = "Health check exceeded timeout"
+NOT_STARTED_CODES = (-1, 126, 127)
+"""The exit codes for a command that the engine or a shell could not start."""
 """The engine appends what the check had printed until then."""
 DISK_FAULTS = (
     "no space left on device",
@@ -108,6 +111,7 @@ def container_of(inspected: dict[str, Any]) -> Container:
         healthy=healthy,
         unhealthy=unhealthy and not has_check_error,
         has_check_error=has_check_error,
+        check_obstacle=_check_obstacle(state),
         health_schedule=_schedule(config),
         health_probe=health_probe(config) if healthy is False else None,
         health_output=_health_output(state, config) if unhealthy else "",
@@ -195,6 +199,17 @@ def _is_engine_error(result: dict[str, Any]) -> bool:
 def _has_timed_out(result: dict[str, Any]) -> bool:
     output = str(result.get("Output", ""))
     return result.get("ExitCode") == -1 and output.startswith(CHECK_TIMED_OUT)
+
+
+def _check_obstacle(state: dict[str, Any]) -> health_pb2.CheckObstacle:
+    latest = ((state.get("Health") or {}).get("Log") or [{}])[-1]
+    if _has_timed_out(latest):
+        return health_pb2.CHECK_OBSTACLE_TIMED_OUT
+    is_exec_failure = str(latest.get("Output", "")).startswith(EXEC_FAILED)
+    is_unstarted = is_exec_failure or latest.get("ExitCode") in NOT_STARTED_CODES
+    if is_unstarted and not _is_engine_error(latest):
+        return health_pb2.CHECK_OBSTACLE_CANNOT_START
+    return health_pb2.CHECK_OBSTACLE_UNSPECIFIED
 
 
 def _check_results(state: dict[str, Any]) -> list[tuple[float, bool]]:

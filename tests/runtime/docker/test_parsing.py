@@ -11,6 +11,7 @@ from hypothesis import strategies as st
 
 from swarmpy.core.container.state import Exit
 from swarmpy.interfaces import Usage
+from swarmpy.pb.health_pb2 import CheckObstacle
 from swarmpy.runtime.docker.logs import FrameParser, LineAssembler, TtyParser, parse_timestamp_ms
 from swarmpy.runtime.docker.mounts import PROJECT_LABEL, compose_volumes
 from swarmpy.runtime.docker.state import container_of, unbound_ipv6_ports, usage_of
@@ -159,6 +160,24 @@ def test_a_check_that_timed_out_says_so_whatever_it_printed(printed: str) -> Non
 
 
 EXEC_FAILED = "OCI runtime exec failed: exec failed: "
+
+
+@pytest.mark.parametrize(
+    ("code", "output", "obstacle"),
+    [
+        (1, "wget: 404 Not Found", "UNSPECIFIED"),
+        (-1, "ttrpc: closed: unknown", "UNSPECIFIED"),
+        (-1, "Health check exceeded timeout (5s)", "TIMED_OUT"),
+        (127, "/bin/sh: 1: curl: not found", "CANNOT_START"),
+        (-1, EXEC_FAILED + 'exec: "curl": executable file not found in $PATH', "CANNOT_START"),
+        (128, EXEC_FAILED + "current working directory is outside of container", "CANNOT_START"),
+    ],
+)
+def test_the_obstacle_of_a_check_is_that_of_its_latest_run(code, output, obstacle) -> None:
+    log = [{"ExitCode": 126}, {"ExitCode": code, "Output": output}]
+    unhealthy = health("unhealthy", 3) | {"Log": log}
+    container = container_of(inspected({"Test": ["CMD", "x"]}, Running=True, Health=unhealthy))
+    assert CheckObstacle.Name(container.check_obstacle) == f"CHECK_OBSTACLE_{obstacle}"
 
 
 @pytest.mark.parametrize(

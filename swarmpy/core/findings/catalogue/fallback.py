@@ -16,8 +16,8 @@ KEEPS_RUNNING = warning(
 DATABASE_MAY_BE_MIGRATED = warning(
     "DatabaseMayBeMigrated",
     "the previous version of {object} fails too; the newer one may have migrated its database",
-    "see swarmpy service logs {object}; if so, correct and deploy the newer version, or restore "
-    "the database from a backup",
+    "see swarmpy service logs {object}; if the database was migrated, correct and deploy the "
+    "newer version, or restore the database from a backup",
 )
 OLD_VERSION_ON_CHANGED_DATA = risk(
     "OldVersionOnChangedData",

@@ -102,7 +102,8 @@ REASONS: Final = {one.code: one for one in (
     Reason("NotAnswering", "warning", "For 30 s, a service's tasks have answered no request of "
         "the ingress, and two or more have each waited for a second or longer. Requests from "
         "before the latest answer and unfinished uploads do not count. It ends with the next "
-        "answer or with new tasks, and stops or rolls back nothing.", stage_of="TasksFailing"),
+        "answer or with new tasks, and stops or rolls back nothing. If it began during a "
+        "probation, it names that deployment.", stage_of="TasksFailing"),
     Reason("BadGateway", "warning", "Within 30 s, the ingress answered three or more of a "
         "service's requests with 502, and no task responded: the tasks refuse or close "
         "connections, or do not speak plain HTTP on that port. Timeouts and an application's own "
