@@ -10,18 +10,21 @@ import psutil
 from swarmpy.errors import SwarmPyError
 from swarmpy.interfaces import Clock, Runtime
 from swarmpy.pb.dispatcher_pb2 import TaskUsage, UsageReport, UsageRequest
-from swarmpy.pb.metric_history_pb2 import HostUsage
+from swarmpy.pb.metric_history_pb2 import HostCounters, HostUsage
 from swarmpy.task_group import TaskGroup
 
 MAX_CONCURRENT_SAMPLES = 16
 """The engine takes up to a second per sample."""
 CPU_WINDOW_S = 1.0
+DISK_TIMEOUT_S = 2.0
 
 
 async def measure_usage(runtime: Runtime, clock: Clock, request: UsageRequest) -> UsageReport:
     """Return the tasks' usage, omitting those that are not running or cannot be measured."""
     if request.host:
         return UsageReport(request_id=request.id, host=await _measure_host(runtime, clock))
+    if request.host_counters:
+        return UsageReport(request_id=request.id, host_counters=await _read_host_counters(runtime))
     if request.quick:
         return await _measure_quickly(runtime, clock, request)
     semaphore = asyncio.Semaphore(MAX_CONCURRENT_SAMPLES)
@@ -65,22 +68,32 @@ async def _measure_quickly(runtime: Runtime, clock: Clock, request: UsageRequest
 
 
 async def _measure_host(runtime: Runtime, clock: Clock) -> HostUsage | None:
+    """Return the host's usage, with that of its CPU in the next second."""
+    if (before := await _read_host_counters(runtime)) is None:
+        return None
+    await clock.sleep(CPU_WINDOW_S)
+    usage = before.usage
+    busy_s, total_s = _cpu_seconds()
+    if total_s > before.cpu_total_s:
+        share = (busy_s - before.cpu_busy_s) / (total_s - before.cpu_total_s)
+        usage.cpu_used_cores = min(max(share, 0), 1) * usage.cpu_cores
+    return usage
+
+
+async def _read_host_counters(runtime: Runtime) -> HostCounters | None:
     """Return None if the engine is on another host, whose usage this node cannot read."""
     usage = HostUsage(cpu_cores=psutil.cpu_count() or 1)
-    with suppress(SwarmPyError, OSError):
-        if (disk := await runtime.disk()) is None:
+    with suppress(SwarmPyError, OSError):  # includes TimeoutError
+        async with asyncio.timeout(DISK_TIMEOUT_S):
+            disk = await runtime.disk()
+        if disk is None:
             return None
         usage.disk_bytes = disk.total_bytes
         usage.disk_used_bytes = disk.total_bytes - disk.free_bytes
-    busy_before_s, total_before_s = _cpu_seconds()
-    await clock.sleep(CPU_WINDOW_S)
-    busy_s, total_s = _cpu_seconds()
-    if total_s > total_before_s:
-        share = (busy_s - busy_before_s) / (total_s - total_before_s)
-        usage.cpu_used_cores = min(max(share, 0), 1) * usage.cpu_cores
     available_bytes, usage.memory_bytes = host_memory()
     usage.memory_used_bytes = usage.memory_bytes - available_bytes
-    return usage
+    busy_s, total_s = _cpu_seconds()
+    return HostCounters(usage=usage, cpu_busy_s=busy_s, cpu_total_s=total_s)
 
 
 def host_memory() -> tuple[int, int]:

@@ -41,7 +41,7 @@ class ClusterCalls(Calls):
         """
         return await self._connection.read(lambda c: c.GetHealth, GetHealthRequest())
 
-    async def metric_history(
+    async def metric_history(  # noqa: PLR0913  one parameter per field of the request
         self,
         *,
         service: str = "",
@@ -50,21 +50,31 @@ class ClusterCalls(Calls):
         nodes: bool = False,
         latest_only: bool = False,
         hosts: bool = False,
+        since_ms: int = 0,
+        until_ms: int = 0,
     ) -> MetricHistory:
-        """Return the last hour of samples of one service, task or node, or of all nodes.
+        """Return the samples of one service, task or node, or of all nodes.
 
-        The leader takes a sample every 30 s and keeps it in memory, so a new leader has none.
-        With `hosts`, the result also has the current usage of the nodes' whole hosts.
+        The leader takes a sample every 30 s. Without a time, the result has those of the last hour.
+        With `hosts`, it also has the current usage of the nodes' whole hosts.
+
+        With `since_ms` or `until_ms` (Unix time), `series` has the mean and `peaks` the highest
+        sample of each step, and those of nodes include their whole hosts. `step_ms` is 30 s if the
+        range starts within the last hour, 5 min within a day, 30 min within a week, and otherwise
+        2 h. Services and nodes have a month of history. Tasks have an hour, or less after an
+        election. `until_ms` defaults to now, and `since_ms` to an hour before it.
 
         Raises:
-            InvalidInput: not exactly one subject is given.
+            InvalidInput: not exactly one subject is given, or `since_ms` is after `until_ms`.
             NotFound: the subject does not exist.
         """
         subjects = {"service": service, "task": task, "node": node, "nodes": nodes}
         given: dict[str, Any] = {name: value for name, value in subjects.items() if value}
         if len(given) != 1:
             raise InvalidInput("give exactly one of service, task, node and nodes")
-        request = GetMetricHistoryRequest(latest_only=latest_only, hosts=hosts, **given)
+        request = GetMetricHistoryRequest(
+            latest_only=latest_only, hosts=hosts, since_ms=since_ms, until_ms=until_ms, **given
+        )
         return await self._connection.read(lambda c: c.GetMetricHistory, request)
 
     async def create_dashboard_link(self, *, token: str = "") -> DashboardLink:

@@ -194,6 +194,10 @@ class Settings:
         return self.state_dir / "raft"
 
     @property
+    def metric_history_dir(self) -> Path:
+        return self.state_dir / "metric-history"
+
+    @property
     def damaged_raft_dir(self) -> Path:
         """Where a restore from the local backup leaves the log that it has replaced."""
         return self.state_dir / "raft.damaged"

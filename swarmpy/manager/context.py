@@ -25,6 +25,7 @@ from swarmpy.manager.kubernetes.interface import KubernetesBackend
 from swarmpy.manager.kubernetes.native_changes import reflect_native_changes
 from swarmpy.manager.kubernetes.native_review import NativeReview
 from swarmpy.manager.kubernetes.webhooks import has_admission_webhooks
+from swarmpy.manager.metric_history.archive import MetricArchive
 from swarmpy.manager.notifications.sender import ProcessSender
 from swarmpy.manager.server import Method
 from swarmpy.manager.service_warnings import warn_of_service_changes
@@ -213,6 +214,7 @@ class ManagerContext:
     """Returns the disks that are slow now, by node id. It needs no leader."""
     is_consensus_blocked: Callable[[], bool] = lambda: False
     """Returns whether Raft's thread is waiting, as it does in a write to a stalled disk."""
+    metric_archive: MetricArchive = field(default_factory=MetricArchive)
     control_methods: dict[str, Method] = field(default_factory=dict)
     """The control API by RPC name, for the calls that deploy a Git commit."""
     image_platforms: dict[str, list[str]] = field(default_factory=dict)

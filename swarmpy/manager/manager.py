@@ -38,6 +38,8 @@ from swarmpy.manager.health.exporter import ManagerExporter
 from swarmpy.manager.health.slow_disks import refused_during_stall, slow_disk_error
 from swarmpy.manager.kubernetes.interface import KubernetesBackend
 from swarmpy.manager.leader import CONTROLLERS, LeaderState
+from swarmpy.manager.metric_history.archive import MetricArchive
+from swarmpy.manager.metric_history.copies import HistoryCopies
 from swarmpy.manager.notifications.lazy import report_quorum_loss
 from swarmpy.manager.notifications.sender import ProcessSender
 from swarmpy.manager.server import (
@@ -53,7 +55,7 @@ from swarmpy.manager.server import (
 from swarmpy.manager.settings import ManagerSettings
 from swarmpy.manager.storage.leases.lazy import LeaseHandler
 from swarmpy.observe.audit_log import AuditLog
-from swarmpy.pb import audit_pb2, control_pb2, dispatcher_pb2, monitoring_pb2
+from swarmpy.pb import audit_pb2, control_pb2, dispatcher_pb2, metric_files_pb2, monitoring_pb2
 from swarmpy.pb.audit_pb2 import AuditEntry
 from swarmpy.pb.gossip_pb2 import SlowDisk
 from swarmpy.rpc.peer import Peer, peer_of
@@ -92,6 +94,7 @@ class Manager:
         git_backend: Callable[[], GitBackend] = no_git_backend,
         slow_disks: Callable[[], Mapping[str, SlowDisk]] = dict,
         is_consensus_blocked: Callable[[], bool] = lambda: False,
+        metric_archive: MetricArchive | None = None,
     ) -> None:
         """`rng` generates join token secrets, so it must be a `random.SystemRandom` in production.
         `on_store_loop` is needed when another event loop serves the cluster port.
@@ -114,6 +117,7 @@ class Manager:
             git_backend,
             slow_disks,
             is_consensus_blocked,
+            metric_archive or MetricArchive(),
         )
         self._transport = transport
         self._controllers = controllers
@@ -121,6 +125,7 @@ class Manager:
         self._leader_state: LeaderState | None = None
         self._should_lead = False
         self._forwarder = ControlForwarder(self._ctx, transport, self.leader_state, identify_peer)
+        self._history_copies = HistoryCopies(self._ctx, transport)
         self.exporter = ManagerExporter(self._ctx)
         self.join_server = JoinServer(self._ctx, transport, on_store_loop)
         self.sign_in_gateway = SignInGateway(self._ctx, transport, on_store_loop)
@@ -130,7 +135,7 @@ class Manager:
         return slow_disk_error(self._ctx)
 
     def register(self, server: grpc.aio.Server) -> None:
-        """Serve Control, Dispatcher, Audit and Monitoring. May be called for several servers."""
+        """Serve all gRPC services of a manager. May be called for several servers."""
         control = control_pb2.DESCRIPTOR.services_by_name["Control"]
         handlers = control_handlers(self._ctx, self.leader_state, self._transport)
         methods = bind_methods(control, handlers)
@@ -147,10 +152,11 @@ class Manager:
         add_to_server(
             server, dispatcher, bind_methods(dispatcher, agents), self._dispatcher_behaviour
         )
-        audit = audit_pb2.DESCRIPTOR.services_by_name["Audit"]
-        add_to_server(
-            server, audit, bind_methods(audit, [LocalAudit(self._ctx)]), self._audit_behaviour
-        )
+        for service, handler in (
+            (audit_pb2.DESCRIPTOR.services_by_name["Audit"], LocalAudit(self._ctx)),
+            (metric_files_pb2.DESCRIPTOR.services_by_name["MetricFiles"], self._history_copies),
+        ):
+            add_to_server(server, service, bind_methods(service, [handler]), self._peer_behaviour)
         monitoring = monitoring_pb2.DESCRIPTOR.services_by_name["Monitoring"]
         add_to_server(
             server,
@@ -175,6 +181,7 @@ class Manager:
             async with TaskGroup() as group:
                 leading: asyncio.Task[None] | None = None
                 reporting = group.create_task(report_quorum_loss(self._ctx), name="quorum loss")
+                copying = group.create_task(self._history_copies.run(), name="metric files")
                 try:
                     async for leadership in self._ctx.consensus.watch_leadership():
                         if leadership.is_self and leading is None:
@@ -188,6 +195,7 @@ class Manager:
                 finally:
                     self._should_lead = False
                     reporting.cancel()
+                    copying.cancel()
                     if leading is not None:
                         leading.cancel()
         finally:
@@ -237,8 +245,8 @@ class Manager:
         recorded = audited(self._ctx, method, forwarded, self._identify_peer)
         return refused_during_stall(self._ctx, method, recorded)
 
-    def _audit_behaviour(self, method: Method) -> Behaviour:
-        """Return the gRPC behaviour for a unary method that each manager serves locally."""
+    def _peer_behaviour(self, method: Method) -> Behaviour:
+        """Return the gRPC behaviour for a unary method that each manager serves to the others."""
 
         async def behaviour(request: bytes, context: Context) -> bytes:
             peer = self._identify_peer(context)

@@ -2461,11 +2461,14 @@ class UsageRequest(_message.Message):
     TASK_IDS_FIELD_NUMBER: _builtins.int
     QUICK_FIELD_NUMBER: _builtins.int
     HOST_FIELD_NUMBER: _builtins.int
+    HOST_COUNTERS_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     quick: _builtins.bool
     """only CPU and memory, which are much cheaper to read"""
     host: _builtins.bool
     """measure the host instead of tasks"""
+    host_counters: _builtins.bool
+    """read the host's counters instead of tasks"""
     @_builtins.property
     def task_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
@@ -2475,10 +2478,11 @@ class UsageRequest(_message.Message):
         task_ids: _abc.Iterable[_builtins.str] | None = ...,
         quick: _builtins.bool = ...,
         host: _builtins.bool = ...,
+        host_counters: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["host", b"host", "id", b"id", "quick", b"quick", "task_ids", b"task_ids"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["host", b"host", "host_counters", b"host_counters", "id", b"id", "quick", b"quick", "task_ids", b"task_ids"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2528,6 +2532,7 @@ class UsageReport(_message.Message):
     REQUEST_ID_FIELD_NUMBER: _builtins.int
     USAGES_FIELD_NUMBER: _builtins.int
     HOST_FIELD_NUMBER: _builtins.int
+    HOST_COUNTERS_FIELD_NUMBER: _builtins.int
     request_id: _builtins.str
     @_builtins.property
     def usages(self) -> _containers.RepeatedCompositeFieldContainer[Global___TaskUsage]:
@@ -2535,16 +2540,19 @@ class UsageReport(_message.Message):
 
     @_builtins.property
     def host(self) -> _metric_history_pb2.HostUsage: ...
+    @_builtins.property
+    def host_counters(self) -> _metric_history_pb2.HostCounters: ...
     def __init__(
         self,
         *,
         request_id: _builtins.str = ...,
         usages: _abc.Iterable[Global___TaskUsage] | None = ...,
         host: _metric_history_pb2.HostUsage | None = ...,
+        host_counters: _metric_history_pb2.HostCounters | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["host", b"host"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["host", b"host", "host_counters", b"host_counters"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["host", b"host", "request_id", b"request_id", "usages", b"usages"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["host", b"host", "host_counters", b"host_counters", "request_id", b"request_id", "usages", b"usages"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -24,7 +24,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1fswarmpy/pb/metric_history.proto\x12\nswarmpy.v1\"\x8d\x01\n\x17GetMetricHistoryRequest\x12\x11\n\x07service\x18\x01 \x01(\tH\x00\x12\x0e\n\x04task\x18\x02 \x01(\tH\x00\x12\x0e\n\x04node\x18\x03 \x01(\tH\x00\x12\x0f\n\x05nodes\x18\x04 \x01(\x08H\x00\x12\x13\n\x0blatest_only\x18\x05 \x01(\x08\x12\x0e\n\x05hosts\x18\x98\x02 \x01(\x08\x42\t\n\x07subject\"\xc3\x01\n\rMetricHistory\x12\r\n\x05\x61t_ms\x18\x01 \x03(\x03\x12(\n\x06series\x18\x02 \x03(\x0b\x32\x18.swarmpy.v1.MetricSeries\x12\x34\n\x05hosts\x18\x98\x02 \x03(\x0b\x32$.swarmpy.v1.MetricHistory.HostsEntry\x1a\x43\n\nHostsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12$\n\x05value\x18\x02 \x01(\x0b\x32\x15.swarmpy.v1.HostUsage:\x02\x38\x01\"\x94\x01\n\tHostUsage\x12\x11\n\tcpu_cores\x18\x01 \x01(\r\x12\x16\n\x0e\x63pu_used_cores\x18\x02 \x01(\x02\x12\x14\n\x0cmemory_bytes\x18\x03 \x01(\x03\x12\x19\n\x11memory_used_bytes\x18\x04 \x01(\x03\x12\x12\n\ndisk_bytes\x18\x05 \x01(\x03\x12\x17\n\x0f\x64isk_used_bytes\x18\x06 \x01(\x03\"\xc9\x01\n\x0cMetricSeries\x12\x12\n\nservice_id\x18\x01 \x01(\t\x12\x0f\n\x07task_id\x18\x02 \x01(\t\x12\x0f\n\x07node_id\x18\x03 \x01(\t\x12\x11\n\tcpu_cores\x18\x04 \x03(\x02\x12\x14\n\x0cmemory_bytes\x18\x05 \x03(\x02\x12\x16\n\x0erequests_per_s\x18\x06 \x03(\x02\x12\x14\n\x0c\x65rrors_per_s\x18\x07 \x03(\x02\x12\x15\n\rlatency_p50_s\x18\x08 \x03(\x02\x12\x15\n\rlatency_p95_s\x18\t \x03(\x02\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1fswarmpy/pb/metric_history.proto\x12\nswarmpy.v1\"\xb3\x01\n\x17GetMetricHistoryRequest\x12\x11\n\x07service\x18\x01 \x01(\tH\x00\x12\x0e\n\x04task\x18\x02 \x01(\tH\x00\x12\x0e\n\x04node\x18\x03 \x01(\tH\x00\x12\x0f\n\x05nodes\x18\x04 \x01(\x08H\x00\x12\x13\n\x0blatest_only\x18\x05 \x01(\x08\x12\x0e\n\x05hosts\x18\x98\x02 \x01(\x08\x12\x11\n\x08since_ms\x18\x96\x10 \x01(\x03\x12\x11\n\x08until_ms\x18\x97\x10 \x01(\x03\x42\t\n\x07subject\"\x92\x02\n\rMetricHistory\x12\r\n\x05\x61t_ms\x18\x01 \x03(\x03\x12(\n\x06series\x18\x02 \x03(\x0b\x32\x18.swarmpy.v1.MetricSeries\x12\x34\n\x05hosts\x18\x98\x02 \x03(\x0b\x32$.swarmpy.v1.MetricHistory.HostsEntry\x12\x10\n\x07step_ms\x18\x96\x10 \x01(\x03\x12(\n\x05peaks\x18\x97\x10 \x03(\x0b\x32\x18.swarmpy.v1.MetricSeries\x12\x11\n\x08warnings\x18\x98\x10 \x03(\t\x1a\x43\n\nHostsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12$\n\x05value\x18\x02 \x01(\x0b\x32\x15.swarmpy.v1.HostUsage:\x02\x38\x01\"\x94\x01\n\tHostUsage\x12\x11\n\tcpu_cores\x18\x01 \x01(\r\x12\x16\n\x0e\x63pu_used_cores\x18\x02 \x01(\x02\x12\x14\n\x0cmemory_bytes\x18\x03 \x01(\x03\x12\x19\n\x11memory_used_bytes\x18\x04 \x01(\x03\x12\x12\n\ndisk_bytes\x18\x05 \x01(\x03\x12\x17\n\x0f\x64isk_used_bytes\x18\x06 \x01(\x03\"]\n\x0cHostCounters\x12$\n\x05usage\x18\x01 \x01(\x0b\x32\x15.swarmpy.v1.HostUsage\x12\x12\n\ncpu_busy_s\x18\x02 \x01(\x01\x12\x13\n\x0b\x63pu_total_s\x18\x03 \x01(\x01\"\xf6\x02\n\x0cMetricSeries\x12\x12\n\nservice_id\x18\x01 \x01(\t\x12\x0f\n\x07task_id\x18\x02 \x01(\t\x12\x0f\n\x07node_id\x18\x03 \x01(\t\x12\x11\n\tcpu_cores\x18\x04 \x03(\x02\x12\x14\n\x0cmemory_bytes\x18\x05 \x03(\x02\x12\x16\n\x0erequests_per_s\x18\x06 \x03(\x02\x12\x14\n\x0c\x65rrors_per_s\x18\x07 \x03(\x02\x12\x15\n\rlatency_p50_s\x18\x08 \x03(\x02\x12\x15\n\rlatency_p95_s\x18\t \x03(\x02\x12\x1c\n\x13host_cpu_used_cores\x18\x96\x10 \x03(\x02\x12\x17\n\x0ehost_cpu_cores\x18\x97\x10 \x03(\x02\x12\x1f\n\x16host_memory_used_bytes\x18\x98\x10 \x03(\x02\x12\x1a\n\x11host_memory_bytes\x18\x99\x10 \x03(\x02\x12\x1d\n\x14host_disk_used_bytes\x18\x9a\x10 \x03(\x02\x12\x18\n\x0fhost_disk_bytes\x18\x9b\x10 \x03(\x02\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -34,13 +34,15 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_METRICHISTORY_HOSTSENTRY']._loaded_options = None
   _globals['_METRICHISTORY_HOSTSENTRY']._serialized_options = b'8\001'
   _globals['_GETMETRICHISTORYREQUEST']._serialized_start=48
-  _globals['_GETMETRICHISTORYREQUEST']._serialized_end=189
-  _globals['_METRICHISTORY']._serialized_start=192
-  _globals['_METRICHISTORY']._serialized_end=387
-  _globals['_METRICHISTORY_HOSTSENTRY']._serialized_start=320
-  _globals['_METRICHISTORY_HOSTSENTRY']._serialized_end=387
-  _globals['_HOSTUSAGE']._serialized_start=390
-  _globals['_HOSTUSAGE']._serialized_end=538
-  _globals['_METRICSERIES']._serialized_start=541
-  _globals['_METRICSERIES']._serialized_end=742
+  _globals['_GETMETRICHISTORYREQUEST']._serialized_end=227
+  _globals['_METRICHISTORY']._serialized_start=230
+  _globals['_METRICHISTORY']._serialized_end=504
+  _globals['_METRICHISTORY_HOSTSENTRY']._serialized_start=437
+  _globals['_METRICHISTORY_HOSTSENTRY']._serialized_end=504
+  _globals['_HOSTUSAGE']._serialized_start=507
+  _globals['_HOSTUSAGE']._serialized_end=655
+  _globals['_HOSTCOUNTERS']._serialized_start=657
+  _globals['_HOSTCOUNTERS']._serialized_end=750
+  _globals['_METRICSERIES']._serialized_start=753
+  _globals['_METRICSERIES']._serialized_end=1127
 # @@protoc_insertion_point(module_scope)

@@ -27,7 +27,7 @@ SERVICES = {
         f"swarmpy.pb.{module.name}"
     ).DESCRIPTOR.services_by_name.values()
 }
-FOR_NODES = ("Audit", "Dispatcher", "Monitoring")
+FOR_NODES = ("Audit", "Dispatcher", "MetricFiles", "Monitoring")
 """No account may call any of their methods."""
 ON_THE_SOCKET = ("Local",)
 """These are not served on the network."""

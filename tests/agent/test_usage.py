@@ -33,6 +33,18 @@ async def test_the_host_is_measured_without_tasks(harness: AgentHarness) -> None
 
 
 @agent_test
+async def test_the_counters_of_the_host_are_read_without_waiting(harness: AgentHarness) -> None:
+    harness.runtime.space = DiskSpace("/d", 30, 100)
+    started_s, request = harness.clock.monotonic(), UsageRequest(host_counters=True)
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(psutil, "cpu_times", lambda: cpu_times(100, 900, 5, 1))
+        counters = (await measure_usage(harness.runtime, harness.clock, request)).host_counters
+    assert (counters.cpu_busy_s, counters.cpu_total_s) == (101, 1006)
+    assert counters.usage.disk_used_bytes == 70
+    assert harness.clock.monotonic() == started_s
+
+
+@agent_test
 async def test_the_host_of_a_remote_engine_is_not_reported(harness: AgentHarness) -> None:
     harness.runtime.space = None
     report = await measure_usage(harness.runtime, harness.clock, UsageRequest(host=True))

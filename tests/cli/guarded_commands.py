@@ -170,7 +170,7 @@ NEVER_ASKS = {
         task: ls inspect logs; config: inspect ls; secret: inspect ls; image: ls; registry: ls;
         network: ls inspect doctor top; balancer: ls inspect; ingress: ls inspect top explain;
         volume: ls snapshots inspect; repository: ls check; system: df; notify: ls test;
-        dashboard: status; kubectl auth: can-i whoami; kubectl top: pods pod nodes node;
+        dashboard: status; kubectl auth: can-i whoami; kubectl top: pods pod service nodes node;
         kubectl rollout: status history;
         kubectl: get describe diff wait logs cluster-info config version explain api-resources
     """),

@@ -77,6 +77,8 @@ class FakeAgent:
             yield message
 
     async def _receive(self, message: ManagerMessage) -> None:
+        if message.usage.host_counters:
+            return
         if message.usage.quick:  # periodic samples for the metric history, which go unanswered
             self.quick_usage_id = message.usage.id
             return

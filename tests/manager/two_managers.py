@@ -18,6 +18,7 @@ from swarmpy.interfaces import RpcServer
 from swarmpy.kubernetes.backend import Backend
 from swarmpy.manager.bootstrap import bootstrap_cluster
 from swarmpy.manager.manager import Manager
+from swarmpy.manager.metric_history.archive import MetricArchive
 from swarmpy.manager.server import Context
 from swarmpy.manager.settings import ManagerSettings
 from swarmpy.observe.audit_log import AuditLog
@@ -107,7 +108,11 @@ def _identify_peer(context: Context) -> Peer:
 class Managers:
     """Managers m1 and m2, with m1 as the leader."""
 
-    def __init__(self, audit_dir: Path | None = None) -> None:
+    def __init__(self, audit_dir: Path | None = None, history_dir: Path | None = None) -> None:
+        self.archives = {
+            node_id: MetricArchive(history_dir and history_dir / node_id)
+            for node_id in ("m1", "m2")
+        }
         self.audit_logs = {
             node_id: AuditLog(audit_dir / node_id) for node_id in ("m1", "m2") if audit_dir
         }
@@ -136,6 +141,7 @@ class Managers:
             controllers=(),
             identify_peer=_identify_peer,
             audit=self.audit_logs.get(node_id),
+            metric_archive=self.archives[node_id],
             kubernetes=Backend(),
             backup_engine=lambda: self.backup_engine,
         )
@@ -165,13 +171,16 @@ class Managers:
 
 @asynccontextmanager
 async def two_managers(
-    settings: ManagerSettings = SETTINGS, audit_dir: Path | None = None
+    settings: ManagerSettings = SETTINGS,
+    audit_dir: Path | None = None,
+    history_dir: Path | None = None,
 ) -> AsyncIterator[Managers]:
-    managers = Managers(audit_dir)
+    managers = Managers(audit_dir, history_dir)
     async with AsyncExitStack() as stack:
         for audit_log in managers.audit_logs.values():
             stack.callback(audit_log.close)
         for node_id in ("m1", "m2"):
+            stack.callback(managers.archives[node_id].close)
             await managers.start(node_id, settings)
             stack.push_async_callback(managers.servers[node_id].stop, None)
         managers.quorum.set_leader("m1")

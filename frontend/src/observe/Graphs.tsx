@@ -1,38 +1,48 @@
-// Graphs of the last hour, from the leader's memory.
-import { useEffect, useRef, useState } from "preact/hooks";
-import { Card, Empty, Loaded } from "../components/basics";
-import { bytes } from "../format";
+// The Graphs tab: a range of time, what happened in it, and links to the logs of a selected time.
+import { Card, Empty, Loaded, Notice } from "../components/basics";
+import { bytes, capitalize, duration } from "../format";
 import { useView } from "../live";
-import type { Plot, Values } from "./plot";
+import { href, useQuery, useRoute } from "../router";
+import { Chart, type Graph, type History, type Mark, timeText } from "./Chart";
 
-interface History {
-  at_ms: number[];
-  values: Record<string, Values | undefined>;
+interface Subject {
+  service?: string;
+  task?: string;
+  node?: string;
 }
-interface Graph {
-  title: string;
-  series: [field: string, label: string, color: string][];
-  format: (value: number) => string;
-  floor: number;
-  binary?: boolean;
-}
+
+const RANGES = ["hour", "day", "week", "month"];
+const MARK_KINDS = ["deployment", "rollback", "problem"];
+const MARKS_LISTED = 10;
+/** Logs and events are opened for the selected step and this much on both sides. */
+const MARGIN_MS = 120_000;
 
 const short = (value: number) => String(Number(value.toPrecision(3)));
 const rate = (value: number) => `${short(value)}/s`;
-const GRAPHS: Graph[] = [
+const CPU: Graph = {
+  title: "CPU",
+  series: [["cpu_cores", "of one core", "--info-solid"]],
+  format: (value) => `${short(Number((value * 100).toFixed(2)))}%`,
+  floor: 0.01,
+};
+const MEMORY: Graph = {
+  title: "Memory",
+  series: [["memory_bytes", "", "--ok-solid"]],
+  format: bytes,
+  floor: 1 << 20,
+  binary: true,
+};
+const HOST_GRAPHS: Graph[] = [
+  { ...CPU, series: [["host_cpu_used_cores", "", "--info-solid"]], total: "host_cpu_cores" },
+  { ...MEMORY, series: [["host_memory_used_bytes", "", "--ok-solid"]], total: "host_memory_bytes" },
   {
-    title: "CPU",
-    series: [["cpu_cores", "of one core", "--info-solid"]],
-    format: (value) => `${short(Number((value * 100).toFixed(2)))}%`,
-    floor: 0.01,
+    ...MEMORY,
+    title: "Disk",
+    series: [["host_disk_used_bytes", "", "--warn-solid"]],
+    total: "host_disk_bytes",
   },
-  {
-    title: "Memory",
-    series: [["memory_bytes", "", "--ok-solid"]],
-    format: bytes,
-    floor: 1 << 20,
-    binary: true,
-  },
+];
+const REQUEST_GRAPHS: Graph[] = [
   {
     title: "Requests",
     series: [["requests_per_s", "", "--info-solid"]],
@@ -56,87 +66,193 @@ const GRAPHS: Graph[] = [
   },
 ];
 
-export function Graphs(subject: { service?: string; task?: string; node?: string }) {
+export function Graphs({ subject, hasLogs = false }: { subject: Subject; hasLogs?: boolean }) {
+  const [asked, setRange] = useQuery("range");
+  const ranges = subject.task ? ["hour"] : RANGES;
+  const range = ranges.includes(asked) ? asked : "hour";
+  const history = useView<History>("graphs", { ...subject, range });
+  const marks = useView<{ marks: Mark[] }>("graph_marks", { ...subject }).data?.marks ?? [];
   return (
-    <Loaded view={useView<History>("graphs", subject)}>
-      {(history) => {
-        if (!Object.keys(history.values).length) {
-          return (
-            <Card flush>
-              <Empty>No samples yet. Running tasks are measured every 30 seconds.</Empty>
-            </Card>
-          );
-        }
-        const hasRequests = Boolean(history.values.requests_per_s);
-        const charts = GRAPHS.map((graph) => (
-          <Chart key={graph.title} graph={graph} history={history} />
-        ));
-        return (
-          <>
-            <div class="grid">{charts.slice(0, 2)}</div>
-            {hasRequests && <div class="grid narrow">{charts.slice(2)}</div>}
-            <p class="muted small">
-              Up to one hour, sampled every 30 seconds.
-              {subject.node && " The values are the sum of the node's tasks."}
-              {subject.service &&
-                (hasRequests
-                  ? " Requests are counted at the ingress."
-                  : " Requests, errors and latency appear for services that have an HTTP route.")}
-            </p>
-          </>
-        );
-      }}
-    </Loaded>
+    <>
+      <div class="ranges">
+        {ranges.length > 1 &&
+          ranges.map((name) => (
+            <button
+              key={name}
+              type="button"
+              class="toggle"
+              aria-pressed={name === range}
+              onClick={() => setRange(name)}
+            >
+              {capitalize(name)}
+            </button>
+          ))}
+        <div class="mark-legend muted small">
+          {(subject.service ? MARK_KINDS : ["problem"]).map((kind) => (
+            <span key={kind} class={`mark ${kind}`}>
+              {capitalize(kind)}
+            </span>
+          ))}
+        </div>
+      </div>
+      <Loaded view={history}>
+        {(found) => (
+          <Charts
+            subject={subject}
+            history={found}
+            marks={marks.filter((mark) => mark.at_ms >= found.since_ms)}
+            hasLogs={hasLogs}
+          />
+        )}
+      </Loaded>
+    </>
   );
 }
 
-function Chart({ graph, history }: { graph: Graph; history: History }) {
-  const parent = useRef<HTMLDivElement>(null);
-  const [plot, setPlot] = useState<Plot>();
-  const [cursor, setCursor] = useState<number>();
-  const series = graph.series.map(
-    ([field]) => history.values[field] ?? history.at_ms.map(() => null),
+function Charts(props: { subject: Subject; history: History; marks: Mark[]; hasLogs: boolean }) {
+  const { subject, history, marks } = props;
+  const [at, setAt] = useQuery("at");
+  const isInRange = Number(at) >= history.since_ms && Number(at) <= history.until_ms + MARGIN_MS;
+  const selected = isInRange ? Math.round(Number(at)) : undefined;
+  const select = (at_ms?: number) => setAt(at_ms === undefined ? "" : String(at_ms));
+  const chart = (graph: Graph) => (
+    <Chart
+      key={graph.series[0]?.[0]}
+      graph={graph}
+      history={history}
+      marks={marks}
+      selected={selected}
+      onSelect={select}
+    />
   );
-  useEffect(() => {
-    let created: Plot | undefined;
-    import("./plot").then(({ createPlot }) => {
-      if (!parent.current) return;
-      const colors = graph.series.map(([, , color]) => color);
-      created = createPlot(parent.current, { ...graph, colors, onCursor: setCursor });
-      setPlot(created);
-    });
-    return () => created?.destroy();
-  }, []);
-  useEffect(() => {
-    plot?.update(
-      history.at_ms.map((ms) => ms / 1000),
-      series,
-    );
-  }, [plot, history]);
-
-  const index = cursor ?? history.at_ms.length - 1;
-  const text = (value: number | null | undefined) => (value == null ? "–" : graph.format(value));
-  const known = series.flat().filter((value) => value !== null);
-  const peak = text(known.length ? Math.max(...known) : null);
+  const hasHost = Boolean(history.values.host_memory_used_bytes);
   return (
-    <section class="card chart">
-      <div class="chart-head">
-        <h2>{graph.title}</h2>
-        <span class="muted small">
-          {cursor === undefined
-            ? `Peak ${peak}`
-            : new Date(history.at_ms[index] ?? 0).toTimeString().slice(0, 8)}
-        </span>
-      </div>
-      <div class="readings">
-        {graph.series.map(([field, label, color], position) => (
-          <span key={field}>
-            {graph.series.length > 1 && <i style={{ background: `var(${color})` }} />}
-            <strong>{text(series[position]?.[index])}</strong> {label}
-          </span>
+    <>
+      {history.warnings.map((warning) => (
+        <Notice key={warning} tone="warn" title={capitalize(warning)} />
+      ))}
+      {Object.keys(history.values).length ? (
+        <>
+          {hasHost ? (
+            <div class="grid narrow">{HOST_GRAPHS.map(chart)}</div>
+          ) : (
+            <div class="grid">{[CPU, MEMORY].map(chart)}</div>
+          )}
+          {history.values.requests_per_s && (
+            <div class="grid narrow">{REQUEST_GRAPHS.map(chart)}</div>
+          )}
+          <p class="muted small">{explanation(subject, history)}</p>
+        </>
+      ) : (
+        <Card flush>
+          <Empty>No samples in this range. Running tasks are measured every 30 seconds.</Empty>
+        </Card>
+      )}
+      <MarkList history={history} marks={marks} selected={selected} onSelect={select} />
+      {selected !== undefined && (
+        <Selection
+          at_ms={selected}
+          history={history}
+          hasLogs={props.hasLogs}
+          onClear={() => select()}
+        />
+      )}
+    </>
+  );
+}
+
+function explanation(subject: Subject, { values, peaks, step_ms }: History): string {
+  const sentences = [
+    Object.keys(peaks).length
+      ? `The strong line is the mean of each ${duration(step_ms)}, and the thin line is the peak.`
+      : "A sample is taken every 30 seconds.",
+  ];
+  if (subject.node) {
+    sentences.push(
+      values.host_memory_used_bytes
+        ? "The values are those of the whole host, where 100% is one core."
+        : "The values are the sum of the node's tasks.",
+    );
+  } else if (subject.service) {
+    sentences.push(
+      values.requests_per_s
+        ? "Requests are counted at the ingress."
+        : "Requests, errors and latency appear for services that have an HTTP route.",
+    );
+  }
+  sentences.push("Select a time with a click, a tap or the arrow keys to look up what happened.");
+  return sentences.join(" ");
+}
+
+function periodAround(at_ms: number, { step_ms }: History): [since: number, until: number] {
+  const start = at_ms - (at_ms % step_ms);
+  return [start - MARGIN_MS, start + step_ms + MARGIN_MS];
+}
+
+/** Lists the newest marks, or those that are nearest to the selected time. */
+function MarkList(props: {
+  history: History;
+  marks: Mark[];
+  selected?: number;
+  onSelect: (at_ms: number) => void;
+}) {
+  if (!props.marks.length) return null;
+  const distance = (mark: Mark) =>
+    Math.abs(mark.at_ms - (props.selected ?? props.history.until_ms));
+  const listed = [...props.marks]
+    .sort((a, b) => distance(a) - distance(b))
+    .slice(0, MARKS_LISTED)
+    .sort((a, b) => b.at_ms - a.at_ms);
+  const which = props.selected === undefined ? "newest" : "nearest";
+  const aside = listed.length < props.marks.length && (
+    <span class="muted small">
+      The {which} {listed.length} of {props.marks.length}
+    </span>
+  );
+  return (
+    <Card title="What happened" aside={aside} flush>
+      <ul class="marks">
+        {listed.map((mark) => (
+          <li key={`${mark.at_ms} ${mark.text}`}>
+            <button
+              type="button"
+              class={`ghost mark ${mark.kind}`}
+              onClick={() => props.onSelect(mark.at_ms)}
+            >
+              <time>{timeText(mark.at_ms)}</time> {capitalize(mark.text)}
+            </button>
+          </li>
         ))}
+      </ul>
+    </Card>
+  );
+}
+
+function Selection(props: {
+  at_ms: number;
+  history: History;
+  hasLogs: boolean;
+  onClear: () => void;
+}) {
+  const { path } = useRoute();
+  const [since, until] = periodAround(props.at_ms, props.history);
+  const link = (tab: string) => href(path, { tab, since: String(since), until: String(until) });
+  return (
+    <section class="card selection" aria-label="Selected time">
+      <strong>{timeText(props.at_ms)}</strong>
+      <div class="links">
+        {props.hasLogs && (
+          <a class="button primary" href={link("logs")}>
+            Open logs
+          </a>
+        )}
+        <a class="button" href={link("events")}>
+          Open events
+        </a>
+        <button type="button" class="ghost" onClick={props.onClear}>
+          Clear
+        </button>
       </div>
-      <div ref={parent} class="plot" role="img" aria-label={`${graph.title}, peak ${peak}`} />
     </section>
   );
 }

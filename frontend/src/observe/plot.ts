@@ -2,22 +2,50 @@
 import uPlot from "uplot";
 
 export type Values = (number | null)[];
+export interface Line {
+  /** The CSS variable with its colour. */
+  color: string;
+  isPeak: boolean;
+}
+export interface Drawing {
+  since_ms: number;
+  until_ms: number;
+  at_ms: number[];
+  /** The values of each line. */
+  series: Values[];
+  /** The lowest maximum of the axis, so that noise near zero looks flat. */
+  floor: number;
+  marks: { at_ms: number; kind: keyof typeof MARK_STYLES }[];
+  selected_ms?: number;
+}
 export interface Plot {
-  update: (times_s: number[], series: Values[]) => void;
+  update: (drawing: Drawing) => void;
   destroy: () => void;
 }
 interface Options {
-  /** The CSS variable with the colour of each series. */
-  colors: string[];
+  lines: Line[];
   format: (value: number) => string;
-  /** The lowest maximum of the axis, so that noise near zero looks flat. */
-  floor: number;
   binary?: boolean;
-  onCursor: (index: number | undefined) => void;
+  onCursor: (at_ms: number | undefined) => void;
+  onSelect: (at_ms: number) => void;
 }
 
 const HEIGHT = 180;
-const SPAN_MIN_S = 300;
+const HOUR_S = 3600;
+const DAY_S = 24 * HOUR_S;
+const TIME_STEPS_S = [
+  ...[1, 2, 5, 10, 15, 30].map((minutes) => minutes * 60),
+  ...[1, 2, 3, 6, 12].map((hours) => hours * HOUR_S),
+  ...[1, 2, 3, 5, 10, 15].map((days) => days * DAY_S),
+];
+/** The symbols also differ in shape, for those who cannot tell the colours apart. */
+const MARK_STYLES = {
+  deployment: { color: "--info-solid", shape: "M0 -4L4 0L0 4L-4 0Z" },
+  rollback: { color: "--warn-solid", shape: "M4 -4V4L-4 0Z" },
+  problem: { color: "--bad-solid", shape: "M0 -4L4 4H-4Z" },
+};
+/** A finger that moves farther than this scrolls the page. */
+const TAP_PX = 10;
 const BINARY_STEPS = Array.from({ length: 50 }, (_, power) => 2 ** power);
 
 export function createPlot(parent: HTMLElement, options: Options): Plot {
@@ -34,25 +62,52 @@ export function createPlot(parent: HTMLElement, options: Options): Plot {
     ticks: { show: false },
     grid: { stroke: color("--border"), width: 1 },
   };
+  let drawing: Drawing = { since_ms: 0, until_ms: 1, at_ms: [], series: [], floor: 1, marks: [] };
+
+  function drawMarks(plot: uPlot) {
+    const { ctx, bbox } = plot;
+    const ratio = uPlot.pxRatio;
+    const xOf = (at_ms: number) => Math.round(plot.valToPos(at_ms / 1000, "x", true));
+    ctx.save();
+    for (const [kind, style] of Object.entries(MARK_STYLES)) {
+      const [solid, faint] = [color(style.color)(), color(style.color, 0.3)()];
+      const marks = drawing.marks.filter((mark) => mark.kind === kind);
+      for (const x of new Set(marks.map((mark) => xOf(mark.at_ms)))) {
+        ctx.fillStyle = faint;
+        ctx.fillRect(x, bbox.top, ratio, bbox.height);
+        ctx.fillStyle = solid;
+        ctx.setTransform(ratio, 0, 0, ratio, x + ratio / 2, bbox.top - 5 * ratio);
+        ctx.fill(new Path2D(style.shape));
+        ctx.resetTransform();
+      }
+    }
+    if (drawing.selected_ms !== undefined) {
+      ctx.fillStyle = color("--text")();
+      ctx.fillRect(xOf(drawing.selected_ms) - ratio, bbox.top, 2 * ratio, bbox.height);
+    }
+    ctx.restore();
+  }
+
+  const timeAt = (plot: uPlot, left: number) => Math.round(plot.posToVal(left, "x") * 1000);
   const plot = new uPlot(
     {
       width: parent.clientWidth,
       height: HEIGHT,
-      padding: [10, 18, 0, 0],
+      padding: [14, 18, 0, 0],
       legend: { show: false },
-      cursor: { y: false, drag: { x: false }, sync: { key: "graphs" } },
+      cursor: { y: false, drag: { x: false }, points: { show: false }, sync: { key: "graphs" } },
       scales: {
-        x: { range: (_, min, max) => [Math.min(min, max - SPAN_MIN_S), max] },
-        y: { range: (_, _min, max) => [0, Math.max((max ?? 0) * 1.15, options.floor)] },
+        x: { range: () => [drawing.since_ms / 1000, drawing.until_ms / 1000] },
+        y: { range: (_, _min, max) => [0, Math.max((max ?? 0) * 1.15, drawing.floor)] },
       },
       axes: [
         {
           ...axis,
           size: 28,
-          space: 70,
-          incrs: [60, 120, 300, 600, 900, 1800],
+          space: 56,
+          incrs: TIME_STEPS_S,
           grid: { show: false },
-          values: (_, ticks) => ticks.map((s) => new Date(s * 1000).toTimeString().slice(0, 5)),
+          values: (_, ticks) => ticks.map(tickLabel),
         },
         {
           ...axis,
@@ -64,18 +119,35 @@ export function createPlot(parent: HTMLElement, options: Options): Plot {
       ],
       series: [
         {},
-        ...options.colors.map((name, index) => ({
-          stroke: color(name),
-          fill: index ? undefined : color(name, 0.12),
-          width: 2,
-          points: { show: false, filter: isolatedPoints, fill: color(name), size: 5 },
+        ...options.lines.map((line, index) => ({
+          stroke: color(line.color, line.isPeak ? 0.5 : 1),
+          fill: index ? undefined : color(line.color, 0.12),
+          width: line.isPeak ? 1 : 1.5,
+          points: { show: false, filter: isolatedPoints, fill: color(line.color), size: 5 },
         })),
       ],
-      hooks: { setCursor: [({ cursor }) => options.onCursor(cursor.idx ?? undefined)] },
+      hooks: {
+        draw: [drawMarks],
+        setCursor: [
+          (plot) => {
+            const left = plot.cursor.left ?? -1;
+            options.onCursor(left < 0 ? undefined : timeAt(plot, left));
+          },
+        ],
+      },
     },
-    [[], ...options.colors.map(() => [])],
+    [[], ...options.lines.map(() => [])],
     parent,
   );
+  // uPlot swallows some clicks, and pointer events are the same for a mouse and a finger.
+  let pressedX = 0;
+  plot.over.addEventListener("pointerdown", (event) => {
+    pressedX = event.clientX;
+  });
+  plot.over.addEventListener("pointerup", (event) => {
+    if (event.button !== 0 || Math.abs(event.clientX - pressedX) > TAP_PX) return;
+    options.onSelect(timeAt(plot, event.clientX - plot.over.getBoundingClientRect().left));
+  });
   const resizes = new ResizeObserver(() =>
     plot.setSize({ width: parent.clientWidth, height: HEIGHT }),
   );
@@ -86,7 +158,10 @@ export function createPlot(parent: HTMLElement, options: Options): Plot {
   const scheme = matchMedia("(prefers-color-scheme: dark)");
   scheme.addEventListener("change", redraw);
   return {
-    update: (times_s, series) => plot.setData([times_s, ...series]),
+    update(next) {
+      drawing = next;
+      plot.setData([next.at_ms.map((ms) => ms / 1000), ...next.series]);
+    },
     destroy() {
       resizes.disconnect();
       themes.disconnect();
@@ -94,6 +169,14 @@ export function createPlot(parent: HTMLElement, options: Options): Plot {
       plot.destroy();
     },
   };
+}
+
+/** Midnight is labelled with its date. */
+function tickLabel(at_s: number): string {
+  const date = new Date(at_s * 1000);
+  const time = date.toTimeString().slice(0, 5);
+  if (time !== "00:00") return time;
+  return date.toLocaleDateString("en-US", { month: "short", day: "numeric" });
 }
 
 /** A value between two gaps has no line, so it is drawn as a point. */

@@ -40,17 +40,17 @@ function tabsOf(
 export const serviceTabs = ({ id, containers, can }: ServiceRef): Tab[] =>
   tabsOf(can, {
     logs: () => <ServiceLogs id={id} containers={containers} />,
-    graphs: () => <Graphs service={id} />,
+    graphs: () => <Graphs subject={{ service: id }} hasLogs={can.logs} />,
     terminal: () => <ServiceTerminal id={id} containers={containers} />,
   });
 
 export const taskTabs = ({ id, containers, can, running, started }: TaskRef): Tab[] =>
   tabsOf(can, {
     logs: () => <TaskLogs id={id} containers={containers} started={started} />,
-    graphs: () => <Graphs task={id} />,
+    graphs: () => <Graphs subject={{ task: id }} hasLogs={can.logs} />,
     terminal: () => <TaskTerminal id={id} containers={containers} running={running} />,
   });
 
 export const nodeTabs = ({ id }: NodeRef): Tab[] => [
-  { id: "graphs", label: "Graphs", render: () => <Graphs node={id} /> },
+  { id: "graphs", label: "Graphs", render: () => <Graphs subject={{ node: id }} /> },
 ];

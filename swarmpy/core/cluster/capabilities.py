@@ -267,6 +267,11 @@ MANUAL_ENDPOINTS: Final = _register(
     "write Endpoints or an EndpointSlice",
     values={"kubernetes_objects": lambda row: (row.group, row.kind) in ENDPOINT_KINDS},
 )
+METRIC_RANGES: Final = _register(
+    "metric-ranges",
+    "read the metric history of a time range",
+    fields=("GetMetricHistoryRequest.since_ms", "GetMetricHistoryRequest.until_ms"),
+)
 NATIVE_SUB_PATHS: Final = _register_for_tasks(
     "native-sub-paths",
     "mount a sub-path of a volume outside a Kubernetes pod",

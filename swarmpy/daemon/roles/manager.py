@@ -43,6 +43,7 @@ from swarmpy.interfaces import Clock, Disk
 from swarmpy.kubernetes.lazy import LazyBackend, preload_backend
 from swarmpy.manager.bootstrap import bootstrap_cluster
 from swarmpy.manager.manager import Manager
+from swarmpy.manager.metric_history.archive import MetricArchive
 from swarmpy.manager.queries.selectors import cluster_settings
 from swarmpy.observe.audit_log import AuditLog
 from swarmpy.pb.dispatcher_pb2 import Hello, JoinQuorumRequest
@@ -138,6 +139,7 @@ class ManagerRole:
         self.has_opened_state = False
         self._images = DockerImageResolver(settings.engine_host)
         self._audit = AuditLog(settings.state_dir / "audit")
+        self._metric_archive = MetricArchive(settings.metric_history_dir)
         self._manager = Manager(
             store=self._store,
             consensus=self._raft,
@@ -154,6 +156,7 @@ class ManagerRole:
             git_backend=git_backend_factory(settings),
             slow_disks=self._slow_disks,
             is_consensus_blocked=self._raft_loop.is_blocked,
+            metric_archive=self._metric_archive,
         )
         self._port.register(
             JOIN_PROTOCOL, on_streams(self._manager.join_server.handle), needs_certificate=False
@@ -176,6 +179,7 @@ class ManagerRole:
         finally:
             self._port.close()
             self._audit.close()
+            self._metric_archive.close()
             self._images.close()
 
     async def _serve(self, bootstrap_state: BootstrapState | None) -> None:

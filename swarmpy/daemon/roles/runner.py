@@ -168,6 +168,7 @@ class RoleRunner:
         # A Raft log left over from an earlier time as a manager must never be used to vote again.
         shutil.rmtree(self.settings.raft_dir, ignore_errors=True)
         shutil.rmtree(self.settings.damaged_raft_dir, ignore_errors=True)
+        shutil.rmtree(self.settings.metric_history_dir, ignore_errors=True)
         self.disk.remove(local_backup_file(self.settings.state_dir))
         self.key_files.delete_raft()
         with suppress(OSError):  # a full disk; it is repeated at the next start

@@ -1,31 +1,147 @@
-"""The last hour of metrics of a service, task or node."""
+"""The metrics of a service, task or node in a range of time, and what happened in it."""
 
 from __future__ import annotations
 
 import math
+from collections.abc import Iterable, Iterator, Sequence
+from functools import partial
+from typing import Final
 
+from swarmpy.dashboard.cache import SwarmState
 from swarmpy.dashboard.views import Json, View, ViewContext
+from swarmpy.errors import InvalidInput, WrongState
+from swarmpy.pb.metric_history_pb2 import MetricHistory, MetricSeries
+from swarmpy.pb.objects_pb2 import EVENT_LEVEL_WARNING, Event, Revision, Service
 
-FIELDS = (
-    "cpu_cores", "memory_bytes", "requests_per_s", "errors_per_s", "latency_p50_s", "latency_p95_s",
-)  # fmt: skip
-REFRESH_S = 5.0
+HOUR_MS: Final = 3_600_000
+RANGES_MS: Final = {
+    "hour": HOUR_MS,
+    "day": 24 * HOUR_MS,
+    "week": 7 * 24 * HOUR_MS,
+    "month": 31 * 24 * HOUR_MS,
+}
+SAMPLE_MS: Final = 30_000
+GAP_STEPS: Final = 1.9
+"""Values that are more steps apart than this are not connected. A round of samples can be late."""
+REFRESH_S: Final = 15.0
+ROLLOUT_KINDS: Final = {"RolloutCompleted": "deployment", "RolledBack": "rollback"}
+"""The kinds of mark for the events that end a rollout."""
 
 
 async def graphs(ctx: ViewContext) -> Json:
-    """Return the sample times and a list for each field that has values. A gap is null."""
-    history = await ctx.client.metric_history(
+    """Return the times, and the means and peaks of each field that has values. A gap is null."""
+    name = ctx.params.text("range", "hour")
+    if name not in RANGES_MS:
+        raise InvalidInput(f"invalid range {name!r}: expected one of {', '.join(RANGES_MS)}")
+    since_ms = ctx.now_ms - RANGES_MS[name]
+    read = partial(
+        ctx.client.metric_history,
         service=ctx.params.text("service", ""),
         task=ctx.params.text("task", ""),
         node=ctx.params.text("node", ""),
     )
-    values = {
-        name: [float(f"{value:.5g}") if math.isfinite(value) else None for value in column]
-        for series in history.series
-        for name in FIELDS
-        if (column := getattr(series, name))
+    try:
+        history = await read(since_ms=since_ms)
+    except WrongState:
+        if name != "hour":
+            raise
+        history = await read()  # a leader of 0.6 has only this
+    step_ms = history.step_ms or SAMPLE_MS
+    positions = dict(_positions(history, step_ms))
+    return {
+        "since_ms": since_ms,
+        "until_ms": since_ms + RANGES_MS[name],
+        "step_ms": step_ms,
+        "at_ms": list(positions),
+        "values": _columns(history.series, list(positions.values())),
+        "peaks": _columns(history.peaks, list(positions.values())) if step_ms > SAMPLE_MS else {},
+        "warnings": list(history.warnings),
     }
-    return {"at_ms": list(history.at_ms), "values": values}
 
 
-VIEWS = {"graphs": View(graphs, refresh_s=REFRESH_S)}
+def _positions(history: MetricHistory, step_ms: int) -> Iterator[tuple[int, int | None]]:
+    """Yield each time with its position in the series, and the start of each gap with None."""
+    for position, at_ms in enumerate(history.at_ms):
+        if position and at_ms - history.at_ms[position - 1] > GAP_STEPS * step_ms:
+            yield history.at_ms[position - 1] + step_ms, None
+        yield at_ms, position
+
+
+def _columns(found: Iterable[MetricSeries], positions: Sequence[int | None]) -> Json:
+    return {
+        field.name: [None if one is None else _rounded(column[one]) for one in positions]
+        for series in found
+        for field, column in series.ListFields()
+        if not isinstance(column, str)
+    }
+
+
+def _rounded(value: float) -> float | None:
+    return float(f"{value:.5g}") if math.isfinite(value) else None
+
+
+async def graph_marks(ctx: ViewContext) -> Json:
+    """List the deployments, rollbacks and problems of a service, task or node, oldest first."""
+    state = ctx.state
+    if reference := ctx.params.text("service", ""):
+        marks = _service_marks(state, state.service(reference))
+    else:
+        task_id = ctx.params.text("task", "")
+        subject = state.task(task_id) if task_id else state.node(ctx.params.text("node"))
+        events = (row for row in state.tables["events"].values() if row.object_id == subject.id)
+        marks = _problem_marks(events)
+    return {"marks": sorted(marks, key=lambda mark: mark["at_ms"])}
+
+
+def _service_marks(state: SwarmState, service: Service) -> list[Json]:
+    """Only the latest revisions are kept, so earlier rollouts are taken from the events."""
+    revisions = [row for row in state.tables["revisions"].values() if row.service_id == service.id]
+    revisions.sort(key=lambda row: row.number)
+    marks = []
+    for position, revision in enumerate(revisions):
+        kind = "rollback" if _is_rollback(revision, revisions[:position]) else "deployment"
+        author = f" by {revision.deployed_by}" if revision.deployed_by else ""
+        text = f"Revision {revision.number}{author}: {revision.reason}"
+        marks.append(_mark(revision.created_at_ms, kind, text))
+    first_ms = revisions[0].created_at_ms if revisions else math.inf
+    events = [row for row in state.tables["events"].values() if _is_about(row, service)]
+    marks += [
+        _mark(event.created_at_ms, ROLLOUT_KINDS[event.reason], event.message)
+        for event in events
+        if event.reason in ROLLOUT_KINDS and event.created_at_ms < first_ms
+    ]
+    return marks + _problem_marks(row for row in events if row.reason not in ROLLOUT_KINDS)
+
+
+def _is_rollback(revision: Revision, earlier: Sequence[Revision]) -> bool:
+    """Return whether a revision replaces the tasks with those of an earlier one."""
+    is_same = [
+        other.spec.task == revision.spec.task and other.image_digests == revision.image_digests
+        for other in earlier
+    ]
+    return any(is_same) and not is_same[-1]
+
+
+def _is_about(event: Event, service: Service) -> bool:
+    """A task's event has only its service's name, which a removed service may have had."""
+    if event.service_name == service.spec.name:
+        return event.created_at_ms >= service.created_at_ms
+    return event.object_id == service.id
+
+
+def _problem_marks(events: Iterable[Event]) -> list[Json]:
+    return [
+        _mark(event.created_at_ms, "problem", f"{event.object_name}: {event.message}")
+        for event in events
+        if event.level == EVENT_LEVEL_WARNING
+    ]
+
+
+def _mark(at_ms: int, kind: str, text: str) -> Json:
+    return {"at_ms": at_ms, "kind": kind, "text": text}
+
+
+VIEWS = {
+    "graphs": View(graphs, refresh_s=REFRESH_S),
+    "graph_marks": View(graph_marks, ("events", "revisions"), throttle_s=2),
+}

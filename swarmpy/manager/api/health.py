@@ -14,6 +14,7 @@ from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.health.snapshot import take_snapshot
 from swarmpy.manager.health.summary import health_with_notes
 from swarmpy.manager.leader import LeaderState
+from swarmpy.manager.metric_history.query import query_of
 from swarmpy.pb.metric_history_pb2 import GetMetricHistoryRequest, MetricHistory, MetricSeries
 from swarmpy.pb.monitoring_pb2 import GetHealthRequest, Health
 
@@ -55,20 +56,18 @@ class Metrics:
 
     async def get_metric_history(self, request: GetMetricHistoryRequest) -> MetricHistory:
         view = await self._ctx.read()
+        state, query = self._leader_state(), query_of(request, self._ctx.now_ms)
+        if request.task:
+            return state.metrics.tasks.read(find_task(view, request.task).id, query)
         if request.service:
             subjects = [MetricSeries(service_id=view.services.resolve(request.service).id)]
-        elif request.task:
-            subjects = [MetricSeries(task_id=find_task(view, request.task).id)]
         elif request.node:
             subjects = [MetricSeries(node_id=find_node(view, request.node).id)]
         elif request.nodes:
             subjects = [MetricSeries(node_id=node.id) for node in view.nodes]
         else:
             raise InvalidInput("missing subject: expected a service, a task, a node or all nodes")
-        state = self._leader_state()
-        history = state.metrics.history.read(
-            subjects, self._ctx.now_ms, latest_only=request.latest_only
-        )
+        history = await self._ctx.metric_archive.read(subjects, query)
         if request.hosts and (request.node or request.nodes):
             async with state.enter():
                 hosts = await state.stats.hosts()

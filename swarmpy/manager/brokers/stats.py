@@ -7,12 +7,13 @@ import math
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 
+from swarmpy.core.cluster.capabilities import METRIC_RANGES, has_capability
 from swarmpy.core.orchestrator.autoscale import ResourceUsage
 from swarmpy.manager.brokers.fan_out import FanOut
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.dispatcher.session_registry import SessionRegistry
 from swarmpy.pb.dispatcher_pb2 import ManagerMessage, TaskUsage, UsageReport, UsageRequest
-from swarmpy.pb.metric_history_pb2 import HostUsage
+from swarmpy.pb.metric_history_pb2 import HostCounters, HostUsage
 from swarmpy.pb.objects_pb2 import Task
 
 TIMEOUT_S = 10.0
@@ -82,6 +83,20 @@ class StatsCollector:
                 }
                 self._hosts_expire_at_s = self._ctx.clock.monotonic() + HOST_MAX_AGE_S
             return self._hosts
+
+    async def host_counters(self) -> dict[str, HostCounters]:
+        """Return the counters of each host by node id. Those without a report are omitted."""
+        nodes = [node for node in self._ctx.store.view.nodes if has_capability(node, METRIC_RANGES)]
+        reports = await self._fan_out.gather(
+            [node.id for node in nodes],
+            lambda round_id, _: ManagerMessage(usage=UsageRequest(id=round_id, host_counters=True)),
+            HOST_TIMEOUT_S,
+        )
+        return {
+            node_id: report.host_counters
+            for node_id, report in reports.items()
+            if report.HasField("host_counters")
+        }
 
 
 def usage_rates(

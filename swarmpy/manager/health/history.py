@@ -1,43 +1,45 @@
-"""A bounded buffer with the last hour of metric samples, and the rates that are stored in it."""
+"""The last hour of the tasks' usage, and the request rates that samples of services have."""
 
 from __future__ import annotations
 
 import math
 from array import array
 from collections import Counter, deque
-from collections.abc import Container, Sequence
+from collections.abc import Container, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import zip_longest
 from typing import Final
 
 from swarmpy.core.routes.reports.stats import DURATIONS_S
 from swarmpy.core.update.responses import Window
+from swarmpy.manager.metric_history.periods import SAMPLE_MS
+from swarmpy.manager.metric_history.query import USAGE_FIELDS, Query
 from swarmpy.pb.http_pb2 import GatewayError, ServedReport
 from swarmpy.pb.metric_history_pb2 import MetricHistory, MetricSeries
 
-RETENTION_MS: Final = 3_600_000
 SAMPLES_MAX: Final = 140
 """An hour at the regular interval, and the quicker samples with which a leader starts."""
 SERIES_MAX: Final = 10_000
-"""For each of services, tasks and nodes. Further ones get no series."""
-USAGE_FIELDS: Final = ("cpu_cores", "memory_bytes")
-REQUEST_FIELDS: Final = ("requests_per_s", "errors_per_s", "latency_p50_s", "latency_p95_s")
+"""Further tasks get no series."""
 SERVER_ERROR: Final = 5
 GATEWAY_ERRORS_MIN: Final = 3
 
 
-class SeriesTable:
-    """One series for each subject of a kind, with 4 bytes for each value."""
+class TaskHistory:
+    """The newest samples of each task, with 4 bytes for each value."""
 
-    def __init__(self, fields: Sequence[str]) -> None:
-        self._fields = fields
+    def __init__(self) -> None:
+        self._times_ms: deque[int] = deque(maxlen=SAMPLES_MAX)
         self._values: dict[str, array[float]] = {}
         """The fields of each sample in turn. Every series ends at the newest sample."""
 
-    def append(self, samples: dict[str, Sequence[float]], existing: Container[str]) -> None:
-        """Add a sample to every series, and drop those whose subject no longer exists."""
-        width = len(self._fields)
+    def append(
+        self, at_ms: int, samples: Mapping[str, Sequence[float]], existing: Container[str]
+    ) -> None:
+        """Add a sample to every series, and drop those whose task no longer exists."""
+        width = len(USAGE_FIELDS)
         missing = [math.nan] * width
+        self._times_ms.append(at_ms)
         self._values = {key: values for key, values in self._values.items() if key in existing}
         for key in samples:
             if key not in self._values and len(self._values) < SERIES_MAX:
@@ -46,47 +48,23 @@ class SeriesTable:
             values.extend(samples.get(key, missing))
             del values[: -SAMPLES_MAX * width]
 
-    def fill(self, series: MetricSeries, key: str, count: int) -> bool:
-        """Copy the newest `count` samples of a subject. Return whether it has any value."""
-        width = len(self._fields)
-        values = self._values.get(key, array("f"))[-count * width :]
-        padding = [math.nan] * (count - len(values) // width)
-        found = False
-        for offset, name in enumerate(self._fields):
-            column = values[offset::width]
-            if not all(map(math.isnan, column)):
-                getattr(series, name).extend([*padding, *column])
-                found = True
-        return found
-
-
-class History:
-    """The sample times, and the series. A round appends to each of them once."""
-
-    def __init__(self) -> None:
-        self.times_ms: deque[int] = deque(maxlen=SAMPLES_MAX)
-        self.services = SeriesTable(USAGE_FIELDS)
-        self.requests = SeriesTable(REQUEST_FIELDS)
-        self.tasks = SeriesTable(USAGE_FIELDS)
-        self.nodes = SeriesTable(USAGE_FIELDS)
-
-    def read(
-        self, subjects: Sequence[MetricSeries], now_ms: int, *, latest_only: bool = False
-    ) -> MetricHistory:
-        """Return the samples of `subjects`, each of which has only its id set."""
-        times_ms = [at_ms for at_ms in self.times_ms if at_ms >= now_ms - RETENTION_MS]
-        history = MetricHistory(at_ms=times_ms[-1:] if latest_only else times_ms)
-        count = len(history.at_ms)
-        for series in subjects if count else ():
-            if series.service_id:
-                found = self.services.fill(series, series.service_id, count)
-                found |= self.requests.fill(series, series.service_id, count)
-            elif series.task_id:
-                found = self.tasks.fill(series, series.task_id, count)
-            else:
-                found = self.nodes.fill(series, series.node_id, count)
-            if found:
-                history.series.append(series)
+    def read(self, task_id: str, query: Query) -> MetricHistory:
+        position_at = {at_ms: position for position, at_ms in enumerate(self._times_ms)}
+        times_ms = sorted(one for one in position_at if query.since_ms <= one <= query.until_ms)
+        history = MetricHistory(at_ms=times_ms[-1:] if query.latest_only else times_ms)
+        width, values = len(USAGE_FIELDS), self._values.get(task_id, array("f"))
+        padding = [math.nan] * (len(self._times_ms) - len(values) // width)
+        series = MetricSeries(task_id=task_id)
+        for offset, name in enumerate(USAGE_FIELDS):
+            column = [*padding, *values[offset::width]]
+            selected = [column[position_at[at_ms]] for at_ms in history.at_ms]
+            if not all(map(math.isnan, selected)):
+                getattr(series, name).extend(selected)
+        if series.cpu_cores or series.memory_bytes:
+            history.series.append(series)
+        if query.is_range:
+            history.step_ms = SAMPLE_MS
+            history.peaks.extend(history.series)
         return history
 
 

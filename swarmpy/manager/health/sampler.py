@@ -8,7 +8,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from itertools import product
-from typing import Final
+from typing import Final, NamedTuple, TypeAlias
 
 from swarmpy.core.model.service import rules_of
 from swarmpy.core.model.task import is_running
@@ -18,23 +18,38 @@ from swarmpy.errors import SwarmPyError
 from swarmpy.manager.brokers.ingress import IngressBroker
 from swarmpy.manager.brokers.stats import StatsCollector
 from swarmpy.manager.context import ManagerContext
-from swarmpy.manager.health.history import History, RequestCounts
+from swarmpy.manager.health.history import RequestCounts, TaskHistory
 from swarmpy.manager.health.responses import ResponseMonitor
 from swarmpy.manager.health.unanswered import store_unanswered
+from swarmpy.manager.metric_history.periods import SAMPLE_MS, sample_values
+from swarmpy.manager.metric_history.query import HOST_FIELDS, REQUEST_FIELDS, USAGE_FIELDS
 from swarmpy.manager.queries.selectors import selected_tasks
 from swarmpy.pb.control_pb2 import GetIngressResponse
 from swarmpy.pb.dispatcher_pb2 import TaskUsage
 from swarmpy.pb.http_pb2 import ServedReport
+from swarmpy.pb.metric_history_pb2 import HostCounters
 from swarmpy.pb.objects_pb2 import Task
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
+from swarmpy.task_group import TaskGroup
 
-INTERVAL_S: Final = 30.0
+INTERVAL_S: Final = SAMPLE_MS / 1000
 FIRST_INTERVALS_S: Final = (5.0, 5.0, 5.0, 5.0, 10.0, 10.0, 20.0)
 """A rate needs two samples, so a new leader takes its first ones sooner."""
 UPDATE_FOLLOWED_MS: Final = 120_000
 SAMPLES_AFTER_UPDATE: Final = 7
 """They cover the time that the last old task usually has to stop."""
+
+Samples: TypeAlias = dict[str, Sequence[float]]
+"""The values of each subject, by its id."""
+
+
+class Round(NamedTuple):
+    """What one round has measured of services and of the nodes' tasks."""
+
+    at_ms: int
+    services: Samples
+    nodes: Samples
 
 
 class MetricSampler:
@@ -42,7 +57,9 @@ class MetricSampler:
         self._ctx = ctx
         self._stats = stats
         self._ingress = ingress
-        self.history = History()
+        self.tasks = TaskHistory()
+        self._hosts: dict[str, HostCounters] = {}
+        """The counters of the previous sample, by node id."""
         self._cpu: dict[str, tuple[int, float]] = {}
         """Task id -> the time and the CPU seconds of its previous sample."""
         self._served: dict[str, dict[str, ServedReport]] | None = {}
@@ -78,32 +95,40 @@ class MetricSampler:
     async def run(self) -> None:
         """Sample until cancelled."""
         store, intervals_s = self._ctx.store, iter(FIRST_INTERVALS_S)
-        while True:
-            if not len(store.view.routes):
-                self._served, self._served_s = None, self._ctx.clock.monotonic()
-            await store.until(lambda view: len(view.tasks) > 0, ("tasks",))
-            half_s = next(intervals_s, INTERVAL_S) / 2
-            await self._ctx.clock.sleep(half_s)
-            await self._request_samples(is_midway=True)  # overlapping windows find failures sooner
-            await self._ctx.clock.sleep(half_s)
-            await self.sample()
+        async with TaskGroup() as group:
+            while True:
+                if not len(store.view.routes):
+                    self._served, self._served_s = None, self._ctx.clock.monotonic()
+                await store.until(lambda view: len(view.tasks) > 0, ("tasks",))
+                half_s = next(intervals_s, INTERVAL_S) / 2
+                await self._ctx.clock.sleep(half_s)
+                # Overlapping windows find failures sooner.
+                await self._request_samples(is_midway=True)
+                await self._ctx.clock.sleep(half_s)
+                # A slow host must not delay the next count of responses.
+                group.create_task(self.record(await self.sample()))
 
-    async def sample(self) -> None:
-        """Add one sample to every series."""
+    async def sample(self) -> Round:
+        """Measure tasks and requests, and add a sample to the tasks' history."""
         running = [task for task in self._ctx.store.view.tasks if is_running(task)]
         usages = await self._stats.sample(running, quick=True)
         requests = await self._request_samples()
-        view, history = self._ctx.store.view, self.history
-        tasks = self._task_samples(usages)
-        history.times_ms.append(self._ctx.now_ms)
-        history.tasks.append(tasks, view.tasks)
-        history.services.append(_totals(running, tasks, "service_id"), view.services)
-        history.nodes.append(_totals(running, tasks, "node_id"), view.nodes)
-        history.requests.append(requests, view.services)
+        tasks, now_ms = self._task_samples(usages), self._ctx.now_ms
+        self.tasks.append(now_ms, tasks, self._ctx.store.view.tasks)
+        services = _joined(_totals(running, tasks, "service_id"), requests, REQUEST_FIELDS)
+        return Round(now_ms, services, _totals(running, tasks, "node_id"))
 
-    def _task_samples(self, usages: dict[str, TaskUsage]) -> dict[str, Sequence[float]]:
+    async def record(self, measured: Round) -> None:
+        """Measure the hosts, and add a sample to the history of services and nodes."""
+        counters = await self._stats.host_counters()
+        hosts = {key: _host_sample(self._hosts.get(key), now) for key, now in counters.items()}
+        self._hosts = counters
+        nodes = _joined(measured.nodes, hosts, HOST_FIELDS)
+        self._ctx.metric_archive.add(measured.at_ms, sample_values(nodes, measured.services))
+
+    def _task_samples(self, usages: dict[str, TaskUsage]) -> Samples:
         before, self._cpu = self._cpu, {}
-        samples: dict[str, Sequence[float]] = {}
+        samples: Samples = {}
         for task_id, usage in usages.items():
             at_ms, cpu_s = self._cpu[task_id] = usage.at_ms, usage.cpu_seconds
             before_ms, before_s = before.get(task_id, (at_ms, 0.0))
@@ -112,7 +137,7 @@ class MetricSampler:
             samples[task_id] = cores, usage.memory_bytes
         return samples
 
-    async def _request_samples(self, *, is_midway: bool = False) -> dict[str, Sequence[float]]:
+    async def _request_samples(self, *, is_midway: bool = False) -> Samples:
         """Return the request rates and latencies by service id, and store gateway errors."""
         service_ids = await self._collect()
         now_s = self._ctx.clock.monotonic()
@@ -188,16 +213,33 @@ def _services_behind(view: View, name: str) -> set[str]:
     return {service.id for service in view.services.by("name", name)}
 
 
-def _totals(
-    tasks: Iterable[Task], samples: dict[str, Sequence[float]], field: str
-) -> dict[str, Sequence[float]]:
+def _totals(tasks: Iterable[Task], samples: Samples, field: str) -> Samples:
     """Add up the samples of the tasks that have the same value in `field`."""
     groups: defaultdict[str, list[Sequence[float]]] = defaultdict(list)
     for task in tasks:
         if (sample := samples.get(task.id)) is not None:
             groups[getattr(task, field)].append(sample)
-    totals: dict[str, Sequence[float]] = {}
+    totals: Samples = {}
     for key, group in groups.items():
         cores = [sample[0] for sample in group if not math.isnan(sample[0])]
         totals[key] = sum(cores) if cores else math.nan, sum(sample[1] for sample in group)
     return totals
+
+
+def _joined(usage: Samples, others: Samples, other_fields: Sequence[str]) -> Samples:
+    """Return each subject's usage followed by its other values, with NaN for what it lacks."""
+    no_usage, no_others = [math.nan] * len(USAGE_FIELDS), [math.nan] * len(other_fields)
+    return {
+        key: [*usage.get(key, no_usage), *others.get(key, no_others)]
+        for key in sorted(usage.keys() | others.keys())
+    }
+
+
+def _host_sample(before: HostCounters | None, now: HostCounters) -> Sequence[float]:
+    """Return the values of `HOST_FIELDS`. The CPU needs earlier counters of the same boot."""
+    usage, used_cores = now.usage, math.nan
+    if before is not None and now.cpu_total_s > before.cpu_total_s:
+        share = (now.cpu_busy_s - before.cpu_busy_s) / (now.cpu_total_s - before.cpu_total_s)
+        used_cores = min(max(share, 0), 1) * usage.cpu_cores
+    disk = (usage.disk_used_bytes, usage.disk_bytes) if usage.disk_bytes else (math.nan, math.nan)
+    return used_cores, usage.cpu_cores, usage.memory_used_bytes, usage.memory_bytes, *disk

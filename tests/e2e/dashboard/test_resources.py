@@ -504,11 +504,12 @@ def test_graphs_have_data_from_before_the_page_was_opened(page, client) -> None:
     expect(page.locator(".chart canvas")).to_have_count(5)
     for title, unit in (("CPU", "%"), ("Memory", "iB"), ("Requests", ".s"), ("Latency", "s")):
         label = re.compile(rf"{title}, peak [\d.]+ ?\w?{unit}")
-        expect(page.get_by_role("img", name=label)).to_be_visible()
+        expect(page.get_by_role("slider", name=label)).to_be_visible()
     check_page(page, "graphs")
-    for route in (f"tasks/{task_of(client, 'shop_web')}", f"nodes/{client.nodes().nodes[0].id}"):
+    node_id = client.nodes().nodes[0].id
+    for route, charts in ((f"tasks/{task_of(client, 'shop_web')}", 2), (f"nodes/{node_id}", 3)):
         go(page, f"{route}?tab=graphs")
-        expect(page.locator(".chart canvas")).to_have_count(2)
+        expect(page.locator(".chart canvas")).to_have_count(charts)
 
 
 def test_the_web_ui_shows_objects_and_pod_logs(page, swarm) -> None:

@@ -17,6 +17,7 @@ from docker import APIClient
 
 from swarmpy import SyncClient
 from swarmpy.core.orchestrator.restart import history_needed
+from swarmpy.manager.metric_history.periods import STEPS
 from swarmpy.manifest.load import load_stack
 from swarmpy.pb.specs_pb2 import ClusterSpec, TaskSpec
 from swarmpy.runtime.disk_space import tree_bytes
@@ -56,6 +57,7 @@ def test_500_deployments_stay_within_bounds(tmp_path):
         argv = ["docker", "-H", ENGINE, "save", "swarmpy/hello:1"]
         saved = subprocess.run(argv, capture_output=True, check=True).stdout
         node, daemon = swarm.nodes[0], psutil.Process(swarm.pid(1))
+        history_dir = node.state_dir / "metric-history"
         own_images = len(engine.images())
 
         def deploy(name, version):
@@ -90,6 +92,8 @@ def test_500_deployments_stay_within_bounds(tmp_path):
                         "secrets": len(list(Path("/dev/shm").glob(f"swarmpy-*-{node.node_id}/*"))),
                         "engine_bytes": disk_bytes(engine.info()["DockerRootDir"]),
                         "state_bytes": tree_bytes(node.state_dir),
+                        "sample_files": len(list(history_dir.glob(f"{STEPS[0].step_ms}-*"))),
+                        "history_bytes": tree_bytes(history_dir),
                         "rss_bytes": daemon.memory_info().rss,
                         "descriptors": daemon.num_fds(),
                         "threads": daemon.num_threads(),
@@ -107,6 +111,8 @@ def test_500_deployments_stay_within_bounds(tmp_path):
     assert last["secrets"] == len(STACKS)
     assert last["engine_bytes"] <= warm["engine_bytes"] + 10 * MB, "the new layers total 60 MB"
     assert last["state_bytes"] <= 100 * MB
+    assert 0 < last["sample_files"] <= STEPS[0].files_max
+    assert last["history_bytes"] <= 1 * MB, "an hour of five services is about 140 small files"
     assert last["rss_bytes"] <= warm["rss_bytes"] + 20 * MB
     assert last["descriptors"] <= warm["descriptors"] + 10
     assert last["threads"] <= warm["threads"] + 10

@@ -28,10 +28,12 @@ async def swarm():
 
 
 async def test_metrics_need_the_permission_to_read_their_subject(swarm):
+    await swarm.upgrade()
     for subject in ({"service": "b_web"}, {"nodes": True}, {"node": "m1"}):
-        await swarm.admin.metric_history(**subject)
-        with pytest.raises(PermissionDenied):
-            await swarm.ed.metric_history(**subject)
+        for since_ms in (0, 1):
+            await swarm.admin.metric_history(**subject, since_ms=since_ms)
+            with pytest.raises(PermissionDenied):
+                await swarm.ed.metric_history(**subject, since_ms=since_ms)
     await swarm.bind("view", "b")
     assert not (await swarm.ed.metric_history(service="b_web")).series
 

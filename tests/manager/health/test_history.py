@@ -1,19 +1,21 @@
 """The leader's metric history: what a round of samples yields, and the buffer's bounds."""
 
+import asyncio
 import math
-from itertools import count
 
 import pytest
 
 from swarmpy.manager.health import history as limits
-from swarmpy.manager.health.history import History, RequestCounts, quantile
+from swarmpy.manager.health.history import RequestCounts, TaskHistory, quantile
 from swarmpy.manager.health.sampler import MetricSampler
+from swarmpy.manager.metric_history.query import query_of
 from swarmpy.pb.control_pb2 import GetIngressResponse
 from swarmpy.pb.dispatcher_pb2 import TaskUsage
 from swarmpy.pb.http_pb2 import ServedReport
-from swarmpy.pb.metric_history_pb2 import MetricSeries
+from swarmpy.pb.metric_history_pb2 import GetMetricHistoryRequest, HostCounters, MetricSeries
 from swarmpy.pb.objects_pb2 import LoadBalancer, Route
 from swarmpy.pb.types_pb2 import TASK_STATE_RUNNING
+from swarmpy.task_group import cancel_and_wait
 from swarmpy.testing import builders
 from tests.manager.one_manager import leader_context, put
 
@@ -23,7 +25,10 @@ class FakeNodes:
 
     def __init__(self, ctx):
         self._ctx, self._start_ms = ctx, ctx.now_ms
-        self.served = {}
+        self.served, self.hosts = {}, {}
+
+    async def host_counters(self):
+        return self.hosts
 
     async def sample(self, tasks, *, quick):
         at_ms = self._ctx.now_ms
@@ -33,6 +38,10 @@ class FakeNodes:
     async def run(self, *, services_only):
         nodes = [{"node_id": n, "report": {"services": [s]}} for n, s in self.served.items()]
         return GetIngressResponse(nodes=nodes)
+
+
+def query(now_ms, **request):
+    return query_of(GetMetricHistoryRequest(**request), now_ms)
 
 
 def known(values):
@@ -51,10 +60,13 @@ async def swarm():
     nodes = FakeNodes(ctx)
     sampler = MetricSampler(ctx, nodes, nodes)
 
-    async def sample(**subject):
+    async def sample(*, task_id="", until_ms=0, **subject):
         await ctx.clock.advance(30)
-        await sampler.sample()
-        return sampler.history.read([MetricSeries(**subject)], ctx.now_ms).series
+        await sampler.record(await sampler.sample())
+        selected = query(ctx.now_ms, until_ms=until_ms)
+        if task_id:
+            return sampler.tasks.read(task_id, selected).series
+        return (await ctx.metric_archive.read([MetricSeries(**subject)], selected)).series
 
     return ctx, nodes, sample
 
@@ -70,6 +82,28 @@ async def test_usage_is_added_up_and_cpu_needs_two_samples(swarm, subject, tasks
     assert known(series.cpu_cores) == [None, 0.25 * tasks]
     assert series.memory_bytes == [100 * tasks] * 2
     assert not series.requests_per_s
+
+
+async def test_a_host_s_cpu_is_the_busy_share_between_two_samples_of_one_boot(swarm):
+    ctx, nodes, sample = swarm
+    usage = {"cpu_cores": 4, "memory_used_bytes": 7}
+    for busy_s, total_s in ((100, 1000), (130, 1120), (5, 10)):
+        nodes.hosts = {"m1": HostCounters(usage=usage, cpu_busy_s=busy_s, cpu_total_s=total_s)}
+        [series] = await sample(node_id="m1", until_ms=2 * ctx.now_ms)
+    assert known(series.host_cpu_used_cores) == [None, 1, None]
+    assert series.host_memory_used_bytes == [7, 7, 7]
+    assert not series.host_disk_used_bytes
+    assert not await sample(node_id="m1"), "without a time, a node has only its tasks' usage"
+
+
+async def test_a_host_that_does_not_respond_delays_no_round(swarm):
+    ctx, nodes, _ = swarm
+    nodes.host_counters = asyncio.Event().wait
+    sampler = MetricSampler(ctx, nodes, nodes)
+    sampling = asyncio.create_task(sampler.run())
+    await ctx.clock.advance(20)
+    assert len(sampler.tasks.read("t1", query(ctx.now_ms)).at_ms) == 4
+    await cancel_and_wait([sampling])
 
 
 async def test_the_series_of_a_deleted_task_is_dropped(swarm):
@@ -114,26 +148,29 @@ def test_without_requests_the_rates_are_zero_and_there_is_no_latency():
 
 
 def test_only_the_last_hour_is_returned_and_a_late_series_is_aligned():
-    history, times_ms = History(), count(0, 30_000)
+    history, now_ms = TaskHistory(), 499 * 30_000
     for number in range(500):
-        history.times_ms.append(next(times_ms))
         samples = {"old": (number, 1), **({"new": (number, 1)} if number >= 498 else {})}
-        history.tasks.append(samples, {"old", "new"})
-    subjects = [MetricSeries(task_id=name) for name in ("old", "new", "unknown")]
-    found = history.read(subjects, history.times_ms[-1])
-    assert len(history.times_ms) == limits.SAMPLES_MAX
-    assert found.at_ms[-1] - found.at_ms[0] == limits.RETENTION_MS
-    old, new = found.series
+        history.append(number * 30_000, samples, {"old", "new"})
+    [old], [new] = (history.read(name, query(now_ms)).series for name in ("old", "new"))
     assert list(old.cpu_cores) == list(range(379, 500))
     assert known(new.cpu_cores) == [None] * 119 + [498, 499]
-    [latest] = history.read([MetricSeries(task_id="old")], found.at_ms[-1], latest_only=True).series
+    assert not history.read("unknown", query(now_ms)).series
+    assert len(history.read("old", query(now_ms, since_ms=1)).at_ms) == limits.SAMPLES_MAX
+    [latest] = history.read("old", query(now_ms, latest_only=True)).series
     assert latest.cpu_cores == [499]
 
 
-def test_the_number_of_series_is_bounded():
-    history = History()
-    samples = {str(number): (1, 1) for number in range(limits.SERIES_MAX + 5)}
-    history.times_ms.append(0)
-    history.tasks.append(samples, samples)
-    found = history.read([MetricSeries(task_id=name) for name in samples], 0)
-    assert len(found.series) == limits.SERIES_MAX
+def test_a_sample_from_a_wrong_clock_does_not_shift_the_others():
+    history = TaskHistory()
+    for at_ms, cores in ((1000, 1), (86_400_000, 2), (2000, 3)):
+        history.append(at_ms, {"t1": (cores, 1)}, {"t1"})
+    found = history.read("t1", query(2000))
+    assert (found.at_ms, found.series[0].cpu_cores) == ([1000, 2000], [1, 3])
+
+
+def test_the_number_of_series_is_bounded(monkeypatch):
+    monkeypatch.setattr(limits, "SERIES_MAX", 3)
+    history, samples = TaskHistory(), dict.fromkeys("abcde", (1, 1))
+    history.append(0, samples, samples)
+    assert [name for name in samples if history.read(name, query(0)).series] == ["a", "b", "c"]

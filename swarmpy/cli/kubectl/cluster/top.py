@@ -1,4 +1,4 @@
-"""`kubectl top`: display the CPU and memory usage of pods and nodes."""
+"""`kubectl top`: display the CPU and memory usage of pods, services and nodes."""
 
 from __future__ import annotations
 
@@ -18,19 +18,33 @@ from swarmpy.cli.kubectl.objects import Target, fetch_snapshot, select_objects
 from swarmpy.cli.kubectl.verb import Verb
 from swarmpy.cli.lazy import group_app
 from swarmpy.cli.output.table import align_rows, write_lines
+from swarmpy.cli.output.usage_history import print_usage_history
+from swarmpy.core.model.events import node_display_name
 from swarmpy.errors import InvalidInput
 from swarmpy.kubernetes.encode.kinds import find_kind
 from swarmpy.kubernetes.encode.selectors import Selection
 from swarmpy.kubernetes.update.resource import entry_of
 from swarmpy.pb.control_pb2 import TaskUse
 
-app = group_app(
-    "Display CPU and memory usage. It is measured on demand, which takes a few seconds."
-)
+app = group_app("Display CPU and memory usage. Measuring the current usage takes a few seconds.")
 
 NamesArgument = Annotated[list[str] | None, typer.Argument(metavar="[NAME]", show_default=False)]
 SortOption = Annotated[
     str, typer.Option(metavar="cpu|memory", help="Sort by usage, highest first.")
+]
+SinceOption = Annotated[
+    str,
+    typer.Option(
+        metavar="TIME", help="Show the usage since an ISO 8601 time or a duration ago (e.g. 2h)."
+    ),
+]
+UntilOption = Annotated[
+    str,
+    typer.Option(
+        metavar="TIME",
+        help="Show the usage until an ISO 8601 time or a duration ago. Without --since, show the "
+        "hour before it.",
+    ),
 ]
 UsageRow = tuple[list[str], TaskUse]
 """The leading cells of a row, and the measured usage."""
@@ -52,7 +66,7 @@ def pods(
     namespace: NamespaceOption = DEFAULT_NAMESPACE,
     selector: SelectorOption = "",
 ) -> None:
-    """Display the resource usage of pods."""
+    """Display the resource usage of pods. For earlier times, use `top service`."""
     targets = [Target(find_kind("pod"), tuple(names or ()))]
     selection = Selection(None if everywhere else namespace, selector)
     with SyncClient.connect() as client:
@@ -75,12 +89,38 @@ def pods(
     write_lines(align_rows([headers, *rows])[0])
 
 
+@app.command("service")
+def service(
+    names: Annotated[list[str], typer.Argument(metavar="SERVICE...", show_default=False)],
+    since: SinceOption = "",
+    until: UntilOption = "",
+) -> None:
+    """Display the usage and requests of services in the last hour, or up to a month ago."""
+    with SyncClient.connect() as client:
+        found = {row.id: row.spec.name for row in map(client.service, names)}
+        print_usage_history(client, "service", found, since, until)
+
+
 @app.command("node", cls=Verb, hidden=True)
 @app.command("nodes", cls=Verb)
-def nodes(names: NamesArgument = None, sort_by: SortOption = "") -> None:
-    """Display the total resource usage of each node's pods, and its share of the node."""
+def nodes(
+    names: NamesArgument = None,
+    sort_by: SortOption = "",
+    since: SinceOption = "",
+    until: UntilOption = "",
+) -> None:
+    """Display the total resource usage of each node's pods, and its share of the node.
+
+    With --since or --until, display the usage of each whole host, up to a month ago.
+    """
+    if sort_by and (since or until):
+        raise InvalidInput("--sort-by cannot be used with --since or --until", remedy="omit it")
     with SyncClient.connect() as client:
         rows = [client.node(name) for name in names] if names else list(client.nodes().nodes)
+        if since or until:
+            hostnames = {row.id: node_display_name(row) for row in rows}
+            print_usage_history(client, "node", hostnames, since, until)
+            return
         tasks = {task.id: task.node_id for task in client.tasks()}
         totals = {row.id: TaskUse() for row in rows}
         for usage in client.measure_tasks():

@@ -1,0 +1,1 @@
+"""A month of samples of services and nodes, in files that every manager has a copy of."""
