@@ -3,7 +3,8 @@
     scripts/sandbox --engine .venv/bin/python -m bench.metric_history
 
 The node part reads real containers through their cgroups and, for comparison, through the engine's
-statistics API. The leader part fills the buffer for 10,000 tasks from prepared reports.
+statistics API. The leader part fills the buffer for 10,000 tasks from prepared reports. The
+last part writes and reads the files of a full month.
 """
 
 from __future__ import annotations
@@ -24,11 +25,17 @@ from swarmpy.daemon.clock import SystemClock
 from swarmpy.interfaces import Dependencies
 from swarmpy.manager.health.history import SAMPLES_MAX
 from swarmpy.manager.health.sampler import INTERVAL_S, MetricSampler
+from swarmpy.manager.metric_history.files import HistoryFiles
+from swarmpy.manager.metric_history.periods import DAY_MS, SAMPLE_MS, Period
+from swarmpy.manager.metric_history.query import query_of, read_history
 from swarmpy.pb.dispatcher_pb2 import TaskUsage
+from swarmpy.pb.metric_history_pb2 import GetMetricHistoryRequest, HostCounters, MetricSeries
 from swarmpy.pb.objects_pb2 import Task
 from swarmpy.pb.types_pb2 import TASK_STATE_RUNNING
+from swarmpy.runtime.disk_space import tree_bytes
 from swarmpy.runtime.docker.runtime import DockerRuntime
 from swarmpy.testing import builders
+from tests.manager.metric_history.month import write_month
 from tests.manager.one_manager import leader_context, put
 
 CONTAINERS, ROUNDS = 20, 10
@@ -77,6 +84,9 @@ class PreparedReports:
     async def sample(self, _tasks: Iterable[Task], *, quick: bool) -> dict[str, TaskUsage]:
         return self.usages
 
+    async def host_counters(self) -> dict[str, HostCounters]:
+        return {}
+
 
 async def leader() -> None:
     ctx = await leader_context()
@@ -98,13 +108,34 @@ async def leader() -> None:
         for usage in reports.usages.values():
             usage.at_ms, usage.cpu_seconds = number * 30_000, number
         started_s = time.process_time()
-        await sampler.sample()
+        await sampler.record(await sampler.sample())
         rounds_s.append(time.process_time() - started_s)
     tracemalloc.start()
-    copy = deepcopy(sampler.history)
+    _copy = deepcopy(sampler.tasks)
     megabytes = tracemalloc.get_traced_memory()[0] / 1e6
     median_ms = statistics.median(rounds_s) * 1000
-    print(f"leader: {median_ms:.0f} ms, {megabytes:.0f} MB for {len(copy.times_ms)} samples")
+    print(f"leader: {median_ms:.0f} ms, {megabytes:.0f} MB for {SAMPLES_MAX} samples")
+
+
+def month(directory: Path, services: int, nodes: int) -> None:
+    now_ms, rounds = 1_800_000_000_000, 240
+    write_month(
+        directory, now_ms, [f"{n:016}" for n in range(services)], [f"w{n}" for n in range(nodes)]
+    )
+    files, megabytes = HistoryFiles(directory), tree_bytes(directory) / 1e6
+    sample = files.load(Period(SAMPLE_MS, now_ms - SAMPLE_MS, 1))
+    assert sample is not None
+    started_s = time.process_time()
+    for at_ms in range(now_ms, now_ms + rounds * SAMPLE_MS, SAMPLE_MS):
+        files.store({Period(SAMPLE_MS, at_ms, 1): sample}, at_ms)
+    write_ms = (time.process_time() - started_s) * 1000 / rounds
+    query = query_of(GetMetricHistoryRequest(since_ms=now_ms - 31 * DAY_MS), now_ms)
+    started_s = time.process_time()
+    read_history([MetricSeries(service_id=f"{0:016}")], query, {}, files)
+    read_ms = (time.process_time() - started_s) * 1000
+    print(
+        f"{services} services: {megabytes:.0f} MB, write {write_ms:.1f} ms, read {read_ms:.0f} ms"
+    )
 
 
 if __name__ == "__main__":
@@ -112,3 +143,6 @@ if __name__ == "__main__":
     with tempfile.TemporaryDirectory() as scratch:
         asyncio.run(node(Path(scratch)))
     asyncio.run(leader())
+    for size in ((20, 3), (SERVICES, NODES)):
+        with tempfile.TemporaryDirectory() as scratch:
+            month(Path(scratch), *size)

@@ -30,7 +30,7 @@ interface Options {
   onSelect: (at_ms: number) => void;
 }
 
-const HEIGHT = 180;
+const HEIGHT = 194;
 const HOUR_S = 3600;
 const DAY_S = 24 * HOUR_S;
 const TIME_STEPS_S = [
@@ -69,14 +69,15 @@ export function createPlot(parent: HTMLElement, options: Options): Plot {
     const ratio = uPlot.pxRatio;
     const xOf = (at_ms: number) => Math.round(plot.valToPos(at_ms / 1000, "x", true));
     ctx.save();
-    for (const [kind, style] of Object.entries(MARK_STYLES)) {
+    // Each kind has its own row, so that a problem does not hide the deployment before it.
+    for (const [row, [kind, style]] of Object.entries(MARK_STYLES).entries()) {
       const [solid, faint] = [color(style.color)(), color(style.color, 0.3)()];
       const marks = drawing.marks.filter((mark) => mark.kind === kind);
       for (const x of new Set(marks.map((mark) => xOf(mark.at_ms)))) {
         ctx.fillStyle = faint;
         ctx.fillRect(x, bbox.top, ratio, bbox.height);
         ctx.fillStyle = solid;
-        ctx.setTransform(ratio, 0, 0, ratio, x + ratio / 2, bbox.top - 5 * ratio);
+        ctx.setTransform(ratio, 0, 0, ratio, x + ratio / 2, bbox.top - (5 + 9 * row) * ratio);
         ctx.fill(new Path2D(style.shape));
         ctx.resetTransform();
       }
@@ -93,7 +94,7 @@ export function createPlot(parent: HTMLElement, options: Options): Plot {
     {
       width: parent.clientWidth,
       height: HEIGHT,
-      padding: [14, 18, 0, 0],
+      padding: [28, 18, 0, 0],
       legend: { show: false },
       cursor: { y: false, drag: { x: false }, points: { show: false }, sync: { key: "graphs" } },
       scales: {

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterable, Iterator, Sequence
+from copy import deepcopy
 from functools import partial
 from typing import Final
 
+from swarmpy.core.model.pod import all_containers
 from swarmpy.dashboard.cache import SwarmState
 from swarmpy.dashboard.views import Json, View, ViewContext
 from swarmpy.errors import InvalidInput, WrongState
@@ -97,9 +99,13 @@ def _service_marks(state: SwarmState, service: Service) -> list[Json]:
     """Only the latest revisions are kept, so earlier rollouts are taken from the events."""
     revisions = [row for row in state.tables["revisions"].values() if row.service_id == service.id]
     revisions.sort(key=lambda row: row.number)
-    marks = []
-    for position, revision in enumerate(revisions):
-        kind = "rollback" if _is_rollback(revision, revisions[:position]) else "deployment"
+    marks: list[Json] = []
+    earlier: list[object] = []
+    for revision in revisions:
+        version = _version_of(revision)
+        has_returned = version in earlier and version != earlier[-1]
+        earlier.append(version)
+        kind = "rollback" if has_returned else "deployment"
         author = f" by {revision.deployed_by}" if revision.deployed_by else ""
         text = f"Revision {revision.number}{author}: {revision.reason}"
         marks.append(_mark(revision.created_at_ms, kind, text))
@@ -113,13 +119,13 @@ def _service_marks(state: SwarmState, service: Service) -> list[Json]:
     return marks + _problem_marks(row for row in events if row.reason not in ROLLOUT_KINDS)
 
 
-def _is_rollback(revision: Revision, earlier: Sequence[Revision]) -> bool:
-    """Return whether a revision replaces the tasks with those of an earlier one."""
-    is_same = [
-        other.spec.task == revision.spec.task and other.image_digests == revision.image_digests
-        for other in earlier
-    ]
-    return any(is_same) and not is_same[-1]
+def _version_of(revision: Revision) -> object:
+    """Return what a revision runs. A rollback gives restored configs and secrets new ids."""
+    task = deepcopy(revision.spec.task)
+    for container in all_containers(task):
+        for reference in (*container.configs, *container.secrets):
+            reference.ClearField("id")
+    return task, dict(revision.image_digests)
 
 
 def _is_about(event: Event, service: Service) -> bool:

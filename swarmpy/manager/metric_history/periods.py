@@ -12,6 +12,7 @@ import math
 import re
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
+from itertools import zip_longest
 from typing import Final, NamedTuple
 
 from swarmpy.pb.metric_files_pb2 import PeriodValues, SubjectValues
@@ -151,7 +152,7 @@ def summarize_subject(parts: Sequence[SubjectValues]) -> SubjectValues:
         return parts[0]
     summary = SubjectValues()
     rows = [zip(part.counts, part.means, part.peaks, strict=False) for part in parts]
-    for column in zip(*rows, strict=False):
+    for column in zip_longest(*rows, fillvalue=(0, math.nan, math.nan)):
         known = [(count, mean, peak) for count, mean, peak in column if count]
         samples = sum(count for count, _, _ in known)
         total = sum(count * mean for count, mean, _ in known)

@@ -43,13 +43,17 @@ def test_the_history_survives_a_restart_and_the_death_of_the_leader(swarm: Loopb
     expected = history(swarm, 1, **month)
     assert len(expected.peaks[0].memory_bytes) > 300
 
-    stored = files(swarm, 1)
+    started_ms = time.time_ns() // 1_000_000
+    until(lambda: history(swarm, 1).at_ms[-1] > started_ms, 60, "sampling has resumed")
     swarm.join(2, "manager")
     swarm.join(3, "manager")
     swarm.until_ready(1, managers=3, nodes=3)
-    oldest_kept = sorted(name for name in stored if name.startswith("7200000-"))[2]
-    stored = {name for name in stored if not name.startswith("7200000-") or name >= oldest_kept}
-    until(lambda: stored <= files(swarm, 2) & files(swarm, 3), 150, "the new managers have copies")
+    stored = files(swarm, 1)
+    until(
+        lambda: stored & files(swarm, 1) <= files(swarm, 2) & files(swarm, 3),
+        150,
+        "the new managers have copied every file that the leader still has",
+    )
     swarm.kill(1)
     died_ms = time.time_ns() // 1_000_000
     swarm.until_responsive(2)
