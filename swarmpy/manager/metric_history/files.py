@@ -31,8 +31,10 @@ from swarmpy.pb.metric_files_pb2 import PeriodValues
 
 log = structlog.get_logger()
 
-BATCH_BYTES: Final = 1 << 20
-"""A batch for another manager ends with the file that exceeds this."""
+BATCH_BYTES: Final = 64 << 10
+"""A batch for another manager ends with the file that exceeds this. Decoded, a batch takes ten
+times as much memory, and the process does not return all of that.
+"""
 
 
 class HistoryFiles:
