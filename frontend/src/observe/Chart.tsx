@@ -47,14 +47,14 @@ const STEPS_BY_KEY: Record<string, number | undefined> = {
   End: Infinity,
 };
 
-export function timeText(at_ms: number): string {
+export function timeText(at_ms: number, { seconds = true } = {}): string {
   const date = new Date(at_ms);
   const day = date.toLocaleDateString("en-US", {
     weekday: "short",
     month: "short",
     day: "numeric",
   });
-  return `${day}, ${date.toTimeString().slice(0, 8)}`;
+  return `${day}, ${date.toTimeString().slice(0, seconds ? 8 : 5)}`;
 }
 
 /** Returns the position of the values that cover a time, or -1. */
@@ -76,7 +76,7 @@ export function Chart({ graph, history, marks, selected, onSelect }: Props) {
   const columnsOf = (columns: History["values"]) =>
     graph.series.map(([field]) => columns[field] ?? history.at_ms.map(() => null));
   const [means, peaks] = [columnsOf(history.values), columnsOf(history.peaks)];
-  const total = highest(history.values[graph.total ?? ""] ?? []);
+  const totals = history.values[graph.total ?? ""];
 
   useEffect(() => {
     let created: Plot | undefined;
@@ -91,7 +91,7 @@ export function Chart({ graph, history, marks, selected, onSelect }: Props) {
     return () => created?.destroy();
   }, []);
   useEffect(() => {
-    const floor = total ?? graph.floor;
+    const floor = highest(totals ?? []) ?? graph.floor;
     plot?.update({ ...history, series: [...means, ...peaks], floor, marks, selected_ms: selected });
   }, [plot, history, marks, selected]);
 
@@ -112,22 +112,26 @@ export function Chart({ graph, history, marks, selected, onSelect }: Props) {
   const peak = text(highest([...means, ...peaks].flat()));
   const stepPeak = highest(peaks.map((values) => values[position] ?? null));
   const readings = means.map((values) => text(values[position]));
+
+  function caption(): string {
+    if (shown_ms === undefined) return `Peak ${peak}`;
+    if (stepPeak === null) return timeText(shown_ms);
+    return `${timeText(shown_ms, { seconds: false })} · peak ${text(stepPeak)}`;
+  }
+
   return (
     <section class="card chart">
       <div class="chart-head">
         <h2>{graph.title}</h2>
-        <span class="muted small">
-          {shown_ms === undefined ? `Peak ${peak}` : timeText(shown_ms)}
-        </span>
+        <span class="muted small">{caption()}</span>
       </div>
       <div class="readings">
         {graph.series.map(([field, label, color], number) => (
           <span key={field}>
             {graph.series.length > 1 && <i style={{ background: `var(${color})` }} />}
-            <strong>{readings[number]}</strong> {total === null ? label : `of ${text(total)}`}
+            <strong>{readings[number]}</strong> {totals ? `of ${text(totals[position])}` : label}
           </span>
         ))}
-        {shown_ms !== undefined && stepPeak !== null && <span>peak {text(stepPeak)}</span>}
       </div>
       <div
         ref={parent}

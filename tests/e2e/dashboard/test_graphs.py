@@ -86,6 +86,7 @@ def test_a_time_is_selected_by_mouse_keyboard_and_touch(page: Page) -> None:
     assert clicked == pytest.approx(3.5, abs=0.1)
     memory.press("PageUp")
     assert days_ago() == pytest.approx(clicked - 0.25, abs=0.01)
+    expect(page.locator(".chart", has=memory)).to_contain_text(re.compile(r"· peak \d+ MiB"))
     check_page(page, "graphs-selected")
     memory.press("Escape")
     expect(page.get_by_role("link", name="Open logs")).to_have_count(0)
