@@ -23,6 +23,7 @@ from swarmpy.pb.specs_pb2 import ClusterSpec, TaskSpec
 from swarmpy.runtime.disk_space import tree_bytes
 from tests.e2e.cluster import until
 from tests.e2e.local_swarm import ENGINE, local_swarm
+from tests.manager.metric_history.month import write_month
 from tests.registry import Registry, serving
 
 pytestmark = [pytest.mark.engine, pytest.mark.timeout(3600)]
@@ -58,6 +59,7 @@ def test_500_deployments_stay_within_bounds(tmp_path):
         saved = subprocess.run(argv, capture_output=True, check=True).stdout
         node, daemon = swarm.nodes[0], psutil.Process(swarm.pid(1))
         history_dir = node.state_dir / "metric-history"
+        write_month(history_dir, time.time_ns() // 1_000_000, STACKS, [node.node_id])  # it is full
         own_images = len(engine.images())
 
         def deploy(name, version):
@@ -92,11 +94,11 @@ def test_500_deployments_stay_within_bounds(tmp_path):
                         "secrets": len(list(Path("/dev/shm").glob(f"swarmpy-*-{node.node_id}/*"))),
                         "engine_bytes": disk_bytes(engine.info()["DockerRootDir"]),
                         "state_bytes": tree_bytes(node.state_dir),
-                        "sample_files": len(list(history_dir.glob(f"{STEPS[0].step_ms}-*"))),
-                        "history_bytes": tree_bytes(history_dir),
                         "rss_bytes": daemon.memory_info().rss,
                         "descriptors": daemon.num_fds(),
                         "threads": daemon.num_threads(),
+                        "sample_files": len(list(history_dir.glob(f"{STEPS[0].step_ms}-*"))),
+                        "history_bytes": tree_bytes(history_dir),
                     }
                 )
                 print(samples[-1], flush=True)
@@ -111,11 +113,11 @@ def test_500_deployments_stay_within_bounds(tmp_path):
     assert last["secrets"] == len(STACKS)
     assert last["engine_bytes"] <= warm["engine_bytes"] + 10 * MB, "the new layers total 60 MB"
     assert last["state_bytes"] <= 100 * MB
-    assert 0 < last["sample_files"] <= STEPS[0].files_max
-    assert last["history_bytes"] <= 1 * MB, "an hour of five services is about 140 small files"
     assert last["rss_bytes"] <= warm["rss_bytes"] + 20 * MB
     assert last["descriptors"] <= warm["descriptors"] + 10
     assert last["threads"] <= warm["threads"] + 10
+    assert last["sample_files"] <= STEPS[0].files_max + 1, "one is written before one is deleted"
+    assert last["history_bytes"] <= warm["history_bytes"] + 50_000
 
 
 def disk_bytes(path):
