@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from pathlib import Path
+
 import pytest
 
 from swarmpy.cli.output import time
@@ -39,3 +41,14 @@ def test_the_past_usage_of_a_service_and_of_a_whole_host(run: Run) -> None:
     swapped = run("top", "service", "web", "--since", "1h", "--until", "2h")
     assert "since is after until" in swapped.stderr
     assert "cannot be used with" in run("top", "node", "--since", "1h", "--sort-by", "cpu").stderr
+
+
+def test_a_service_is_found_by_its_name_in_the_compose_file(
+    run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (tmp_path / "compose.yaml").write_text("{name: shop, services: {web: {image: demo}}}")
+    monkeypatch.chdir(tmp_path)
+    assert run("stack", "deploy", "-d").exit_code == 0
+    result = run("top", "service", "web")
+    assert result.exit_code == 0, result.output
+    assert "shop_web" in result.output

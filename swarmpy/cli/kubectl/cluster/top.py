@@ -19,6 +19,7 @@ from swarmpy.cli.kubectl.verb import Verb
 from swarmpy.cli.lazy import group_app
 from swarmpy.cli.output.table import align_rows, write_lines
 from swarmpy.cli.output.usage_history import print_usage_history
+from swarmpy.cli.task_lookup import in_project
 from swarmpy.core.model.events import node_display_name
 from swarmpy.errors import InvalidInput
 from swarmpy.kubernetes.encode.kinds import find_kind
@@ -97,8 +98,9 @@ def service(
 ) -> None:
     """Display the usage and requests of services in the last hour, or up to a month ago."""
     with SyncClient.connect() as client:
-        found = {row.id: row.spec.name for row in map(client.service, names)}
-        print_usage_history(client, "service", found, since, until)
+        rows = [client.service(in_project(client, name)) for name in names]
+        service_names = {row.id: row.spec.name for row in rows}
+        print_usage_history(client, "service", service_names, since, until)
 
 
 @app.command("node", cls=Verb, hidden=True)
