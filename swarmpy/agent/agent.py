@@ -18,7 +18,9 @@ from swarmpy.agent.description import NodeDescriber
 from swarmpy.agent.disk_writer import DiskWriter, InlineWriter
 from swarmpy.agent.engine_watch import EngineWatch
 from swarmpy.agent.images.lazy import PushedImages
-from swarmpy.agent.logs import LogSource, local_logs
+from swarmpy.agent.logs.publish import local_logs
+from swarmpy.agent.logs.retainer import LogRetainer
+from swarmpy.agent.logs.source import LogSource
 from swarmpy.agent.network.diagnostics import ConnectivityChecker
 from swarmpy.agent.network.dns import DnsSync
 from swarmpy.agent.network.dns_monitor import DnsMonitor
@@ -183,6 +185,8 @@ class Agent:
     """host:port of the TLS metrics listener; empty if it is disabled."""
     image_store: ImageStore | None = None
     """If None, the node neither stores nor runs pushed images."""
+    log_retainer: LogRetainer | None = None
+    """If None, logs are removed with their containers."""
     backup_engine: BackupEngineFactory = no_backup_engine
     transfer_port: TransferPort | None = None
     """If None, transfers between nodes pass through the leader."""
@@ -227,9 +231,11 @@ class Agent:
 
     def logs(self, request: LocalLogsRequest) -> AsyncGenerator[LocalLogsResponse, None]:
         """Return the logs of local tasks, without a manager."""
-        worker = self._worker
-        source = LogSource(self.runtime, self.clock, worker.status if worker else lambda _: None)
-        return local_logs(source, self.tasks(), self.hostname or self.address, request)
+        return local_logs(self._log_source(), self.hostname or self.address, request)
+
+    def _log_source(self) -> LogSource:
+        status = self._worker.status if self._worker else lambda _task_id: None
+        return LogSource(self.runtime, self.clock, status, self.tasks, self.log_retainer)
 
     def networks(self) -> list[Network]:
         """Return the networks of the local tasks."""
@@ -288,6 +294,7 @@ class Agent:
             offline=offline,
             host=self.private_address or self.address,
             images=self._create_images(),
+            log_retainer=self.log_retainer,
             read_connections=self.read_connections,
             name_containers=self.name_containers,
             is_held=lambda service_id: routes.is_held(service_id),  # noqa: PLW0108  # defined below
@@ -331,6 +338,7 @@ class Agent:
             overlays=overlays,
             volumes=volumes,
             transfers=self.transfers,
+            logs=self._log_source(),
             disk=PressureWatch(
                 self.runtime, self.clock, self.read_memory, self.fault_sources, self.min_free_disk
             ),
@@ -410,6 +418,8 @@ class Agent:
         keeper = AssignmentKeeper(self.node_id, files, context, worker, self.membership)
         health = OfflineHealth(context, worker, self.membership, components.disk)
         async with TaskGroup() as group:
+            if self.log_retainer is not None:
+                group.create_task(self.log_retainer.run(worker.find_task), name="retained logs")
             group.create_task(worker.run(), name="worker")
             group.create_task(keeper.run(), name="stored assignments")
             group.create_task(health.run(), name="offline health")

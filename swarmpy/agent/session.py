@@ -13,7 +13,9 @@ import structlog
 from swarmpy.agent.description import NodeDescriber
 from swarmpy.agent.engine_watch import EngineWatch
 from swarmpy.agent.exec import attach_exec
-from swarmpy.agent.logs import LogSource, publish_logs
+from swarmpy.agent.logs.publish import publish_logs
+from swarmpy.agent.logs.retainer import LogRetainer
+from swarmpy.agent.logs.source import LogSource
 from swarmpy.agent.network.diagnostics import ConnectivityChecker, add_failures, probe_all
 from swarmpy.agent.network.overlays import OverlaySync
 from swarmpy.agent.network.path_monitor import PathMonitor
@@ -151,6 +153,7 @@ class SessionComponents:
     overlays: OverlaySync
     volumes: VolumeSync
     transfers: NodeTransfers
+    logs: LogSource
     disk: PressureWatch
     engine: EngineWatch
     description: NodeDescriber
@@ -211,6 +214,8 @@ class Session:
                 group.create_task(
                     self._send_changes("volume_inventory", self._components.volumes.inventory)
                 )
+                if (retainer := self._components.logs.retainer) is not None:
+                    group.create_task(self._send_log_owners(retainer))
         except* SwarmPyError as group_of_errors:
             failures = _flatten_errors(group_of_errors)
         finally:
@@ -261,6 +266,8 @@ class Session:
                     components.on_ca(message.ca)
                 case "sync_leases":
                     components.on_sync_leases()
+                case "removed_log_owners" if components.logs.retainer is not None:
+                    components.logs.retainer.remove_owners(message.removed_log_owners.ids)
                 case "probe" | "usage" | "ingress" | "storage":
                     group.create_task(self._report(message))
                 case "logs" | "exec" | "transfer":
@@ -272,14 +279,20 @@ class Session:
         worker = self._components.worker
         if message.HasField("assignments"):
             worker.apply_set(message.assignments)
-            self._components.on_offline_policy(message.assignments.offline)
+            self._apply_policy(message.assignments.offline)
         elif message.HasField("diff"):
             worker.apply_diff(message.diff)
             if message.diff.HasField("offline"):
-                self._components.on_offline_policy(message.diff.offline)
+                self._apply_policy(message.diff.offline)
         else:
             worker.set_traffic(message.left.traffic)
             worker.mark_unrouted(message.left.ids)
+
+    def _apply_policy(self, policy: OfflinePolicy) -> None:
+        self._components.on_offline_policy(policy)
+        if (retainer := self._components.logs.retainer) is not None:
+            is_known = policy.HasField("log_retention_s")
+            retainer.set_retention(policy.log_retention_s if is_known else None)
 
     async def _update_managers(self, managers: Managers) -> None:
         if (relay := self._components.routes.api_relay) is not None:
@@ -303,10 +316,7 @@ class Session:
             return
         async with slots:
             if message.HasField("logs"):
-                source = LogSource(
-                    self._components.runtime, self._components.clock, self._components.worker.status
-                )
-                await publish_logs(self._stub, source, message.logs)
+                await publish_logs(self._stub, self._components.logs, message.logs)
             else:
                 level = self._components.worker.pod_security_of(message.exec.task_id)
                 await attach_exec(self._stub, self._components.runtime, message.exec, level)
@@ -336,7 +346,11 @@ class Session:
                 report = AgentMessage(ingress=answer)
             elif message.HasField("storage"):
                 storage = await serve_storage_request(
-                    components.runtime, components.clock, components.worker.status, message.storage
+                    components.runtime,
+                    components.clock,
+                    components.worker.status,
+                    message.storage,
+                    components.logs.retainer,
                 )
                 report = AgentMessage(storage=storage)
             else:
@@ -373,6 +387,10 @@ class Session:
         while True:
             description = await self._components.description.changed()
             await self._call.send(AgentMessage(description=description))
+
+    async def _send_log_owners(self, retainer: LogRetainer) -> None:
+        while True:
+            await self._call.send(AgentMessage(log_owners=await retainer.next_owners()))
 
     async def _send_route_reports(self) -> None:
         report = RouteReport()

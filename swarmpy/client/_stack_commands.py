@@ -7,7 +7,6 @@ from __future__ import annotations
 import asyncio
 import os
 from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
-from functools import partial
 from pathlib import Path
 
 from swarmpy.client.cron_jobs import CronJobCalls
@@ -24,9 +23,11 @@ from swarmpy.pb.control_pb2 import (
     DeployStackRequest,
     DeployStackResponse,
     FollowStackResponse,
+    LogsRequest,
     LogsResponse,
     SetStoppedResponse,
 )
+from swarmpy.pb.dispatcher_pb2 import LogOptions
 from swarmpy.pb.findings_pb2 import FINDING_SEVERITY_WARNING, Finding
 from swarmpy.pb.objects_pb2 import REVISION_OUTCOME_IN_PROGRESS, Service
 from swarmpy.rpc.call_warnings import reported_to, warn
@@ -239,7 +240,7 @@ class StackCommandCalls(DependencyCalls, WaitCalls, LoadedStackCalls, CronJobCal
             await self.restart(by_name[name].id) for name in order.static_order() if name in names
         ]
 
-    async def stack_logs(
+    async def stack_logs(  # noqa: PLR0913  # the options of `logs`
         self,
         name: str,
         *services: str,
@@ -247,10 +248,28 @@ class StackCommandCalls(DependencyCalls, WaitCalls, LoadedStackCalls, CronJobCal
         tail: int = -1,
         since_ms: int = 0,
         container: str = "",
+        until_ms: int = 0,
+        grep: str = "",
+        retained: bool = False,
     ) -> AsyncGenerator[LogsResponse, None]:
-        """Yield the `logs` of the named services of a stack, or of all, in order of arrival."""
-        read = partial(self.logs, follow=follow, tail=tail, since_ms=since_ms, container=container)
-        streams = [read(row.id) for row in await self._selected(name, services)]
+        """Yield the `logs` of the named services of a stack, or of all, in order of arrival.
+
+        With `retained`, they are in time order, and include services that the stack no longer has.
+        """
+        options = LogOptions(
+            follow=follow,
+            tail=tail,
+            since_ms=since_ms,
+            until_ms=until_ms,
+            container=container,
+            grep=grep,
+        )
+        if retained and name:
+            requests = [LogsRequest(stack=name, services=services, options=options, retained=True)]
+        else:
+            rows = await self._selected(name, services)
+            requests = [LogsRequest(target=row.id, options=options) for row in rows]
+        streams = [self._read_logs(request) for request in requests]
         reads = {asyncio.ensure_future(anext(one, None)): one for one in streams}  # noqa: TID251
         try:
             while reads:

@@ -11,12 +11,14 @@ from typing import TypeAlias
 
 from swarmpy.client.calls import Calls
 from swarmpy.client.connection import PATIENCE_S, delays, may_pass
+from swarmpy.core.cluster.capabilities import RETAINED_LOGS
 from swarmpy.core.container.log_cursor import LogCursor
 from swarmpy.core.model.kubernetes.kubernetes_object import TABLE as KUBERNETES_TABLE
-from swarmpy.errors import DaemonUnreachable, NoLeader, NotFound, Unavailable
+from swarmpy.errors import DaemonUnreachable, InvalidInput, NoLeader, NotFound, Unavailable
 from swarmpy.pb.access_pb2 import AccessQuestion
 from swarmpy.pb.control_pb2 import (
     ExecClientFrame,
+    GetCapabilitiesRequest,
     KubernetesFilter,
     LogsRequest,
     LogsResponse,
@@ -103,6 +105,18 @@ class Changes:
     cluster_created_at_ms: int = 0
 
 
+def _with_options(request: LogsRequest, options: LogOptions) -> LogsRequest:
+    changed = LogsRequest()
+    changed.CopyFrom(request)
+    changed.options.CopyFrom(options)
+    return changed
+
+
+def _new_part(response: LogsResponse, cursor: LogCursor) -> LogsResponse:
+    lines = [line for line in response.lines if cursor.admits(line)]
+    return LogsResponse(lines=lines, warnings=response.warnings, notices=response.notices)
+
+
 class StreamCalls(Calls):
     """Each method returns an async iterator. Leaving the loop cancels the call."""
 
@@ -177,12 +191,23 @@ class StreamCalls(Calls):
         stderr: bool = True,
         container: str = "",
         until_exit: bool = False,
+        until_ms: int = 0,
+        grep: str = "",
+        retained: bool = False,
     ) -> AsyncGenerator[LogsResponse, None]:
         """Yield the logs of a service or task.
 
         A `tail` of -1 selects all lines that the nodes still have. `container` selects one
         container of a pod; the default is all. An unresponsive node adds a warning to the response
         instead of failing the call.
+
+        With `grep`, the nodes send only lines that contain this fixed text, and `tail` counts
+        those. Case is ignored unless the text has a capital letter.
+
+        `retained` adds the logs of removed containers and of the service's one-off tasks, and
+        `ref` may then be a cron job's name. A response's `notices` say which of them are missing.
+        With `grep`, `retained` or `until_ms`, lines that were written before the call arrive in
+        time order. `until_ms` cannot be combined with `follow`.
 
         With `follow`, tasks that start later are read from their first line, and the stream resumes
         after a change of leader without repeating a line. It ends when the service is removed or
@@ -196,19 +221,44 @@ class StreamCalls(Calls):
             stderr=stderr,
             container=container,
             until_exit=until_exit,
+            until_ms=until_ms,
+            grep=grep,
         )
-        request = LogsRequest(target=ref, options=options)
-        opened = (
-            self._follow(request) if follow else self._connection.stream(lambda c: c.Logs, request)
-        )
-        async with aclosing(opened) as responses:
+        request = LogsRequest(target=ref, options=options, retained=retained)
+        async with aclosing(self._read_logs(request)) as responses:
             async for response in responses:
                 yield response
 
+    def _read_logs(self, request: LogsRequest) -> AsyncGenerator[LogsResponse, None]:
+        if not request.options.follow:
+            return self._connection.stream(lambda c: c.Logs, request)
+        if request.options.until_ms:
+            raise InvalidInput("logs cannot be followed with until_ms", remedy="leave out one")
+        return self._follow(request)
+
+    async def _can_search_logs(self) -> bool:
+        leader = await self._connection.read(lambda c: c.GetCapabilities, GetCapabilitiesRequest())
+        return RETAINED_LOGS.name in leader.capabilities
+
     async def _follow(self, request: LogsRequest) -> AsyncGenerator[LogsResponse, None]:
-        """Yield followed lines, each once, and resume when the stream breaks."""
-        loop = asyncio.get_running_loop()
+        """Yield followed lines, each once. A search gets its earlier lines in a separate call."""
         cursor = LogCursor(request.options, time.time_ns() // 1_000_000)
+        if request.retained or request.options.grep:
+            earlier = _with_options(request, request.options)
+            earlier.options.follow = False
+            async with aclosing(self._read_logs(earlier)) as responses:
+                async for response in responses:
+                    yield _new_part(response, cursor)
+            request = _with_options(request, cursor.resume())
+        async with aclosing(self._follow_from(request, cursor)) as responses:
+            async for response in responses:
+                yield response
+
+    async def _follow_from(
+        self, request: LogsRequest, cursor: LogCursor
+    ) -> AsyncGenerator[LogsResponse, None]:
+        """Yield the lines that are new to the cursor, and resume when the stream breaks."""
+        loop = asyncio.get_running_loop()
         backoff, failures, is_resumed = delays(), 0, False
         while True:
             opened_at = loop.time()
@@ -218,9 +268,9 @@ class StreamCalls(Calls):
                 ) as responses:
                     async for response in responses:
                         backoff, failures = delays(), 0
-                        lines = [line for line in response.lines if cursor.admits(line)]
-                        if lines or response.warnings:
-                            yield LogsResponse(lines=lines, warnings=response.warnings)
+                        new = _new_part(response, cursor)
+                        if new.lines or new.warnings:
+                            yield new
             except NotFound:
                 if not is_resumed:
                     raise
@@ -231,7 +281,7 @@ class StreamCalls(Calls):
                 has_no_manager = failures > 1 and isinstance(error, NoLeader | DaemonUnreachable)
                 if has_no_manager or failures > QUIET_REOPENINGS or not may_pass(error):
                     raise
-                request = LogsRequest(target=request.target, options=cursor.resume())
+                request = _with_options(request, cursor.resume())
                 is_resumed = True
                 await asyncio.sleep(next(backoff))
                 continue

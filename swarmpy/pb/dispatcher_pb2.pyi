@@ -11,6 +11,7 @@ from swarmpy.pb import http_pb2 as _http_pb2
 from swarmpy.pb import metric_history_pb2 as _metric_history_pb2
 from swarmpy.pb import objects_pb2 as _objects_pb2
 from swarmpy.pb import recovery_pb2 as _recovery_pb2
+from swarmpy.pb import retained_logs_pb2 as _retained_logs_pb2
 from swarmpy.pb import storage_pb2 as _storage_pb2
 from swarmpy.pb import transfer_pb2 as _transfer_pb2
 from swarmpy.pb import types_pb2 as _types_pb2
@@ -244,6 +245,7 @@ class AgentMessage(_message.Message):
     USAGE_FIELD_NUMBER: _builtins.int
     VOLUMES_REMOVED_FIELD_NUMBER: _builtins.int
     DISK_FIELD_NUMBER: _builtins.int
+    LOG_OWNERS_FIELD_NUMBER: _builtins.int
     INGRESS_FIELD_NUMBER: _builtins.int
     ROUTES_INDEX_FIELD_NUMBER: _builtins.int
     ENGINE_FIELD_NUMBER: _builtins.int
@@ -273,6 +275,10 @@ class AgentMessage(_message.Message):
     @_builtins.property
     def disk(self) -> Global___DiskReport: ...
     @_builtins.property
+    def log_owners(self) -> _retained_logs_pb2.LogOwners:
+        """of its retained logs; repeated while it has any"""
+
+    @_builtins.property
     def ingress(self) -> Global___IngressAnswer: ...
     @_builtins.property
     def engine(self) -> Global___EngineReport: ...
@@ -296,6 +302,7 @@ class AgentMessage(_message.Message):
         usage: Global___UsageReport | None = ...,
         volumes_removed: Global___VolumesRemoved | None = ...,
         disk: Global___DiskReport | None = ...,
+        log_owners: _retained_logs_pb2.LogOwners | None = ...,
         ingress: Global___IngressAnswer | None = ...,
         routes_index: _builtins.int = ...,
         engine: Global___EngineReport | None = ...,
@@ -303,11 +310,11 @@ class AgentMessage(_message.Message):
         storage: _storage_pb2.StorageReport | None = ...,
         draining: _abc.Iterable[_http_pb2.TaskTraffic] | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["closed_ports", b"closed_ports", "description", b"description", "disk", b"disk", "engine", b"engine", "heartbeat", b"heartbeat", "hello", b"hello", "ingress", b"ingress", "message", b"message", "probes", b"probes", "routes_index", b"routes_index", "statuses", b"statuses", "storage", b"storage", "usage", b"usage", "volume_inventory", b"volume_inventory", "volumes_removed", b"volumes_removed"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["closed_ports", b"closed_ports", "description", b"description", "disk", b"disk", "engine", b"engine", "heartbeat", b"heartbeat", "hello", b"hello", "ingress", b"ingress", "log_owners", b"log_owners", "message", b"message", "probes", b"probes", "routes_index", b"routes_index", "statuses", b"statuses", "storage", b"storage", "usage", b"usage", "volume_inventory", b"volume_inventory", "volumes_removed", b"volumes_removed"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["closed_ports", b"closed_ports", "description", b"description", "disk", b"disk", "draining", b"draining", "engine", b"engine", "heartbeat", b"heartbeat", "hello", b"hello", "ingress", b"ingress", "message", b"message", "probes", b"probes", "routes_index", b"routes_index", "statuses", b"statuses", "storage", b"storage", "usage", b"usage", "volume_inventory", b"volume_inventory", "volumes_removed", b"volumes_removed"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["closed_ports", b"closed_ports", "description", b"description", "disk", b"disk", "draining", b"draining", "engine", b"engine", "heartbeat", b"heartbeat", "hello", b"hello", "ingress", b"ingress", "log_owners", b"log_owners", "message", b"message", "probes", b"probes", "routes_index", b"routes_index", "statuses", b"statuses", "storage", b"storage", "usage", b"usage", "volume_inventory", b"volume_inventory", "volumes_removed", b"volumes_removed"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_message: _TypeAlias = _typing.Literal["hello", "statuses", "heartbeat", "description", "closed_ports", "probes", "usage", "volumes_removed", "disk", "ingress", "routes_index", "engine", "volume_inventory", "storage"]  # noqa: Y015
+    _WhichOneofReturnType_message: _TypeAlias = _typing.Literal["hello", "statuses", "heartbeat", "description", "closed_ports", "probes", "usage", "volumes_removed", "disk", "log_owners", "ingress", "routes_index", "engine", "volume_inventory", "storage"]  # noqa: Y015
     _WhichOneofArgType_message: _TypeAlias = _typing.Literal["message", b"message"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_message) -> _WhichOneofReturnType_message | None: ...
 
@@ -604,6 +611,7 @@ class ManagerMessage(_message.Message):
     ACKNOWLEDGED_FIELD_NUMBER: _builtins.int
     MANAGERS_FIELD_NUMBER: _builtins.int
     LOGS_FIELD_NUMBER: _builtins.int
+    REMOVED_LOG_OWNERS_FIELD_NUMBER: _builtins.int
     EXEC_FIELD_NUMBER: _builtins.int
     ROLE_FIELD_NUMBER: _builtins.int
     GOSSIP_FIELD_NUMBER: _builtins.int
@@ -636,6 +644,10 @@ class ManagerMessage(_message.Message):
     @_builtins.property
     def logs(self) -> Global___LogRequest: ...
     @_builtins.property
+    def removed_log_owners(self) -> _retained_logs_pb2.LogOwners:
+        """those of `log_owners` that no longer exist"""
+
+    @_builtins.property
     def exec(self) -> Global___ExecRequest: ...
     @_builtins.property
     def gossip(self) -> Global___GossipAccess:
@@ -666,6 +678,7 @@ class ManagerMessage(_message.Message):
         acknowledged: Global___StatusAck | None = ...,
         managers: Global___Managers | None = ...,
         logs: Global___LogRequest | None = ...,
+        removed_log_owners: _retained_logs_pb2.LogOwners | None = ...,
         exec: Global___ExecRequest | None = ...,
         role: _types_pb2.NodeRole.ValueType = ...,
         gossip: Global___GossipAccess | None = ...,
@@ -678,11 +691,11 @@ class ManagerMessage(_message.Message):
         sync_leases: _builtins.bool = ...,
         ca: Global___CaUpdate | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["acknowledged", b"acknowledged", "assignments", b"assignments", "ca", b"ca", "diff", b"diff", "exec", b"exec", "gossip", b"gossip", "ingress", b"ingress", "left", b"left", "logs", b"logs", "managers", b"managers", "message", b"message", "probe", b"probe", "role", b"role", "storage", b"storage", "sync_leases", b"sync_leases", "transfer", b"transfer", "usage", b"usage", "welcome", b"welcome"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["acknowledged", b"acknowledged", "assignments", b"assignments", "ca", b"ca", "diff", b"diff", "exec", b"exec", "gossip", b"gossip", "ingress", b"ingress", "left", b"left", "logs", b"logs", "managers", b"managers", "message", b"message", "probe", b"probe", "removed_log_owners", b"removed_log_owners", "role", b"role", "storage", b"storage", "sync_leases", b"sync_leases", "transfer", b"transfer", "usage", b"usage", "welcome", b"welcome"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["acknowledged", b"acknowledged", "assignments", b"assignments", "ca", b"ca", "diff", b"diff", "exec", b"exec", "gossip", b"gossip", "ingress", b"ingress", "left", b"left", "logs", b"logs", "managers", b"managers", "message", b"message", "probe", b"probe", "role", b"role", "storage", b"storage", "sync_leases", b"sync_leases", "transfer", b"transfer", "usage", b"usage", "welcome", b"welcome"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["acknowledged", b"acknowledged", "assignments", b"assignments", "ca", b"ca", "diff", b"diff", "exec", b"exec", "gossip", b"gossip", "ingress", b"ingress", "left", b"left", "logs", b"logs", "managers", b"managers", "message", b"message", "probe", b"probe", "removed_log_owners", b"removed_log_owners", "role", b"role", "storage", b"storage", "sync_leases", b"sync_leases", "transfer", b"transfer", "usage", b"usage", "welcome", b"welcome"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_message: _TypeAlias = _typing.Literal["welcome", "assignments", "diff", "acknowledged", "managers", "logs", "exec", "role", "gossip", "probe", "usage", "ingress", "left", "storage", "transfer", "sync_leases", "ca"]  # noqa: Y015
+    _WhichOneofReturnType_message: _TypeAlias = _typing.Literal["welcome", "assignments", "diff", "acknowledged", "managers", "logs", "removed_log_owners", "exec", "role", "gossip", "probe", "usage", "ingress", "left", "storage", "transfer", "sync_leases", "ca"]  # noqa: Y015
     _WhichOneofArgType_message: _TypeAlias = _typing.Literal["message", b"message"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_message) -> _WhichOneofReturnType_message | None: ...
 
@@ -1582,11 +1595,14 @@ class OfflinePolicy(_message.Message):
     STORES_SECRETS_FIELD_NUMBER: _builtins.int
     ABSENT_NODES_FIELD_NUMBER: _builtins.int
     IS_NEEDED_FOR_QUORUM_FIELD_NUMBER: _builtins.int
+    LOG_RETENTION_S_FIELD_NUMBER: _builtins.int
     HISTORY_FIELD_NUMBER: _builtins.int
     stores_secrets: _builtins.bool
     """also TLS keys, registry logins and project files"""
     is_needed_for_quorum: _builtins.bool
     """nothing is decided while this node is off"""
+    log_retention_s: _builtins.float
+    """0: off; absent: the leader is of release 0.6"""
     @_builtins.property
     def absent_nodes(self) -> _containers.RepeatedCompositeFieldContainer[Global___AbsentNode]: ...
     @_builtins.property
@@ -1597,13 +1613,16 @@ class OfflinePolicy(_message.Message):
         stores_secrets: _builtins.bool = ...,
         absent_nodes: _abc.Iterable[Global___AbsentNode] | None = ...,
         is_needed_for_quorum: _builtins.bool = ...,
+        log_retention_s: _builtins.float | None = ...,
         history: _recovery_pb2.SwarmHistory | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["history", b"history"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_log_retention_s", b"_log_retention_s", "history", b"history", "log_retention_s", b"log_retention_s"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["absent_nodes", b"absent_nodes", "history", b"history", "is_needed_for_quorum", b"is_needed_for_quorum", "stores_secrets", b"stores_secrets"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_log_retention_s", b"_log_retention_s", "absent_nodes", b"absent_nodes", "history", b"history", "is_needed_for_quorum", b"is_needed_for_quorum", "log_retention_s", b"log_retention_s", "stores_secrets", b"stores_secrets"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__log_retention_s: _TypeAlias = _typing.Literal["log_retention_s"]  # noqa: Y015
+    _WhichOneofArgType__log_retention_s: _TypeAlias = _typing.Literal["_log_retention_s", b"_log_retention_s"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__log_retention_s) -> _WhichOneofReturnType__log_retention_s | None: ...
 
 Global___OfflinePolicy: _TypeAlias = OfflinePolicy  # noqa: Y015
 
@@ -1996,6 +2015,8 @@ class LogOptions(_message.Message):
     STDERR_FIELD_NUMBER: _builtins.int
     CONTAINER_FIELD_NUMBER: _builtins.int
     UNTIL_EXIT_FIELD_NUMBER: _builtins.int
+    GREP_FIELD_NUMBER: _builtins.int
+    UNTIL_MS_FIELD_NUMBER: _builtins.int
     follow: _builtins.bool
     tail: _builtins.int
     """number of lines from the end; -1: all"""
@@ -2006,6 +2027,10 @@ class LogOptions(_message.Message):
     """container name in each task; empty: all containers"""
     until_exit: _builtins.bool
     """stop following a container when it exits, even if it is restarted"""
+    grep: _builtins.str
+    """only lines that contain this text; `tail` counts those"""
+    until_ms: _builtins.int
+    """only lines up to this time; 0: no limit"""
     def __init__(
         self,
         *,
@@ -2016,10 +2041,12 @@ class LogOptions(_message.Message):
         stderr: _builtins.bool = ...,
         container: _builtins.str = ...,
         until_exit: _builtins.bool = ...,
+        grep: _builtins.str = ...,
+        until_ms: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["container", b"container", "follow", b"follow", "since_ms", b"since_ms", "stderr", b"stderr", "stdout", b"stdout", "tail", b"tail", "until_exit", b"until_exit"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["container", b"container", "follow", b"follow", "grep", b"grep", "since_ms", b"since_ms", "stderr", b"stderr", "stdout", b"stdout", "tail", b"tail", "until_exit", b"until_exit", "until_ms", b"until_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2032,21 +2059,27 @@ class LogRequest(_message.Message):
     ID_FIELD_NUMBER: _builtins.int
     TASK_IDS_FIELD_NUMBER: _builtins.int
     OPTIONS_FIELD_NUMBER: _builtins.int
+    RETAINED_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     @_builtins.property
     def task_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
     def options(self) -> Global___LogOptions: ...
+    @_builtins.property
+    def retained(self) -> _retained_logs_pb2.LogSelection:
+        """also read these retained logs; not with `follow`"""
+
     def __init__(
         self,
         *,
         id: _builtins.str = ...,
         task_ids: _abc.Iterable[_builtins.str] | None = ...,
         options: Global___LogOptions | None = ...,
+        retained: _retained_logs_pb2.LogSelection | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["options", b"options"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["options", b"options", "retained", b"retained"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["id", b"id", "options", b"options", "task_ids", b"task_ids"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["id", b"id", "options", b"options", "retained", b"retained", "task_ids", b"task_ids"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2062,6 +2095,7 @@ class LogLine(_message.Message):
     STDERR_FIELD_NUMBER: _builtins.int
     DATA_FIELD_NUMBER: _builtins.int
     CONTAINER_FIELD_NUMBER: _builtins.int
+    TASK_NAME_FIELD_NUMBER: _builtins.int
     task_id: _builtins.str
     node_id: _builtins.str
     at_ms: _builtins.int
@@ -2070,6 +2104,8 @@ class LogLine(_message.Message):
     """one line, without the line terminator"""
     container: _builtins.str
     """pods only"""
+    task_name: _builtins.str
+    """"web.2" or "agent@NODE_ID"; set by a search, as the task may be gone"""
     def __init__(
         self,
         *,
@@ -2079,10 +2115,11 @@ class LogLine(_message.Message):
         stderr: _builtins.bool = ...,
         data: _builtins.bytes = ...,
         container: _builtins.str = ...,
+        task_name: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["at_ms", b"at_ms", "container", b"container", "data", b"data", "node_id", b"node_id", "stderr", b"stderr", "task_id", b"task_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["at_ms", b"at_ms", "container", b"container", "data", b"data", "node_id", b"node_id", "stderr", b"stderr", "task_id", b"task_id", "task_name", b"task_name"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2095,12 +2132,20 @@ class LogChunk(_message.Message):
     REQUEST_ID_FIELD_NUMBER: _builtins.int
     LINES_FIELD_NUMBER: _builtins.int
     WARNINGS_FIELD_NUMBER: _builtins.int
+    NOTICES_FIELD_NUMBER: _builtins.int
+    IS_LAST_FIELD_NUMBER: _builtins.int
     request_id: _builtins.str
+    is_last: _builtins.bool
+    """gRPC also ends a stream without an error when its sender is killed"""
     @_builtins.property
     def lines(self) -> _containers.RepeatedCompositeFieldContainer[Global___LogLine]: ...
     @_builtins.property
     def warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """why the lines of a task are missing"""
+
+    @_builtins.property
+    def notices(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """as in LogsResponse"""
 
     def __init__(
         self,
@@ -2108,10 +2153,12 @@ class LogChunk(_message.Message):
         request_id: _builtins.str = ...,
         lines: _abc.Iterable[Global___LogLine] | None = ...,
         warnings: _abc.Iterable[_builtins.str] | None = ...,
+        notices: _abc.Iterable[_builtins.str] | None = ...,
+        is_last: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["lines", b"lines", "request_id", b"request_id", "warnings", b"warnings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["is_last", b"is_last", "lines", b"lines", "notices", b"notices", "request_id", b"request_id", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

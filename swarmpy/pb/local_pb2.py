@@ -25,7 +25,7 @@ _sym_db = _symbol_database.Default()
 from swarmpy.pb import dispatcher_pb2 as swarmpy_dot_pb_dot_dispatcher__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x16swarmpy/pb/local.proto\x12\nswarmpy.v1\x1a\x1bswarmpy/pb/dispatcher.proto\"\x17\n\x15IgnoreRecoveryRequest\"\x18\n\x16IgnoreRecoveryResponse\"\x17\n\x15StartHeldTasksRequest\"X\n\x16StartHeldTasksResponse\x12\x15\n\rservice_names\x18\x01 \x03(\t\x12\'\n\x04held\x18\x02 \x03(\x0b\x32\x19.swarmpy.v1.NodeCondition\"\x10\n\x0eGetLockRequest\"5\n\x0fGetLockResponse\x12\"\n\x04kind\x18\x01 \x01(\x0e\x32\x14.swarmpy.v1.LockKind\"\x1c\n\rUnlockRequest\x12\x0b\n\x03key\x18\x01 \x01(\t\"\x10\n\x0eUnlockResponse\"K\n\x10LocalLogsRequest\x12\x0e\n\x06target\x18\x01 \x01(\t\x12\'\n\x07options\x18\x02 \x01(\x0b\x32\x16.swarmpy.v1.LogOptions\"\x9f\x01\n\x11LocalLogsResponse\x12#\n\x05\x63hunk\x18\x01 \x01(\x0b\x32\x14.swarmpy.v1.LogChunk\x12\x37\n\x05names\x18\x02 \x03(\x0b\x32(.swarmpy.v1.LocalLogsResponse.NamesEntry\x1a,\n\nNamesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"X\n\rNodeCondition\x12\x0e\n\x06reason\x18\x01 \x01(\t\x12\x0f\n\x07message\x18\x02 \x01(\t\x12\x0e\n\x06remedy\x18\x03 \x01(\t\x12\x16\n\x0eneeds_operator\x18\x04 \x01(\x08\"\x12\n\x10GetStatusRequest\"\x87\x01\n\x11GetStatusResponse\x12\r\n\x05ready\x18\x01 \x01(\x08\x12-\n\nconditions\x18\x02 \x03(\x0b\x32\x19.swarmpy.v1.NodeCondition\x12\x17\n\x0e\x64\x61shboard_port\x18\xa0\x01 \x01(\r\x12\x1b\n\x12\x64\x61shboard_has_host\x18\xa1\x01 \x01(\x08*j\n\x08LockKind\x12\x12\n\x0eLOCK_KIND_NONE\x10\x00\x12\x18\n\x14LOCK_KIND_UNLOCK_KEY\x10\x01\x12\x18\n\x14LOCK_KIND_PASSPHRASE\x10\x02\x12\x16\n\x12LOCK_KIND_NODE_KEY\x10\x03\x32\xd4\x03\n\x05Local\x12\x42\n\x07GetLock\x12\x1a.swarmpy.v1.GetLockRequest\x1a\x1b.swarmpy.v1.GetLockResponse\x12?\n\x06Unlock\x12\x19.swarmpy.v1.UnlockRequest\x1a\x1a.swarmpy.v1.UnlockResponse\x12H\n\tGetStatus\x12\x1c.swarmpy.v1.GetStatusRequest\x1a\x1d.swarmpy.v1.GetStatusResponse\x12J\n\tLocalLogs\x12\x1c.swarmpy.v1.LocalLogsRequest\x1a\x1d.swarmpy.v1.LocalLogsResponse0\x01\x12W\n\x0eStartHeldTasks\x12!.swarmpy.v1.StartHeldTasksRequest\x1a\".swarmpy.v1.StartHeldTasksResponse\x12W\n\x0eIgnoreRecovery\x12!.swarmpy.v1.IgnoreRecoveryRequest\x1a\".swarmpy.v1.IgnoreRecoveryResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x16swarmpy/pb/local.proto\x12\nswarmpy.v1\x1a\x1bswarmpy/pb/dispatcher.proto\"\x17\n\x15IgnoreRecoveryRequest\"\x18\n\x16IgnoreRecoveryResponse\"\x17\n\x15StartHeldTasksRequest\"X\n\x16StartHeldTasksResponse\x12\x15\n\rservice_names\x18\x01 \x03(\t\x12\'\n\x04held\x18\x02 \x03(\x0b\x32\x19.swarmpy.v1.NodeCondition\"\x10\n\x0eGetLockRequest\"5\n\x0fGetLockResponse\x12\"\n\x04kind\x18\x01 \x01(\x0e\x32\x14.swarmpy.v1.LockKind\"\x1c\n\rUnlockRequest\x12\x0b\n\x03key\x18\x01 \x01(\t\"\x10\n\x0eUnlockResponse\"^\n\x10LocalLogsRequest\x12\x0e\n\x06target\x18\x01 \x01(\t\x12\'\n\x07options\x18\x02 \x01(\x0b\x32\x16.swarmpy.v1.LogOptions\x12\x11\n\x08retained\x18\x82\x10 \x01(\x08\"\xb4\x01\n\x11LocalLogsResponse\x12\x13\n\ncan_search\x18\x82\x10 \x01(\x08\x12#\n\x05\x63hunk\x18\x01 \x01(\x0b\x32\x14.swarmpy.v1.LogChunk\x12\x37\n\x05names\x18\x02 \x03(\x0b\x32(.swarmpy.v1.LocalLogsResponse.NamesEntry\x1a,\n\nNamesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"X\n\rNodeCondition\x12\x0e\n\x06reason\x18\x01 \x01(\t\x12\x0f\n\x07message\x18\x02 \x01(\t\x12\x0e\n\x06remedy\x18\x03 \x01(\t\x12\x16\n\x0eneeds_operator\x18\x04 \x01(\x08\"\x12\n\x10GetStatusRequest\"\x87\x01\n\x11GetStatusResponse\x12\r\n\x05ready\x18\x01 \x01(\x08\x12-\n\nconditions\x18\x02 \x03(\x0b\x32\x19.swarmpy.v1.NodeCondition\x12\x17\n\x0e\x64\x61shboard_port\x18\xa0\x01 \x01(\r\x12\x1b\n\x12\x64\x61shboard_has_host\x18\xa1\x01 \x01(\x08*j\n\x08LockKind\x12\x12\n\x0eLOCK_KIND_NONE\x10\x00\x12\x18\n\x14LOCK_KIND_UNLOCK_KEY\x10\x01\x12\x18\n\x14LOCK_KIND_PASSPHRASE\x10\x02\x12\x16\n\x12LOCK_KIND_NODE_KEY\x10\x03\x32\xd4\x03\n\x05Local\x12\x42\n\x07GetLock\x12\x1a.swarmpy.v1.GetLockRequest\x1a\x1b.swarmpy.v1.GetLockResponse\x12?\n\x06Unlock\x12\x19.swarmpy.v1.UnlockRequest\x1a\x1a.swarmpy.v1.UnlockResponse\x12H\n\tGetStatus\x12\x1c.swarmpy.v1.GetStatusRequest\x1a\x1d.swarmpy.v1.GetStatusResponse\x12J\n\tLocalLogs\x12\x1c.swarmpy.v1.LocalLogsRequest\x1a\x1d.swarmpy.v1.LocalLogsResponse0\x01\x12W\n\x0eStartHeldTasks\x12!.swarmpy.v1.StartHeldTasksRequest\x1a\".swarmpy.v1.StartHeldTasksResponse\x12W\n\x0eIgnoreRecovery\x12!.swarmpy.v1.IgnoreRecoveryRequest\x1a\".swarmpy.v1.IgnoreRecoveryResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -34,8 +34,8 @@ if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_LOCALLOGSRESPONSE_NAMESENTRY']._loaded_options = None
   _globals['_LOCALLOGSRESPONSE_NAMESENTRY']._serialized_options = b'8\001'
-  _globals['_LOCKKIND']._serialized_start=841
-  _globals['_LOCKKIND']._serialized_end=947
+  _globals['_LOCKKIND']._serialized_start=881
+  _globals['_LOCKKIND']._serialized_end=987
   _globals['_IGNORERECOVERYREQUEST']._serialized_start=67
   _globals['_IGNORERECOVERYREQUEST']._serialized_end=90
   _globals['_IGNORERECOVERYRESPONSE']._serialized_start=92
@@ -53,17 +53,17 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_UNLOCKRESPONSE']._serialized_start=336
   _globals['_UNLOCKRESPONSE']._serialized_end=352
   _globals['_LOCALLOGSREQUEST']._serialized_start=354
-  _globals['_LOCALLOGSREQUEST']._serialized_end=429
-  _globals['_LOCALLOGSRESPONSE']._serialized_start=432
-  _globals['_LOCALLOGSRESPONSE']._serialized_end=591
-  _globals['_LOCALLOGSRESPONSE_NAMESENTRY']._serialized_start=547
-  _globals['_LOCALLOGSRESPONSE_NAMESENTRY']._serialized_end=591
-  _globals['_NODECONDITION']._serialized_start=593
-  _globals['_NODECONDITION']._serialized_end=681
-  _globals['_GETSTATUSREQUEST']._serialized_start=683
-  _globals['_GETSTATUSREQUEST']._serialized_end=701
-  _globals['_GETSTATUSRESPONSE']._serialized_start=704
-  _globals['_GETSTATUSRESPONSE']._serialized_end=839
-  _globals['_LOCAL']._serialized_start=950
-  _globals['_LOCAL']._serialized_end=1418
+  _globals['_LOCALLOGSREQUEST']._serialized_end=448
+  _globals['_LOCALLOGSRESPONSE']._serialized_start=451
+  _globals['_LOCALLOGSRESPONSE']._serialized_end=631
+  _globals['_LOCALLOGSRESPONSE_NAMESENTRY']._serialized_start=587
+  _globals['_LOCALLOGSRESPONSE_NAMESENTRY']._serialized_end=631
+  _globals['_NODECONDITION']._serialized_start=633
+  _globals['_NODECONDITION']._serialized_end=721
+  _globals['_GETSTATUSREQUEST']._serialized_start=723
+  _globals['_GETSTATUSREQUEST']._serialized_end=741
+  _globals['_GETSTATUSRESPONSE']._serialized_start=744
+  _globals['_GETSTATUSRESPONSE']._serialized_end=879
+  _globals['_LOCAL']._serialized_start=990
+  _globals['_LOCAL']._serialized_end=1458
 # @@protoc_insertion_point(module_scope)

@@ -193,8 +193,11 @@ class LocalLogsRequest(_message.Message):
 
     TARGET_FIELD_NUMBER: _builtins.int
     OPTIONS_FIELD_NUMBER: _builtins.int
+    RETAINED_FIELD_NUMBER: _builtins.int
     target: _builtins.str
     """the name or id of a service or a task, or a prefix of the id"""
+    retained: _builtins.bool
+    """also read the retained logs of the same service"""
     @_builtins.property
     def options(self) -> _dispatcher_pb2.LogOptions: ...
     def __init__(
@@ -202,10 +205,11 @@ class LocalLogsRequest(_message.Message):
         *,
         target: _builtins.str = ...,
         options: _dispatcher_pb2.LogOptions | None = ...,
+        retained: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["options", b"options"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["options", b"options", "target", b"target"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["options", b"options", "retained", b"retained", "target", b"target"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -235,8 +239,11 @@ class LocalLogsResponse(_message.Message):
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
+    CAN_SEARCH_FIELD_NUMBER: _builtins.int
     CHUNK_FIELD_NUMBER: _builtins.int
     NAMES_FIELD_NUMBER: _builtins.int
+    can_search: _builtins.bool
+    """in the first response: the daemon knows `retained` and `grep`"""
     @_builtins.property
     def chunk(self) -> _dispatcher_pb2.LogChunk: ...
     @_builtins.property
@@ -246,12 +253,13 @@ class LocalLogsResponse(_message.Message):
     def __init__(
         self,
         *,
+        can_search: _builtins.bool = ...,
         chunk: _dispatcher_pb2.LogChunk | None = ...,
         names: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["chunk", b"chunk"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["chunk", b"chunk", "names", b"names"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["can_search", b"can_search", "chunk", b"chunk", "names", b"names"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

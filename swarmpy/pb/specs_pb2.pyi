@@ -2324,6 +2324,7 @@ class ClusterSpec(_message.Message):
     SHARED_HOSTS_FIELD_NUMBER: _builtins.int
     DEFAULT_POD_SECURITY_FIELD_NUMBER: _builtins.int
     IMAGE_CLEANUP_FIELD_NUMBER: _builtins.int
+    LOG_RETENTION_S_FIELD_NUMBER: _builtins.int
     DASHBOARD_FIELD_NUMBER: _builtins.int
     PER_NODE_VOLUMES_FIELD_NUMBER: _builtins.int
     DOCKER_FIELD_NUMBER: _builtins.int
@@ -2348,6 +2349,8 @@ class ClusterSpec(_message.Message):
     """The Pod Security Standard for accounts that are not cluster administrators, in namespaces
     without an enforce label: "privileged", "baseline" or "restricted". Empty: none is enforced.
     """
+    log_retention_s: _builtins.float
+    """How long a node keeps the log of a removed container. Default 14 days; 0 keeps none."""
     per_node_volumes: _builtins.bool
     """treat every volume of scope node as `per_node`"""
     store_secrets: _builtins.bool
@@ -2400,6 +2403,7 @@ class ClusterSpec(_message.Message):
         shared_hosts: _abc.Iterable[_builtins.str] | None = ...,
         default_pod_security: _builtins.str = ...,
         image_cleanup: Global___ImageCleanupPolicy | None = ...,
+        log_retention_s: _builtins.float | None = ...,
         dashboard: _dashboard_pb2.DashboardSettings | None = ...,
         per_node_volumes: _builtins.bool | None = ...,
         docker: Global___DockerSpec | None = ...,
@@ -2407,16 +2411,20 @@ class ClusterSpec(_message.Message):
         trusted_proxies: _abc.Iterable[_builtins.str] | None = ...,
         store_secrets: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_node_certificate_grace_s", b"_node_certificate_grace_s", "_per_node_volumes", b"_per_node_volumes", "_store_secrets", b"_store_secrets", "acme", b"acme", "dashboard", b"dashboard", "docker", b"docker", "image_cleanup", b"image_cleanup", "node_certificate_grace_s", b"node_certificate_grace_s", "per_node_volumes", b"per_node_volumes", "rebalance", b"rebalance", "store_secrets", b"store_secrets"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_log_retention_s", b"_log_retention_s", "_node_certificate_grace_s", b"_node_certificate_grace_s", "_per_node_volumes", b"_per_node_volumes", "_store_secrets", b"_store_secrets", "acme", b"acme", "dashboard", b"dashboard", "docker", b"docker", "image_cleanup", b"image_cleanup", "log_retention_s", b"log_retention_s", "node_certificate_grace_s", b"node_certificate_grace_s", "per_node_volumes", b"per_node_volumes", "rebalance", b"rebalance", "store_secrets", b"store_secrets"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_node_certificate_grace_s", b"_node_certificate_grace_s", "_per_node_volumes", b"_per_node_volumes", "_store_secrets", b"_store_secrets", "acme", b"acme", "address_pools", b"address_pools", "autolock", b"autolock", "dashboard", b"dashboard", "default_pod_security", b"default_pod_security", "docker", b"docker", "gossip_profile", b"gossip_profile", "heartbeat_s", b"heartbeat_s", "image_cleanup", b"image_cleanup", "node_certificate_grace_s", b"node_certificate_grace_s", "node_certificate_ttl_s", b"node_certificate_ttl_s", "per_node_volumes", b"per_node_volumes", "rebalance", b"rebalance", "reserved_ports", b"reserved_ports", "shared_hosts", b"shared_hosts", "store_secrets", b"store_secrets", "strategy", b"strategy", "task_history", b"task_history", "trusted_proxies", b"trusted_proxies"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_log_retention_s", b"_log_retention_s", "_node_certificate_grace_s", b"_node_certificate_grace_s", "_per_node_volumes", b"_per_node_volumes", "_store_secrets", b"_store_secrets", "acme", b"acme", "address_pools", b"address_pools", "autolock", b"autolock", "dashboard", b"dashboard", "default_pod_security", b"default_pod_security", "docker", b"docker", "gossip_profile", b"gossip_profile", "heartbeat_s", b"heartbeat_s", "image_cleanup", b"image_cleanup", "log_retention_s", b"log_retention_s", "node_certificate_grace_s", b"node_certificate_grace_s", "node_certificate_ttl_s", b"node_certificate_ttl_s", "per_node_volumes", b"per_node_volumes", "rebalance", b"rebalance", "reserved_ports", b"reserved_ports", "shared_hosts", b"shared_hosts", "store_secrets", b"store_secrets", "strategy", b"strategy", "task_history", b"task_history", "trusted_proxies", b"trusted_proxies"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__log_retention_s: _TypeAlias = _typing.Literal["log_retention_s"]  # noqa: Y015
+    _WhichOneofArgType__log_retention_s: _TypeAlias = _typing.Literal["_log_retention_s", b"_log_retention_s"]  # noqa: Y015
     _WhichOneofReturnType__node_certificate_grace_s: _TypeAlias = _typing.Literal["node_certificate_grace_s"]  # noqa: Y015
     _WhichOneofArgType__node_certificate_grace_s: _TypeAlias = _typing.Literal["_node_certificate_grace_s", b"_node_certificate_grace_s"]  # noqa: Y015
     _WhichOneofReturnType__per_node_volumes: _TypeAlias = _typing.Literal["per_node_volumes"]  # noqa: Y015
     _WhichOneofArgType__per_node_volumes: _TypeAlias = _typing.Literal["_per_node_volumes", b"_per_node_volumes"]  # noqa: Y015
     _WhichOneofReturnType__store_secrets: _TypeAlias = _typing.Literal["store_secrets"]  # noqa: Y015
     _WhichOneofArgType__store_secrets: _TypeAlias = _typing.Literal["_store_secrets", b"_store_secrets"]  # noqa: Y015
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__log_retention_s) -> _WhichOneofReturnType__log_retention_s | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__node_certificate_grace_s) -> _WhichOneofReturnType__node_certificate_grace_s | None: ...
     @_typing.overload

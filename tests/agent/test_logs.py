@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import asyncio
 
-from swarmpy.agent.logs import LineBuffer, LogSource, publish_logs
+from swarmpy.agent.logs.publish import LineBuffer, publish_logs
+from swarmpy.agent.logs.source import LogSource
 from swarmpy.pb.dispatcher_pb2 import LogLine, LogOptions, LogRequest, ManagerMessage
 from swarmpy.pb.objects_pb2 import TaskStatus
 from swarmpy.pb.specs_pb2 import ContainerSpec

@@ -38,6 +38,8 @@ SAFE_TO_IGNORE: dict[str, str] = {
     "BindSource.is_directory": "without it, tasks wait for an absent source, with a warning",
     "BindSource.has_writer": "a leader without it uses no placeholders",
     "Stack.was_guarded": "without it, a person is not asked about kept data, as before",
+    "Stack.times_emptied": "without it, retained logs stay until they expire or the namespace goes",
+    "Task.log_owner_id": "only agents read it, and a new leader adds it to assignments",
     "Volume.was_guarded": "without it, a person is not asked about kept data, as before",
     "DeployStackRequest.accept": "the client applies it alone if the response lacks knows_accept",
     "DeploymentOrigin.profiles": "profiles are compared only if both origins have it",

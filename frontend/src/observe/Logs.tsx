@@ -1,7 +1,7 @@
 // The logs of a stack, service or task. The browser keeps the newest LINES_MAX lines.
 import { ArrowDownToLine } from "lucide";
 import type { ComponentChildren } from "preact";
-import { useLayoutEffect, useMemo, useRef, useState } from "preact/hooks";
+import { useEffect, useLayoutEffect, useMemo, useRef, useState } from "preact/hooks";
 import { Card, Empty, ErrorNotice, Icon, Loaded, SearchBox } from "../components/basics";
 import { count, plural } from "../format";
 import { type ApiError, type Params, useStream, useView } from "../live";
@@ -9,20 +9,33 @@ import { useQuery } from "../router";
 import { parseAnsi, type Span, type Style } from "./ansi";
 import { ContainerSelect, type TaskChoices } from "./choices";
 import { useFillWindow } from "./fill";
+import { LogRange, useLogRange } from "./LogRange";
 
 const LINES_MAX = 5000;
 /** An estimate that sizes the backlog of a stack. The true number would restart the stream. */
 const TASKS_PER_SERVICE = 5;
+/** The nodes search once the user has stopped typing for this long. */
+const SEARCH_DELAY_MS = 400;
 
 interface Batch {
-  lines: [at_ms: number, task_id: string, container: string, stderr: boolean, text: string][];
+  lines: [
+    at_ms: number,
+    task_id: string,
+    container: string,
+    stderr: boolean,
+    text: string,
+    task_name: string,
+  ][];
   skipped: number;
+  tail: number;
   warnings: string[];
 }
 interface Line {
   key: number;
   at_ms: number;
   task: string;
+  /** Set by a search, because the task may be gone. */
+  taskName: string;
   container: string;
   spans: Span[];
   /** In lower case and without escapes, for searching. */
@@ -32,12 +45,15 @@ interface Log {
   lines: Line[];
   warnings: string[];
   skipped: number;
+  /** The most earlier lines that are read of each container. */
+  tail?: number;
   ended?: boolean;
   error?: ApiError;
 }
 const EMPTY: Log = { lines: [], warnings: [], skipped: 0 };
 
 interface StackSources {
+  name: string;
   services: { id: string; name: string }[];
   limit: number;
   tasks: Record<string, string>;
@@ -46,24 +62,31 @@ interface StackSources {
 export function StackLogs({ id }: { id: string }) {
   const view = useView<StackSources>("stack_log_sources", { id });
   const [service, setService] = useQuery("service");
+  const { isSet: hasRange } = useLogRange();
   // The names of deleted tasks are kept, because their lines are.
   const names = useRef(new Map<string, string>()).current;
   if (!view.data) return <Loaded view={view}>{() => null}</Loaded>;
-  const { services, limit, tasks } = view.data;
+  const { name: stack, services, limit, tasks } = view.data;
   for (const [task, name] of Object.entries(tasks)) names.set(task, name);
-  if (!services.length)
+  if (!services.length && !hasRange)
     return (
       <Card flush>
-        <Empty>The stack has no services.</Empty>
+        <div class="toolbar">
+          <LogRange />
+        </div>
+        <Empty>The stack has no services. Select a time to read the logs of earlier ones.</Empty>
       </Card>
     );
   const chosen = services.find((item) => item.name === service);
   const ids = (chosen ? [chosen] : services.slice(0, limit)).map((item) => item.id);
+  // A range also has the logs of cron runs and of services that the stack no longer has.
+  const source = hasRange ? { stack: id, target: chosen?.name ?? "" } : { target: ids.join(" ") };
   return (
     <LogCard
-      params={{ target: ids.join(" "), tasks: TASKS_PER_SERVICE * ids.length }}
+      params={{ ...source, tasks: TASKS_PER_SERVICE * ids.length }}
       containers={[]}
       names={names}
+      prefix={`${stack}_`}
     >
       <select
         aria-label="Service"
@@ -71,7 +94,7 @@ export function StackLogs({ id }: { id: string }) {
         onChange={(event) => setService(event.currentTarget.value)}
       >
         <option value="">
-          {services.length > limit ? `The first ${limit} services` : "All services"}
+          {services.length > limit && !hasRange ? `The first ${limit} services` : "All services"}
         </option>
         {services.map((item) => (
           <option key={item.id}>{item.name}</option>
@@ -153,21 +176,33 @@ function useLog(params: Params): Log {
     if (restart) return reset();
     if (!data) return setLog((old) => ({ ...old, error, ended: end }));
     if (styles.current.size > LINES_MAX) styles.current.clear();
-    const added = data.lines.map(([at_ms, task, container, stderr, text]): Line => {
+    const added = data.lines.map(([at_ms, task, container, stderr, text, taskName]): Line => {
       const stream = `${task}/${container}/${stderr}`;
       const [spans, next] = parseAnsi(text, styles.current.get(stream));
       styles.current.set(stream, next);
       const plain = spans.map((span) => span.text).join("");
-      return { key: ++lastKey.current, at_ms, task, container, spans, plain: plain.toLowerCase() };
+      const key = ++lastKey.current;
+      return { key, at_ms, task, taskName, container, spans, plain: plain.toLowerCase() };
     });
     setLog((old) => ({
       // Each node sends its backlog separately, so merge by time. The sort is stable.
       lines: [...old.lines, ...added].sort((a, b) => a.at_ms - b.at_ms).slice(-LINES_MAX),
-      warnings: [...new Set([...old.warnings, ...data.warnings])].slice(-5),
+      warnings: [...new Set([...old.warnings, ...data.warnings])].slice(-10),
       skipped: old.skipped + data.skipped,
+      tail: data.tail,
     }));
   });
   return log;
+}
+
+/** Returns a value once it has stayed the same for `delay_ms`. */
+function useSettled(value: string, delay_ms: number): string {
+  const [settled, setSettled] = useState(value);
+  useEffect(() => {
+    const timer = setTimeout(() => setSettled(value), delay_ms);
+    return () => clearTimeout(timer);
+  }, [value]);
+  return settled;
 }
 
 interface LogCardProps {
@@ -175,18 +210,24 @@ interface LogCardProps {
   containers: string[];
   /** Task names by id, to show in front of each line. */
   names?: Map<string, string>;
+  /** Left out of the names of tasks. */
+  prefix?: string;
   children?: ComponentChildren;
 }
 
-function LogCard({ params, containers, names, children }: LogCardProps) {
+function LogCard({ params, containers, names, prefix = "", children }: LogCardProps) {
   const [container, setContainer] = useQuery("container");
   const [search, setSearch] = useQuery("find");
-  const log = useLog({ ...params, container });
+  const { since, until, isSet: hasRange } = useLogRange();
+  const find = useSettled(search, SEARCH_DELAY_MS);
+  const request = { ...params, container, since, until, find };
+  const log = useLog(request);
   /** The lines that are shown while the user has stopped following. */
   const [frozen, setFrozen] = useState<Line[]>();
-  useLayoutEffect(() => setFrozen(undefined), [JSON.stringify(params), container]);
+  useLayoutEffect(() => setFrozen(undefined), [JSON.stringify(request)]);
   const wanted = search.toLowerCase();
   const all = frozen ?? log.lines;
+  // The loaded lines are filtered at once, until those of the search replace them.
   const lines = wanted ? all.filter((line) => line.plain.includes(wanted)) : all;
   const box = useRef<HTMLDivElement>(null);
   useFillWindow(box);
@@ -197,7 +238,8 @@ function LogCard({ params, containers, names, children }: LogCardProps) {
   const elements = useMemo(() => new WeakMap<Line, ComponentChildren>(), [wanted, names?.size]);
   const elementOf = (line: Line) => {
     if (!elements.has(line)) {
-      const task = names && (names.get(line.task) ?? line.task.slice(0, 8));
+      const given = line.taskName.slice(line.taskName.startsWith(prefix) ? prefix.length : 0);
+      const task = names && (names.get(line.task) ?? (given || line.task.slice(0, 8)));
       const source = [task, containers.length > 1 && line.container].filter(Boolean).join("/");
       elements.set(line, <LogLine key={line.key} line={line} source={source} wanted={wanted} />);
     }
@@ -214,9 +256,9 @@ function LogCard({ params, containers, names, children }: LogCardProps) {
         <SearchBox label="Search logs" value={search} onChange={setSearch} />
         {children}
         <ContainerSelect names={containers} value={container} onChange={setContainer} all />
+        <LogRange />
         <span class="pager">
-          {wanted && `${count(lines.length)} of `}
-          {plural(all.length, "line")}
+          {plural(lines.length, wanted ? "matching line" : "line")}
           <button
             type="button"
             class="toggle"
@@ -241,12 +283,18 @@ function LogCard({ params, containers, names, children }: LogCardProps) {
         onScroll={(event) => onScroll(event.currentTarget)}
       >
         {lines.map(elementOf)}
-        {!all.length && !log.error && (
-          <p class="note">{log.ended ? "No output." : "Waiting for output…"}</p>
-        )}
-        {all.length > 0 && !lines.length && <p class="note">No line matches.</p>}
+        {!lines.length && !log.error && <p class="note">{emptyText(log, wanted)}</p>}
         {log.skipped > 0 && (
           <p class="note">{plural(log.skipped, "line")} arrived too fast to be shown.</p>
+        )}
+        {(hasRange || find) && log.tail && all.length >= log.tail ? (
+          <p class="note">
+            Earlier lines may be left out: this shows the last {count(log.tail)} of each container,
+            and {count(LINES_MAX)} in all. Select an earlier end to see them.
+          </p>
+        ) : null}
+        {find && !hasRange && (
+          <p class="note">Select a time to search the logs of removed containers too.</p>
         )}
         {log.warnings.map((warning) => (
           <p key={warning} class="note">
@@ -259,7 +307,19 @@ function LogCard({ params, containers, names, children }: LogCardProps) {
   );
 }
 
+function emptyText(log: Log, wanted: string): string {
+  if (wanted) return log.ended ? "No line matches." : "No line matches yet.";
+  return log.ended ? "No output." : "Waiting for output…";
+}
+
 const clockTime = (ms: number) => new Date(ms).toTimeString().slice(0, 8);
+
+/** Includes the day unless it is today. */
+function lineTime(ms: number): string {
+  const time = new Date(ms);
+  if (time.toDateString() === new Date().toDateString()) return clockTime(ms);
+  return `${time.toLocaleDateString(undefined, { month: "short", day: "2-digit" })} ${clockTime(ms)}`;
+}
 
 function LogLine({ line, source, wanted }: { line: Line; source: string; wanted: string }) {
   const hue = [...source].reduce((sum, letter) => sum + letter.charCodeAt(0), 0) % 5;
@@ -271,7 +331,7 @@ function LogLine({ line, source, wanted }: { line: Line; source: string; wanted:
   }
   return (
     <div class="line">
-      <time title={new Date(line.at_ms).toLocaleString()}>{clockTime(line.at_ms)}</time>
+      <time title={new Date(line.at_ms).toLocaleString()}>{lineTime(line.at_ms)}</time>
       {source && (
         <span class="source" style={{ color: `var(--ansi-${hue + 2})` }}>
           {source}

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable
 from contextlib import suppress
 
 import structlog
 
+from swarmpy.agent.logs.retainer import LogRetainer
 from swarmpy.errors import SwarmPyError
 from swarmpy.interfaces import Clock, Runtime
 from swarmpy.pb.objects_pb2 import HostPath, TaskStatus, Volume
@@ -25,6 +27,7 @@ async def serve_storage_request(
     clock: Clock,
     status_of: Callable[[str], TaskStatus | None],
     request: StorageRequest,
+    retainer: LogRetainer | None,
 ) -> StorageReport:
     """Return the report for a request. A failure is listed in it and stops no other removal."""
     is_query = request.survey or request.inspect_paths or request.measure_data
@@ -41,7 +44,7 @@ async def serve_storage_request(
         except (SwarmPyError, OSError) as error:
             report.errors.append(str(error))
         return report
-    return await _remove(runtime, clock, status_of, request)
+    return await _remove(runtime, clock, status_of, request, retainer)
 
 
 async def _remove(
@@ -49,6 +52,7 @@ async def _remove(
     clock: Clock,
     status_of: Callable[[str], TaskStatus | None],
     request: StorageRequest,
+    retainer: LogRetainer | None,
 ) -> StorageReport:
     report = StorageReport(request_id=request.id)
     terminated = [
@@ -62,6 +66,10 @@ async def _remove(
         ("image", request.remove_image_ids, runtime.remove_image, report.removed_image_ids),
     ):
         for object_id in ids:
+            if kind == "task" and retainer is not None:
+                with suppress(TimeoutError):  # the copy continues, and the next request removes it
+                    async with asyncio.timeout(deadline_s - clock.monotonic()):
+                        await retainer.retain(object_id)
             if clock.monotonic() >= deadline_s:
                 report.incomplete = True
                 return report

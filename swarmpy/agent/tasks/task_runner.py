@@ -13,6 +13,7 @@ import structlog
 
 from swarmpy.agent.disk_writer import DiskWriter
 from swarmpy.agent.images.lazy import PushedImages
+from swarmpy.agent.logs.retainer import LogRetainer
 from swarmpy.agent.network.overlays import OverlaySync
 from swarmpy.agent.offline.gate import OfflineGate
 from swarmpy.agent.reporter import Reporter
@@ -114,6 +115,8 @@ class RunnerContext:
     gate: StartGate = field(default_factory=StartGate)
     images: PushedImages | None = None
     """None if the runtime has no images."""
+    log_retainer: LogRetainer | None = None
+    """If None, logs are removed with their containers."""
     read_connections: ConnectionReader | None = None
     """If None, a stopping task waits only for the requests that routers report."""
     is_held: Callable[[str], bool] = lambda _service_id: False
@@ -295,7 +298,17 @@ class TaskRunner:
             self._pod_executor.cancel_all()
             if watching is not None:
                 watching.cancel()
+        await self._leave_node()
+
+    async def _leave_node(self) -> None:
+        await self._retain_logs()  # after a reboot, a process has a log but no container
         await self._remove_checkpoint()
+        if self._context.log_retainer is not None:
+            self._context.log_retainer.forget(self._task.id)
+
+    async def _retain_logs(self) -> None:
+        if self._context.log_retainer is not None:
+            await self._context.log_retainer.retain(self._task.id)
 
     async def _remove_files_if_terminated(self) -> None:
         """Remove the task's secrets now: its exited containers stay, but only for their logs."""
@@ -452,6 +465,7 @@ class TaskRunner:
                 observer.update(failed=reason or observer.observed.failed)
                 await observer.change("stop", runtime.stop(task_id, grace_s))
             case Remove():
+                await self._retain_logs()
                 await observer.change("remove", runtime.remove(task_id))
             case Wait(until_ms):
                 await self._wait_for_wakeup((until_ms - self._context.time.now_ms()) / 1000)

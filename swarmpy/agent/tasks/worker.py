@@ -149,6 +149,11 @@ class Worker:
         runner = self._runners.get(task_id)
         return None if runner is None else runner.status
 
+    def find_task(self, task_id: str) -> Task | None:
+        """Return a local task, with its last reported status."""
+        runner = self._runners.get(task_id)
+        return None if runner is None else runner.task
+
     def pod_security_of(self, task_id: str) -> str:
         """Return the standard that a task was admitted under; "" if it is not on this node."""
         runner = self._runners.get(task_id)

@@ -13,6 +13,7 @@ from swarmpy.cli.flags import unsupported
 from swarmpy.cli.flags.acme_dns import AcmeDnsFlags
 from swarmpy.cli.flags.base import InspectFlags, StringList, empty_list, repeatable, with_flags
 from swarmpy.cli.flags.cluster import ClusterFlags, positive_duration_s
+from swarmpy.cli.flags.parse import duration_s
 from swarmpy.cli.lazy import group_app
 from swarmpy.cli.local import unlock_key
 from swarmpy.cli.output import render
@@ -117,6 +118,14 @@ class UpdateFlags(AcmeDnsFlags, ClusterFlags):
             show_default=False,
         ),
     ] = None
+    log_retention: Annotated[
+        str,
+        typer.Option(
+            metavar="DURATION",
+            help="Keep the logs of removed containers for this long; 0 keeps none and deletes "
+            "the retained ones. Default: 14d.",
+        ),
+    ] = ""
     image_cleanup: Annotated[
         bool | None,
         typer.Option(
@@ -170,6 +179,8 @@ def update(flags: UpdateFlags) -> None:
         settings.store_secrets = flags.store_secrets
     if flags.store_secrets and flags.autolock:
         raise typer.BadParameter("--store-secrets cannot be combined with --autolock")
+    if flags.log_retention:
+        settings.log_retention_s = duration_s(flags.log_retention)
     if flags.cleanup_changes():
         settings.image_cleanup.SetInParent()
     changes = [field.name for field, _ in settings.ListFields()]

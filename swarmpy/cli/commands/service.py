@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import sys
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from dataclasses import dataclass
 from functools import partial
 from typing import Annotated
@@ -23,7 +23,7 @@ from swarmpy.cli.flags.base import (
 from swarmpy.cli.guard import Guard
 from swarmpy.cli.lazy import group_app
 from swarmpy.cli.output import render, time
-from swarmpy.cli.output.logs import LogFlags, print_logs_of
+from swarmpy.cli.output.logs import LogFlags, LogSource, print_logs_of
 from swarmpy.cli.output.progress import wait
 from swarmpy.cli.output.serialize import enum_value_name
 from swarmpy.cli.output.services import report_and_wait, show_services
@@ -33,6 +33,7 @@ from swarmpy.cli.output.volumes import listed_volumes, report_removed
 from swarmpy.cli.task_lookup import in_project, pick_task
 from swarmpy.core.model.service import phase
 from swarmpy.core.stack.masking import mask_revisions
+from swarmpy.errors import NotFound
 from swarmpy.pb.objects_pb2 import Revision, RevisionOutcome
 
 app = group_app(
@@ -214,7 +215,17 @@ def inspect(services: ServicesArgument, flags: InspectFlags) -> None:
 @with_flags
 def logs(service: ServiceArgument, flags: LogFlags) -> None:
     """Fetch the logs of a service, merged in time order."""
-    print_logs_of(service, lambda client: client.service(in_project(client, service)), flags)
+
+    def find(client: SyncClient) -> LogSource:
+        try:
+            return client.service(in_project(client, service))
+        except NotFound:
+            if flags.has_time_range:
+                with suppress(NotFound):
+                    return client.cron_job(service).summary.cron_job
+            raise
+
+    print_logs_of(service, find, flags)
 
 
 @dataclass(frozen=True, slots=True)

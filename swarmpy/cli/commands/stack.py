@@ -39,7 +39,7 @@ from swarmpy.cli.lazy import group_app
 from swarmpy.cli.output import render, time
 from swarmpy.cli.output.changes import show_changes
 from swarmpy.cli.output.findings import FindingPrinter
-from swarmpy.cli.output.logs import LogFlags, print_merged_logs
+from swarmpy.cli.output.logs import LogFlags, print_stack_logs
 from swarmpy.cli.output.progress import wait
 from swarmpy.cli.output.serialize import enum_value_name
 from swarmpy.cli.output.services import report_and_wait, show_services
@@ -136,8 +136,7 @@ def _split(client: SyncClient, words: list[str] | None) -> tuple[str, list[str]]
 def logs(words: ServicesArgument = None, *, flags: LogFlags) -> None:
     """Fetch the logs of a stack's services, merged in time order, all on stdout."""
     with SyncClient.connect() as client:
-        rows = client.run(client.client._selected(*_split(client, words)))
-        print_merged_logs(client, rows, flags)
+        print_stack_logs(client, *_split(client, words), flags)
 
 
 @app.command("restart")

@@ -9,7 +9,7 @@ from swarmpy.cli.output import render
 from swarmpy.client.address import selected_target
 from swarmpy.client.dialing import dial_local
 from swarmpy.client.targets import LocalSocket
-from swarmpy.errors import NotFound, SwarmPyError
+from swarmpy.errors import InvalidInput, NotFound, SwarmPyError
 from swarmpy.pb.control_pb2 import LogsResponse
 from swarmpy.pb.dispatcher_pb2 import LogOptions
 from swarmpy.pb.local_pb2 import LocalLogsRequest, LocalLogsResponse
@@ -19,7 +19,7 @@ from swarmpy.rpc.grpc_errors import convert_grpc_errors
 
 
 def read_local_logs(
-    client: SyncClient, target: str, options: LogOptions, cause: SwarmPyError
+    client: SyncClient, target: str, options: LogOptions, cause: SwarmPyError, *, retained: bool
 ) -> tuple[dict[str, str], Iterator[LogsResponse]]:
     """Return the names of the node and its tasks by id, and their logs.
 
@@ -28,18 +28,27 @@ def read_local_logs(
     socket = selected_target()
     if not isinstance(socket, LocalSocket):
         raise cause
-    responses = _call(
-        socket, LocalLogsRequest(target=target, options=options), call_metadata.current()
-    )
+    request = LocalLogsRequest(target=target, options=options, retained=retained)
+    if options.follow and options.grep and options.tail > 0:
+        raise type(cause)(cause.message, remedy="leave out --tail or --follow to search this node")
+    responses = _call(socket, request, call_metadata.current())
     try:
-        names = dict(client.run(anext(responses)).names)
+        first = client.run(anext(responses))
     except NotFound as error:
         raise type(cause)(f"{cause.message}; {error.message}", remedy=cause.remedy) from error
+    except InvalidInput:
+        raise
     except SwarmPyError as error:
         raise cause from error
+    if options.grep and not first.can_search:  # it would send all lines
+        raise cause
     render.warn("no leader responds, so these logs leave out the tasks on all other nodes")
+    if retained and (options.follow or not first.can_search):
+        render.warn("they also leave out the logs of removed containers")
     chunks = (one.chunk for one in iter(lambda: client.run(anext(responses, None)), None))
-    return names, (LogsResponse(lines=one.lines, warnings=one.warnings) for one in chunks)
+    return dict(first.names), (
+        LogsResponse(lines=one.lines, warnings=one.warnings, notices=one.notices) for one in chunks
+    )
 
 
 async def _call(

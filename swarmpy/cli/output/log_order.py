@@ -29,8 +29,8 @@ class LogOutcome:
     has_warnings: bool = False
 
     def record(self, response: LogsResponse) -> None:
-        """Print the response's warnings, each of which is about missing lines."""
-        for warning in response.warnings:
+        """Print the response's warnings and notices. Only a warning means that reading failed."""
+        for warning in (*response.warnings, *response.notices):
             render.warn(warning)
         self.has_lines |= bool(response.lines)
         self.has_warnings |= bool(response.warnings)

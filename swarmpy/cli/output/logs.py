@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from itertools import groupby
-from typing import Annotated, TextIO
+from typing import Annotated, Any, TextIO, TypeAlias
 
 import typer
 
@@ -21,7 +21,9 @@ from swarmpy.core.model.task import has_node
 from swarmpy.errors import NoLeader, SwarmPyError, WrongState
 from swarmpy.pb.control_pb2 import LogsResponse
 from swarmpy.pb.dispatcher_pb2 import LogLine, LogOptions
-from swarmpy.pb.objects_pb2 import Service, Task
+from swarmpy.pb.objects_pb2 import CronJob, Service, Task
+
+LogSource: TypeAlias = Service | Task | CronJob
 
 ORIGIN_COLORS = ("cyan", "green", "yellow", "magenta", "blue", "bright_cyan", "bright_green")
 
@@ -55,11 +57,20 @@ class LogFlags:
         str,
         typer.Option(
             metavar="DURATION|TIME",
-            help="Show logs since a time (e.g. 2026-12-01T22:00Z) or a duration ago (e.g. 10m).",
+            help="Show logs since a time (e.g. 2026-12-01T22:00Z) or a duration ago (e.g. 10m), "
+            "including the retained logs of removed containers.",
         ),
     ] = ""
     until: Annotated[
         str, typer.Option(metavar="DURATION|TIME", help="Show logs up to a time, as for --since.")
+    ] = ""
+    grep: Annotated[
+        str,
+        typer.Option(
+            metavar="TEXT",
+            help="Show only lines that contain this fixed text. Case is ignored unless it has a "
+            "capital letter.",
+        ),
     ] = ""
     timestamps: Annotated[bool, typer.Option("--timestamps", "-t", help="Show timestamps.")] = False
     container: Annotated[
@@ -79,18 +90,23 @@ class LogFlags:
     details: Annotated[bool, typer.Option("--details", hidden=True)] = False
     """Accepted for Docker compatibility: nodes store no extra details with log lines."""
 
+    @property
+    def has_time_range(self) -> bool:
+        """Whether retained logs are wanted too."""
+        return bool(self.since or self.until)
+
     def options(self) -> LogOptions:
         """A time in the past for --until leaves nothing to follow."""
         follow = self.follow and not (self.until and time.past_ms(self.until) <= time.now_ms())
         options = LogOptions(follow=follow, tail=self.tail, container=self.container)
         options.since_ms = time.past_ms(self.since) if self.since else 0
+        options.until_ms = time.past_ms(self.until) if self.until and not follow else 0
+        options.grep = self.grep
         options.stdout = options.stderr = True
         return options
 
 
-def print_logs_of(
-    target: str, find: Callable[[SyncClient], Service | Task], flags: LogFlags
-) -> None:
+def print_logs_of(target: str, find: Callable[[SyncClient], LogSource], flags: LogFlags) -> None:
     """Print the logs of what `find` returns, or without a leader those on the local node."""
     with SyncClient.connect() as client:
         try:
@@ -105,12 +121,20 @@ def print_local_logs(client: SyncClient, target: str, flags: LogFlags, cause: Sw
     """Print the logs of a target's tasks on the local node, or raise `cause`."""
     from swarmpy.cli.output.local_logs import read_local_logs  # noqa: PLC0415  rarely needed
 
-    names, responses = read_local_logs(client, target, flags.options(), cause)
-    _print([responses], lambda line: _origin(line, names, names), flags, _stream_of)
+    names, responses = read_local_logs(
+        client, target, flags.options(), cause, retained=flags.has_time_range
+    )
+
+    def origin_of(line: LogLine) -> str:
+        if line.task_name:
+            names.setdefault(line.task_id, _searched_name(line, names))
+        return _origin(line, names, names)
+
+    _print([responses], origin_of, flags, _stream_of)
 
 
-def print_logs(client: SyncClient, source: Service | Task, flags: LogFlags) -> None:
-    """Print the logs of a service or task. Warnings go to stderr.
+def print_logs(client: SyncClient, source: LogSource, flags: LogFlags) -> None:
+    """Print the logs of a service, task or cron job. Warnings go to stderr.
 
     Raises:
         WrongState: the task has no node yet, and the logs are not followed.
@@ -122,50 +146,80 @@ def print_logs(client: SyncClient, source: Service | Task, flags: LogFlags) -> N
             f"{source.pending_reason or 'it has not been assigned to a node'}",
             remedy=f"for its predecessors: swarmpy service logs {source.service_name}",
         )
-    _print_all(client, [source], flags, _stream_of)
+    retained = _reads_retained(client, flags)
+    if isinstance(source, CronJob):
+        service_ids, ref = [], source.spec.name
+    else:
+        service_ids, ref = [source.service_id if isinstance(source, Task) else source.id], source.id
+    stream = client.logs(ref, **_arguments(flags, retained=retained))
+    _print_all(client, service_ids, [stream], flags, _stream_of)
 
 
-def print_merged_logs(client: SyncClient, services: Sequence[Service], flags: LogFlags) -> None:
-    """Print the logs of several services, all on stdout. Raises Unavailable."""
-    _print_all(client, services, flags, lambda _line: sys.stdout)
+def print_stack_logs(client: SyncClient, stack: str, names: Sequence[str], flags: LogFlags) -> None:
+    """Print the logs of a stack's named services, or of all, on stdout. Raises Unavailable."""
+    retained = _reads_retained(client, flags)
+    arguments = _arguments(flags, retained=retained)
+    if retained:
+        service_ids, streams = [], [client.stack_logs(stack, *names, **arguments)]
+    else:
+        rows = client.run(client.client._selected(stack, names))  # noqa: SLF001  not for users
+        service_ids = [row.id for row in rows]
+        streams = [client.logs(service_id, **arguments) for service_id in service_ids]
+    _print_all(client, service_ids, streams, flags, lambda _line: sys.stdout)
+
+
+def _reads_retained(client: SyncClient, flags: LogFlags) -> bool:
+    if not flags.has_time_range:
+        return False
+    if client.run(client.client._can_search_logs()):  # noqa: SLF001  not for users
+        return True
+    render.warn("the leader's version is too old to read the logs of removed containers")
+    return False
+
+
+def _arguments(flags: LogFlags, *, retained: bool) -> dict[str, Any]:
+    """Return the keyword arguments of the SDK's methods for logs."""
+    options = flags.options()
+    return {
+        "follow": options.follow,
+        "tail": options.tail,
+        "since_ms": options.since_ms,
+        "until_ms": options.until_ms if retained else 0,
+        "container": options.container,
+        "grep": options.grep,
+        "retained": retained,
+    }
 
 
 def _print_all(
     client: SyncClient,
-    sources: Sequence[Service | Task],
+    service_ids: Sequence[str],
+    streams: Sequence[Iterable[LogsResponse]],
     flags: LogFlags,
     stream_of: Callable[[LogLine], TextIO],
 ) -> None:
+    """The tasks of `service_ids` are looked up at once, and others when their first line comes."""
     if flags.details:
         render.warn("--details has no effect: nodes store no extra attributes with log lines")
     if flags.no_task_ids and flags.no_resolve:
         render.warn("--no-task-ids has no effect: with --no-resolve, only IDs identify the tasks")
-    options = flags.options()
     hosts: dict[str, str] = {}
     names: dict[str, str] = {}
-    for source in sources:
-        tasks, nodes = tasks_and_nodes(
-            client, source.service_id if isinstance(source, Task) else source.id
-        )
+    for service_id in service_ids:
+        tasks, nodes = tasks_and_nodes(client, service_id)
         hosts |= {node.id: node.description.hostname for node in nodes.values()}
         names |= {task.id: task_name(task, hosts) for task in tasks}
-    streams = [
-        client.logs(
-            source.id,
-            follow=options.follow,
-            tail=options.tail,
-            since_ms=options.since_ms,
-            container=options.container,
-        )
-        for source in sources
-    ]
 
-    def origin_of(line: LogLine) -> str:
+    def name_of(line: LogLine) -> str:
         if line.task_id not in names:
             _resolve(client, line, names, hosts)
+        return names[line.task_id]
+
+    def origin_of(line: LogLine) -> str:
+        name_of(line)
         return _origin(line, names, hosts)
 
-    _print(streams, origin_of, flags, stream_of, lambda line: names.get(line.task_id, line.task_id))
+    _print(streams, origin_of, flags, stream_of, name_of)
 
 
 def _print(
@@ -224,12 +278,18 @@ def _print_prefixed(
 def _resolve(
     client: SyncClient, line: LogLine, names: dict[str, str], hosts: dict[str, str]
 ) -> None:
-    """Look up the names of a task that started later, and of its node; ids are the fallback."""
+    """Look up the names of a task that is new or gone, and of its node; ids are the fallback."""
     names[line.task_id] = line.task_id
     with suppress(SwarmPyError):
         if line.node_id not in hosts:
             hosts.update((node.id, node.description.hostname) for node in client.visible_nodes())
-        names[line.task_id] = task_name(client.task(line.task_id), hosts)
+        name = _searched_name(line, hosts) or task_name(client.task(line.task_id), hosts)
+        names[line.task_id] = name
+
+
+def _searched_name(line: LogLine, hosts: Mapping[str, str]) -> str:
+    """Return the task name that a search has put in a line, or ""."""
+    return line.task_name.replace(f"@{line.node_id}", f"@{hosts.get(line.node_id, line.node_id)}")
 
 
 def _origin(line: LogLine, names: Mapping[str, str], hosts: Mapping[str, str]) -> str:

@@ -341,6 +341,14 @@ PUSHED_IMAGES: Final = _register(
     tables=("pushed_images",),
     fields=("Cluster.pushed_images_format",),
 )
+RETAINED_LOGS: Final = _register(
+    "retained-logs",
+    "search logs or configure their retention",
+    fields=(
+        "ClusterSpec.log_retention_s", "LogOptions.grep", "LogOptions.until_ms",
+        "LogsRequest.retained", "LogsRequest.stack", "LogsRequest.services",
+    ),
+)  # fmt: skip
 RESTORED_RELEASES: Final = _register(
     "restored-releases",
     "restore a stack whose services ran different revisions",

@@ -65,6 +65,7 @@ def check_settings(settings: ClusterSpec, faults: ErrorList) -> None:
         )
     grace_s = settings.node_certificate_grace_s
     faults.check_number("node_certificate_grace_s", grace_s, 0, 3650 * DAY_S)
+    faults.check_number("log_retention_s", settings.log_retention_s, 0, 3650 * DAY_S)
     for index, host in enumerate(settings.shared_hosts):
         if host not in {"", ANY_HOST}:
             check_host(f"shared_hosts[{index}]", host, faults)

@@ -9,16 +9,18 @@ import ipaddress
 import os
 import sys
 from collections.abc import Callable
-from functools import cache
+from functools import cache, partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 import swarmpy
+from swarmpy.agent.logs.directory import LogDirectory
+from swarmpy.agent.logs.retainer import LogRetainer, spare_bytes
 from swarmpy.agent.network.listeners import NodeListeners
 from swarmpy.core.network.reserved_ports import TRANSFERS
 from swarmpy.daemon.settings import Settings
 from swarmpy.dataplane.fence import support
-from swarmpy.interfaces import Clock, NameServer, Overlay
+from swarmpy.interfaces import Clock, Disk, NameServer, Overlay
 from swarmpy.interfaces.backups import BackupEngine, BackupEngineFactory
 from swarmpy.rpc.address import join_address
 from swarmpy.rpc.transfer_port import TransferPort
@@ -40,6 +42,18 @@ def check_engine(settings: Settings) -> None:
         from swarmpy.runtime.docker.client import engine_version  # noqa: PLC0415
 
         engine_version(settings.engine_host)
+
+
+def create_log_retainer(
+    settings: Settings, runtime: DockerRuntime | ProcessRuntime, disk: Disk, clock: Clock
+) -> LogRetainer:
+    """Return the node's retained logs, which the runtime then notifies before each removal."""
+    spare = partial(spare_bytes, settings.state_dir, settings.disk_threshold())
+    directory = LogDirectory(settings.state_dir / "retained-logs", disk, spare)
+    retainer = LogRetainer(directory, runtime, clock)
+    runtime.before_remove = retainer.retain_urgently
+    runtime.before_remove_run = retainer.retain_earlier_run
+    return retainer
 
 
 def create_runtime(

@@ -8,6 +8,7 @@ from collections.abc import AsyncGenerator, Callable, Sequence
 from contextlib import aclosing, suppress
 from functools import partial
 from itertools import islice
+from typing import Any
 
 from swarmpy.core.model.events import task_name, termination_reason
 from swarmpy.core.model.task import is_running, is_terminated
@@ -36,9 +37,13 @@ SERVICES_MAX = 30
 async def logs(ctx: ViewContext) -> AsyncGenerator[Json, None]:
     """Yield batches of lines. Of a flood, each batch has only the newest ones.
 
-    The `target` is a service or a task, or several services separated by spaces.
+    The `target` is a service or a task, or several services separated by spaces. With `since`
+    or `until`, retained logs are read too, and a `stack` can replace the target. `find` is text
+    that the nodes search for, in any case.
     """
     target = ctx.params.text("target")
+    since_ms, until_ms = ctx.params.number("since", 0), ctx.params.number("until", 0)
+    has_range = bool(since_ms or until_ms)
     if len(target.split()) > SERVICES_MAX:
         raise InvalidInput(f"at most {SERVICES_MAX} logs can be followed together")
     tail = max(
@@ -57,16 +62,22 @@ async def logs(ctx: ViewContext) -> AsyncGenerator[Json, None]:
 
     async def read() -> AsyncGenerator[None, None]:
         nonlocal received
-        container = ctx.params.text("container", "")
-        open_log = partial(
-            ctx.client.logs,
-            follow=runs is None,
-            tail=tail if runs is None else -1,
-            since_ms=min(run.start for run in runs.values()) if runs else 0,
-            container=container,
-        )
+        options: dict[str, Any] = {
+            "follow": runs is None and not until_ms,
+            "tail": tail if runs is None else -1,
+            "since_ms": max(since_ms, min(run.start for run in runs.values()) if runs else 0),
+            "until_ms": until_ms,
+            "container": ctx.params.text("container", ""),
+            "grep": ctx.params.text("find", "").lower(),
+            "retained": has_range,
+        }
         targets = target.split()
-        responses = _merged(open_log, targets) if len(targets) > 1 else open_log(target)
+        if stack := ctx.params.text("stack", ""):
+            responses = ctx.client.stack_logs(stack, *targets, **options)
+        elif len(targets) > 1:
+            responses = _merged(partial(ctx.client.logs, **options), targets)
+        else:
+            responses = ctx.client.logs(target, **options)
         async with aclosing(responses):
             async for response in responses:
                 found = [
@@ -75,16 +86,17 @@ async def logs(ctx: ViewContext) -> AsyncGenerator[Json, None]:
                     if runs is None or line.at_ms in runs.get(line.container, ())
                 ]
                 lines.extend(found)
-                warnings.extend(response.warnings)
+                warnings.extend((*response.warnings, *response.notices))
                 received += len(found)
                 yield
 
     async with aclosing(newest(read())) as arrivals:
         async for _ in arrivals:
             batch = {
-                "lines": [_line(line) for line in lines],
+                "lines": [_line(ctx, line) for line in lines],
                 "skipped": received - len(lines),
                 "warnings": warnings[-10:],
+                "tail": tail,
             }
             lines.clear()
             warnings.clear()
@@ -143,11 +155,14 @@ async def previous_run(ctx: ViewContext) -> Json:
     return {"exists": bool(_previous_runs(task)) or task.previous.task_id in ctx.state.tasks}
 
 
-def _line(line: LogLine) -> list[object]:
+def _line(ctx: ViewContext, line: LogLine) -> list[object]:
     text = line.data[:LINE_MAX_BYTES].decode(errors="replace")
     if len(line.data) > LINE_MAX_BYTES:
         text += f" … ({len(line.data) - LINE_MAX_BYTES} more bytes)"
-    return [line.at_ms, line.task_id, line.container, line.stderr, text]
+    name = line.task_name
+    if "@" in name:
+        name = name.replace(line.node_id, ctx.state.hostname(line.node_id))
+    return [line.at_ms, line.task_id, line.container, line.stderr, text, name]
 
 
 async def task_choices(ctx: ViewContext) -> Json:
@@ -199,6 +214,7 @@ async def stack_log_sources(ctx: ViewContext) -> Json:
     )
     tasks = (task for row in services for task in state.tasks_of(row))
     return {
+        "name": stack.name,
         "services": [
             {"id": row.id, "name": row.spec.name.removeprefix(f"{stack.name}_")} for row in services
         ],

@@ -15,6 +15,7 @@ from swarmpy.manager.api.files import Configs, FileLabels, Secrets
 from swarmpy.manager.api.health import HealthSummary, Metrics
 from swarmpy.manager.api.images import Images
 from swarmpy.manager.api.load_balancers import LoadBalancers
+from swarmpy.manager.api.logs import Logs
 from swarmpy.manager.api.networks import Networks, Routes
 from swarmpy.manager.api.nodes import Nodes, Rebalance
 from swarmpy.manager.api.objects import Objects
@@ -22,7 +23,7 @@ from swarmpy.manager.api.registries import Registries
 from swarmpy.manager.api.stack.stacks import Stacks
 from swarmpy.manager.api.stack.variables import Variables
 from swarmpy.manager.api.storage import Storage
-from swarmpy.manager.api.streams import Exec, Logs, PortForward
+from swarmpy.manager.api.streams import Exec, PortForward
 from swarmpy.manager.api.volume_moves import VolumeMoves
 from swarmpy.manager.api.volumes import Volumes
 from swarmpy.manager.api.watch import Events, Watch

@@ -19,6 +19,7 @@ from swarmpy.manager.auth.namespaces import Namespaces
 from swarmpy.manager.queries.git_sources import stop_following
 from swarmpy.manager.queries.stack_variables import delete_variables, readable_values
 from swarmpy.pb.access_pb2 import AccessQuestion
+from swarmpy.pb.control_pb2 import LogsRequest
 from swarmpy.pb.objects_pb2 import (
     ROLLOUT_STATE_PAUSED,
     Config,
@@ -206,6 +207,17 @@ def find_target(view: View, reference: str) -> Service | Task:
             f"no service or task is named {reference!r}",
             remedy="swarmpy service ls, swarmpy task ls",
         ) from None
+
+
+def find_log_target(view: View, request: LogsRequest) -> Service | Task | CronJob:
+    """Like `find_target`. A request for retained logs may also name a cron job."""
+    try:
+        return find_target(view, request.target)
+    except NotFound:
+        cron_jobs = view.cron_jobs.by("name", request.target) if request.retained else []
+        if not cron_jobs:
+            raise
+        return cron_jobs[0]
 
 
 def service_of(view: View, target: Service | Task) -> Service:

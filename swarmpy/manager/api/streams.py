@@ -1,4 +1,4 @@
-"""Streaming handlers that connect a client to a task: exec, run, logs and port forwarding.
+"""Streaming handlers that connect a client to a task: exec, run and port forwarding.
 
 Port forwarding goes through the manager because task ports accept connections only from nodes.
 A port that the task does not declare is not bound on its node, so the agent relays it.
@@ -16,32 +16,29 @@ from swarmpy.core.auth.rbac import EVERYTHING
 from swarmpy.core.cluster.capabilities import EXEC_OPTIONS, require_capability
 from swarmpy.core.model.events import task_name
 from swarmpy.core.model.field_search import has_any
-from swarmpy.core.model.pod import container_key
 from swarmpy.core.model.task import is_terminated
 from swarmpy.core.model.volumes import mounted_volumes
 from swarmpy.core.network.node_ports import node_port
 from swarmpy.core.validation.container import validate_exec_options
 from swarmpy.core.validation.task import PORT_MAX
 from swarmpy.errors import InvalidInput, NotFound, PermissionDenied, Unavailable
-from swarmpy.manager.api.lookup import find_target, find_task
+from swarmpy.manager.api.lookup import find_task
 from swarmpy.manager.auth.admission import CALLER
 from swarmpy.manager.auth.namespaces import Namespaces
 from swarmpy.manager.auth.pod_security import enforced_level
 from swarmpy.manager.auth.rbac import namespace_of
-from swarmpy.manager.brokers.logs import LogTarget, has_started
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.leader import LeaderState
 from swarmpy.manager.queries.volumes import volume_finder
 from swarmpy.manager.server import Send
 from swarmpy.pb.control_pb2 import (
     ExecClientFrame,
-    LogsRequest,
     PortForwardFrame,
     ProxyRequest,
     RunTaskFrame,
 )
-from swarmpy.pb.dispatcher_pb2 import ExecInput, ExecOutput, ExecRequest, LogOptions
-from swarmpy.pb.objects_pb2 import Service, Stack, Task
+from swarmpy.pb.dispatcher_pb2 import ExecInput, ExecOutput, ExecRequest
+from swarmpy.pb.objects_pb2 import Stack, Task
 from swarmpy.pb.specs_pb2 import ServiceSpec
 from swarmpy.store.view import View
 from swarmpy.task_group import TaskGroup
@@ -111,45 +108,6 @@ def _require_isolation(view: View, task: Task, stack: str) -> None:
             "administrator may choose the user of a command",
             remedy="give no user",
         )
-
-
-class Logs:
-    def __init__(self, ctx: ManagerContext, leader_state: Callable[[], LeaderState]) -> None:
-        self._ctx = ctx
-        self._leader_state = leader_state
-
-    async def logs(self, request: LogsRequest, send: Send) -> None:
-        """Stream the logs of a service's or a task's containers, including those that exited."""
-        view = await self._ctx.read()
-        target = find_target(view, request.target)
-        options = LogOptions()
-        options.CopyFrom(request.options)
-        if not options.stdout and not options.stderr:
-            options.stdout = options.stderr = True
-        spec = target.spec.task if isinstance(target, Service) else target.spec
-        if container_key(spec, options.container) is None:
-            raise NotFound.named("container", options.container)
-        log_target = (
-            _service_target(target) if isinstance(target, Service) else _task_target(target)
-        )
-        await self._leader_state().logs.logs(log_target, options, send)
-
-
-def _service_target(service: Service) -> LogTarget:
-    return LogTarget(
-        tasks=lambda view: view.tasks.by("service_id", service.id),
-        may_grow=lambda view: service.id in view.services,
-    )
-
-
-def _task_target(task: Task) -> LogTarget:
-    def rows(view: View) -> list[Task]:
-        return [row for row in [view.tasks.find(task.id)] if row is not None]
-
-    return LogTarget(
-        tasks=rows,
-        may_grow=lambda view: any(not has_started(row) for row in rows(view)),
-    )
 
 
 CONNECT_TIMEOUT_S: Final = 5.0

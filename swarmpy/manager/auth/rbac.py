@@ -38,7 +38,7 @@ from swarmpy.core.stack.objects import NOT_IN_COMPOSE, NOUNS, pruned_by_deployme
 from swarmpy.core.validation.stack import STACK_SETTINGS
 from swarmpy.errors import NotFound, PermissionDenied
 from swarmpy.manager.api.file_versions import resolve_versions
-from swarmpy.manager.api.lookup import find_target, find_task, service_of
+from swarmpy.manager.api.lookup import find_log_target, find_target, find_task, service_of
 from swarmpy.manager.api.objects import TABLES, find_named
 from swarmpy.manager.api.volumes import find_volume
 from swarmpy.manager.api.workloads.stop import targets
@@ -290,6 +290,18 @@ def _on_pod(
     verb: str, find: Callable[[View, Any], Service | Task], part: str = ""
 ) -> PermissionRule:
     return lambda view, request: [permission_for(view, verb, f"pods{part}", find(view, request))]
+
+
+def _for_logs(view: View, request: Any) -> list[AccessQuestion]:
+    """The logs of a stack need the permission for each named service, or else for all."""
+    if not request.stack:
+        return [permission_for(view, "get", "pods/log", find_log_target(view, request))]
+    namespace = _stack_name(view, request.stack)
+    names = [name.removeprefix(f"{namespace}_") for name in request.services]
+    return [
+        AccessQuestion(verb="get", resource="pods/log", namespace=namespace, name=name)
+        for name in names or [""]
+    ]
 
 
 def _for_apply(view: View, request: ApplyObjectsRequest) -> Iterator[AccessQuestion]:
@@ -703,7 +715,7 @@ REQUIRED_PERMISSIONS: Mapping[str, PermissionRule] = {
     "GetTask": _on_pod("get", lambda view, request: find_task(view, request.task)),
     "RemoveTask": _on_pod("delete", lambda view, request: find_task(view, request.task)),
     "UpdateTask": lambda _view, _request: (),  # the handler accepts either update or patch
-    "Logs": _on_pod("get", lambda view, request: find_target(view, request.target), "/log"),
+    "Logs": _for_logs,
     "PortForward": _on_pod(
         "create", lambda view, request: find_task(view, request.task), "/portforward"
     ),

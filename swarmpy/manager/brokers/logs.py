@@ -21,10 +21,12 @@ from dataclasses import dataclass, field
 
 import structlog
 
+from swarmpy.core.cluster.capabilities import RETAINED_LOGS, require_capability
 from swarmpy.core.container.log_cursor import LogCursor, resume_all
 from swarmpy.core.model.events import node_name
-from swarmpy.errors import NotFound, Unavailable
+from swarmpy.errors import NotFound, Unavailable, WrongState
 from swarmpy.interfaces import Clock
+from swarmpy.manager.brokers.log_search import LogSearches
 from swarmpy.manager.cancel_scope import CancelScope, run_until_first_done
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.dispatcher.session_registry import SessionRegistry
@@ -200,6 +202,7 @@ class LogBroker:
         self._ctx = ctx
         self._sessions = sessions
         self._open: dict[str, tuple[LogSubscription, NodeLogRequest]] = {}
+        self.searches = LogSearches(ctx, sessions)
 
     async def logs(self, target: LogTarget, options: LogOptions, send: Send) -> None:
         """Stream the target's logs until every node has finished. In follow mode, also wait until
@@ -223,6 +226,10 @@ class LogBroker:
             NotFound: no client is subscribed to this request.
         """
         async for first in chunks:
+            search = self.searches.open.get(first.request_id)
+            if search is not None and search.node_id == peer.node_id:
+                await search.receive(chunks)
+                break
             subscription, node_request = self._find_request(peer, first.request_id)
             node_request.attached = True
             subscription.outages.pop(node_request.node_id, None)
@@ -316,9 +323,12 @@ class LogBroker:
         if reads_all:
             options = resume_all([task.cursor for task in tasks.values()])
         request = LogRequest(id=node_request.request_id, task_ids=sorted(tasks), options=options)
+        node = self._ctx.store.view.nodes.find(node_id)
         try:
+            if options.grep and node is not None:  # an older one would send all lines
+                require_capability([node], RETAINED_LOGS, "search logs")
             self._sessions.send_request(node_id, ManagerMessage(logs=request))
-        except Unavailable as error:
+        except (Unavailable, WrongState) as error:
             self._fail(
                 subscription,
                 node_request,

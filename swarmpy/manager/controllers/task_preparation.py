@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from swarmpy.core.container.log_retention import log_owner
 from swarmpy.core.container.port_readiness import awaited_ports, inherited_readiness
 from swarmpy.core.container.template import STACK_LABEL, may_use_service_labels
 from swarmpy.core.health.rule import initial_rule, policy_of
@@ -82,7 +83,7 @@ class TaskCreator:
         if given == self._last[0]:
             task.ParseFromString(self._last[1])
             return
-        _copy_stack_name(tx, task)
+        _copy_stack(tx, task)
         _mark_one_off(tx, task)
         _copy_service_labels(tx, task)
         _set_health_rule(tx.view, task)
@@ -92,10 +93,11 @@ class TaskCreator:
         self._last = given, task.SerializeToString()
 
 
-def _copy_stack_name(tx: Transaction, task: Task) -> None:
+def _copy_stack(tx: Transaction, task: Task) -> None:
     service = tx.view.services.find(task.service_id)
     stack = None if service is None else tx.view.stacks.find(service.stack_id)
     task.stack_name = "" if stack is None else stack.name
+    task.log_owner_id = "" if service is None else log_owner(service, stack)
 
 
 def _set_health_rule(view: View, task: Task) -> None:

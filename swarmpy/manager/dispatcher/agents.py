@@ -9,10 +9,11 @@ from contextlib import suppress
 import structlog
 
 from swarmpy.core.cluster.protocol_versions import SUPPORTED, to_wire
+from swarmpy.core.container.log_retention import owner_row_id, stack_log_owner
 from swarmpy.core.model.events import node_display_name, port_name
 from swarmpy.core.model.node import DUPLICATE_NODE
 from swarmpy.core.network.host_subnets import SUBNET_OVERLAP_REMEDY, subnet_conflicts
-from swarmpy.errors import Conflict, InvalidInput, StorageFull, TimedOut
+from swarmpy.errors import Conflict, InvalidInput, StorageFull, TimedOut, Unavailable
 from swarmpy.manager.auth.credential_check import require_valid
 from swarmpy.manager.auth.permission import require_node
 from swarmpy.manager.cancel_scope import run_until_first_done
@@ -36,6 +37,7 @@ from swarmpy.pb.dispatcher_pb2 import (
     Welcome,
 )
 from swarmpy.pb.objects_pb2 import ClosedPort, Node, NodeDescription, NodeFault
+from swarmpy.pb.retained_logs_pb2 import LogOwners
 from swarmpy.pb.types_pb2 import NODE_ROLE_WORKER, NODE_STATE_READY
 from swarmpy.rpc.peer import Peer
 from swarmpy.store.transaction import Transaction
@@ -159,7 +161,7 @@ class SessionHandler:
             with leader_state.liveness.handling_message(session.node_id):
                 await self._handle(leader_state, session, message, host.source)
 
-    async def _handle(
+    async def _handle(  # noqa: C901  # one case per message
         self, leader_state: LeaderState, session: Session, message: AgentMessage, source: str
     ) -> None:
         match message.WhichOneof("message"):
@@ -191,6 +193,8 @@ class SessionHandler:
                 await self._update_faults(leader_state, session.node_id, message.disk.faults)
             case "engine":
                 await self._update_engine_state(session.node_id, message.engine.silence)
+            case "log_owners":
+                _send_removed_log_owners(self._ctx.store.view, session, message.log_owners)
             case _:
                 _record_source(message, source)
                 _route_response(leader_state, session.node_id, message)
@@ -322,6 +326,20 @@ class SessionHandler:
                 node.status.closed_ports.extend(ports)
 
         await self._ctx.write(decide)
+
+
+def _send_removed_log_owners(view: View, session: Session, owners: LogOwners) -> None:
+    """Tell a node which of its retained logs to delete. It keeps all that are not named."""
+    removed = [owner_id for owner_id in owners.ids if not _log_owner_exists(view, owner_id)]
+    if removed:
+        with suppress(Unavailable):  # the node asks again
+            session.send_request(ManagerMessage(removed_log_owners=LogOwners(ids=removed)))
+
+
+def _log_owner_exists(view: View, owner_id: str) -> bool:
+    if (stack := view.stacks.find(owner_row_id(owner_id))) is not None:
+        return stack_log_owner(stack) == owner_id
+    return owner_id in view.services or owner_id in view.cron_jobs
 
 
 def _forget_removed(view: View, session: Session, removed: VolumesRemoved) -> None:

@@ -10,6 +10,7 @@ from copy import deepcopy
 from functools import lru_cache
 from typing import NamedTuple, TypeAlias, TypeVar
 
+from swarmpy.core.container.log_retention import log_owner
 from swarmpy.core.container.logins import logins_of_task
 from swarmpy.core.container.offline_restart import offline_restart_ban, runs_once
 from swarmpy.core.model.file_versions import (
@@ -134,6 +135,8 @@ def _task_with_identity(
 def _as_assigned(task: Task, view: View) -> Task:
     """Return a task with the fields that only its agent gets. Most tasks need no copy for that."""
     assigned = _without_host_paths(with_pushed_images(with_own_versions(task), view))
+    if not task.log_owner_id:
+        assigned = _with_log_owner(assigned, view)
     if task.status.state > TASK_STATE_RUNNING:
         return assigned
     service = view.services.find(task.service_id)
@@ -159,6 +162,16 @@ def _as_assigned(task: Task, view: View) -> Task:
             is_job(service) or is_one_off(service) or runs_to_completion(service)
         )
     return copy
+
+
+def _with_log_owner(task: Task, view: View) -> Task:
+    """Complete a task that release 0.6 or earlier created."""
+    service = view.services.find(task.service_id)
+    if service is None:
+        return task
+    assigned = Task(log_owner_id=log_owner(service, None))
+    assigned.MergeFrom(task)
+    return assigned
 
 
 def _has_pod_security(view: View, service: Service) -> bool:

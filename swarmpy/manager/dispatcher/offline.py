@@ -6,6 +6,7 @@ from collections.abc import Iterable, Sequence
 from itertools import chain, islice
 
 from swarmpy.core.cluster.recoveries import PEERS_MAX, peer_of
+from swarmpy.core.container.log_retention import log_retention_s
 from swarmpy.core.container.offline_start import stores_secrets
 from swarmpy.core.model.node import is_down
 from swarmpy.core.model.task import is_live, should_run
@@ -54,4 +55,5 @@ def offline_policy(
         absent_nodes=absent,
         is_needed_for_quorum=is_needed,
         history=history,
+        log_retention_s=log_retention_s(cluster_settings(view)),
     )

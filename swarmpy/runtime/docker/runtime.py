@@ -62,7 +62,7 @@ from swarmpy.runtime.docker.exec import attach, exec_body, kill_exec, run_exec
 from swarmpy.runtime.docker.exits import ExitCauses, parse_time_s
 from swarmpy.runtime.docker.foreign_containers import ForeignContainers
 from swarmpy.runtime.docker.images.store import DockerImageStore
-from swarmpy.runtime.docker.logs import read_logs, read_runs
+from swarmpy.runtime.docker.logs import parse_timestamp_ms, read_logs, read_runs
 from swarmpy.runtime.docker.mounts import (
     compose_volumes,
     find_mount_conflicts,
@@ -70,7 +70,7 @@ from swarmpy.runtime.docker.mounts import (
     written_paths,
 )
 from swarmpy.runtime.docker.namespaces import connect_inside
-from swarmpy.runtime.docker.pod.pods import CONTAINER_LABEL, MESSAGE_FROM_LOG_LABEL
+from swarmpy.runtime.docker.pod.pods import CONTAINER_LABEL, MESSAGE_FROM_LOG_LABEL, run_number
 from swarmpy.runtime.docker.repeated_errors import RepeatedErrors
 from swarmpy.runtime.docker.state import container_of, read_usage, unbound_ipv6_ports, was_started
 from swarmpy.runtime.docker.storage import EngineStorage
@@ -140,6 +140,11 @@ class DockerRuntime:
         self._pools = LazyPools(self._engine, node_id, self._remove_from_engine)
         directories = EngineVolumeDirectories(self._engine, node_id, self._pools)
         self.volume_data = LocalVolumeData(directories, clock)
+        self.before_remove: Callable[[str], Awaitable[None]] | None = None
+        """Called with a task's id before its containers are removed, whatever the cause."""
+        self.before_remove_run: Callable[[str, str, int], Awaitable[None]] | None = None
+        """Called before a restart removes an earlier run of a pod's container, with the task's id,
+        the container's name, and a time in ms between that run and the next."""
 
     @property
     def volume_snapshots(self) -> VolumeSnapshots:
@@ -341,6 +346,9 @@ class DockerRuntime:
             return True
         if old["State"]["Running"] or not was_started(old):
             return False
+        if self.before_remove_run is not None and run_number(old["Config"]["Labels"]):
+            created_ms = parse_timestamp_ms(old["Created"])
+            await self.before_remove_run(container.task_id, container.name, created_ms)
         await self._containers.recreate(container.task_id, container.name, old)
         return True
 
@@ -429,6 +437,8 @@ class DockerRuntime:
         return {key for one in found if one for key in mount_keys(one)}
 
     async def remove(self, task_id: str) -> None:
+        if self.before_remove is not None:
+            await self.before_remove(task_id)
         await self._containers.remove(task_id)
         self._pauses.forget(task_id)
         self._exits.forget(task_id)

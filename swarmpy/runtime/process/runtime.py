@@ -18,6 +18,7 @@ import sys
 from collections.abc import (
     AsyncGenerator,
     AsyncIterator,
+    Awaitable,
     Callable,
     Collection,
     Iterable,
@@ -207,6 +208,10 @@ class ProcessRuntime:
         directories = PlainVolumeDirectories(self._volumes, directory / "staging", self._is_mounted)
         self.volume_data = LocalVolumeData(directories, clock)
         self.volume_snapshots = NoSnapshots(PROCESS_RUNTIME)
+        self.before_remove: Callable[[str], Awaitable[None]] | None = None
+        """Called with a task's id before its containers are removed, whatever the cause."""
+        self.before_remove_run: Callable[[str, str, int], Awaitable[None]] | None = None
+        """Never called, because a restarted process continues its log."""
         recover_pids(self._root, int(clock.now() * 1000))
         reload_outdated_supervisors(self._root)
 
@@ -293,7 +298,7 @@ class ProcessRuntime:
 
     def _prepare(self, task: Task, directory: TaskDirectory, needs: Dependencies) -> None:
         if not directory.exists():
-            directory.remove()  # leftovers from before a reboot
+            directory.remove_all_but_log()  # leftovers from before a reboot
         elif directory.started() or directory.ended():
             return
         directory.create(task, self._private(directory))
@@ -430,6 +435,8 @@ class ProcessRuntime:
                     return
 
     async def remove(self, task_id: str) -> None:
+        if self.before_remove is not None:
+            await self.before_remove(task_id)
         single = TaskDirectory(self._root / task_id)
         for directory in directories_of(self._root, task_id) or [single]:
             if directory.exists() and self._container(directory).running:
@@ -527,10 +534,13 @@ class ProcessRuntime:
                 yield changed
 
     async def logs(self, task_id: str, options: LogOptions) -> AsyncGenerator[LogLine, None]:
-        directory = self._directory(task_id, options.container)
+        suffix = CONTAINER_SEPARATOR + options.container if options.container else ""
+        directory = TaskDirectory(self._root / f"{task_id}{suffix}")
+        if not directory.has_log():  # a log outlasts a reboot, unlike the rest of its task
+            directory = self._directory(task_id, options.container)
 
         def ended() -> bool:
-            return not self._container(directory).running
+            return not (directory.exists() and self._container(directory).running)
 
         async for line in read_log(directory, options, self._node_id, self._clock, ended):
             yield line

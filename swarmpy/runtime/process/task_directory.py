@@ -142,6 +142,15 @@ class TaskDirectory:
         for name in ("exit.json", "started.json"):
             (self.path / name).unlink(missing_ok=True)
 
+    def has_log(self) -> bool:
+        return any(path.exists() for path in self.log_files)
+
+    def remove_all_but_log(self) -> None:
+        shutil.rmtree(self.work, ignore_errors=True)
+        for path in self.path.glob("*"):
+            if path not in self.log_files and not path.is_dir():
+                path.unlink(missing_ok=True)
+
     def remove(self) -> None:
         shutil.rmtree(self.path, ignore_errors=True)
 

@@ -122,3 +122,27 @@ def test_the_first_crash_of_a_loop_and_the_run_before_it_are_kept(run, swarm):
     kept = {task.id for task in swarm.rows("tasks")}
     assert before in kept
     assert [task_id in kept for task_id in crashed[:3]] == [True, False, False]
+
+
+@pytest.mark.usefixtures("project")
+def test_logs_are_searched_and_tail_counts_the_matches(run):
+    run("stack", "deploy")
+    assert texts(run("stack", "logs", "--grep", "a")) == list("aa")
+    assert texts(run("service", "logs", "web", "--grep", "b", "-n", "1")) == list("bb")
+    since = ("--since", "2020-01-01T00:00Z")
+    assert texts(run("stack", "logs", *since)) == list("aabbccd")
+    result = run("stack", "logs", "db", *since)
+    assert (texts(result), result.stdout.startswith("myshop_db.1@")) == (["d"], True)
+    assert texts(run("stack", "logs", *since, "--grep", "nothing")) == []
+    result = run("stack", "logs", "--grep", "a\nb")
+    assert (result.exit_code, "invalid search text" in result.stderr) == (2, True)
+
+
+@pytest.mark.usefixtures("project")
+def test_log_retention_can_be_changed_and_turned_off(run, swarm):
+    run("stack", "deploy")
+    assert run("cluster", "update", "--log-retention", "30d").exit_code == 0
+    assert swarm.cluster.spec.log_retention_s == 30 * 86400
+    assert run("cluster", "update", "--log-retention", "soon").exit_code == 2
+    assert run("cluster", "update", "--log-retention", "0").exit_code == 0
+    assert "retention is off" in run("stack", "logs", "--since", "1h").stderr

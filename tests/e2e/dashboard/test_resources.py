@@ -314,6 +314,11 @@ def test_a_stack_has_logs_and_a_service_its_configuration(page, client) -> None:
     check_page(page, "stack-logs")
     page.get_by_label("Service", exact=True).select_option("worker")
     expect(log.locator(".text")).to_have_text(["from worker"])
+    page.get_by_label("To", exact=True).fill("2020-01-01T00:00")
+    expect(log).to_contain_text("No line matches.")
+    go(page, "stacks/shop?tab=logs&since=1000&find=FROM+W")
+    expect(log.locator(".text")).to_have_text(["from web", "from worker"])
+    check_page(page, "stack-logs-range")
 
     go(page, "services/shop_worker?tab=configuration")
     expect(page.locator(".arguments")).to_contain_text(MARKUP)

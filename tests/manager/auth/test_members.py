@@ -454,6 +454,34 @@ async def test_removing_the_role_binding_ends_a_stream(swarm, kind):
             await anext(stream)
 
 
+async def test_retained_logs_need_the_permission_for_live_logs(swarm):
+    async def read(stream):
+        return [response async for response in stream]
+
+    ed = swarm.ed
+    await ed.deploy(whole())
+    await swarm.admin.deploy(whole("c"))
+    await read(ed.stack_logs("a", retained=True))
+    await read(ed.logs("a_nightly", retained=True))
+    for stream in (
+        ed.stack_logs("c", retained=True),
+        ed.stack_logs("c", "web", retained=True),
+        ed.stack_logs(swarm.service("c_web").stack_id, retained=True),
+        ed.stack_logs("missing", retained=True),
+        ed.logs("c_web", retained=True),
+        ed.logs("c_nightly", retained=True),
+    ):
+        await assert_denied(swarm, read(stream), "may not")
+
+    rule = {"verbs": ["get"], "groups": [""], "resources": ["pods/log"], "names": ["web"]}
+    binding = {"name": "c_web", "role": "c_web", "users": ["system:serviceaccount:a:ed"]}
+    role = {"name": "c_web", "rules": [rule]}
+    await swarm.admin.apply_objects(stack("c", roles=[role], role_bindings=[binding]))
+    await read(ed.stack_logs("c", "web", retained=True))
+    for services in ((), ("web", "nightly")):
+        await assert_denied(swarm, read(ed.stack_logs("c", *services, retained=True)), "may not")
+
+
 async def test_a_shared_host_warning_names_only_a_stack_that_the_member_may_see(swarm):
     web = {"x-swarmpy": {"ingress": {"host": "both.example", "port": 80}}}
     for name in "ab":

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 import pytest
 
 from swarmpy.errors import NotFound
-from swarmpy.manager.api.streams import Logs
+from swarmpy.manager.api.logs import Logs
 from swarmpy.pb.control_pb2 import LogsRequest
 from swarmpy.pb.dispatcher_pb2 import LogChunk, LogLine, LogOptions
 from swarmpy.pb.types_pb2 import TASK_STATE_ACCEPTED, TASK_STATE_COMPLETE, TASK_STATE_RUNNING

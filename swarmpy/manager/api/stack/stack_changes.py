@@ -219,6 +219,7 @@ class StackChanges:
         with tx.stacks.edit(stack.id) as edited:
             edited.source = ""
             edited.was_guarded = is_guarded(stack)
+            edited.times_emptied += 1
             edited.ClearField("fail_on")
         stop_following(tx, stack)
         if volumes:

@@ -7,37 +7,36 @@ containers, and lines written while the engine was unavailable are all included.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncGenerator, AsyncIterator, Callable, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Callable
 from contextlib import aclosing
-from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 import structlog
 
+from swarmpy.agent.logs.source import LogSource
 from swarmpy.core.container.log_cursor import LogCursor
+from swarmpy.core.container.log_merge import BATCH_BYTES, size_of
 from swarmpy.core.container.state import Container
 from swarmpy.core.model.events import task_name
 from swarmpy.core.model.pod import SANDBOX
 from swarmpy.errors import NotFound, SwarmPyError, TaskRefused
-from swarmpy.interfaces import Clock, Runtime
 from swarmpy.pb.dispatcher_pb2 import LogChunk, LogLine, LogOptions, LogRequest
 from swarmpy.pb.local_pb2 import LocalLogsRequest, LocalLogsResponse
-from swarmpy.pb.objects_pb2 import Task, TaskStatus
+from swarmpy.pb.objects_pb2 import TaskStatus
 from swarmpy.pb.types_pb2 import TASK_STATE_READY, TASK_STATE_RUNNING
 from swarmpy.rpc.grpc_errors import convert_grpc_errors
 from swarmpy.task_group import TaskGroup
 
 if TYPE_CHECKING:
+    from swarmpy.core.container.log_pattern import LogPattern
     from swarmpy.pb.dispatcher_pb2_grpc import DispatcherAsyncStub
 
 log = structlog.get_logger()
 
 POLL_S = 0.5
 """Time between two checks of a followed container that is not running."""
-CHUNK_BYTES = 256 << 10
-"""Reading pauses once this much is waiting for a slow client. The last line may exceed it."""
-LINE_OVERHEAD_BYTES = 64
-"""The approximate size of a line's ids and timestamp."""
+KEEP_ALIVE_S = 1.0
+"""A search sends a chunk this often, so that the leader waits while nothing matches."""
 
 
 class LineBuffer:
@@ -51,16 +50,26 @@ class LineBuffer:
 
     async def put(self, line: LogLine) -> None:
         """Add a line, after waiting for space."""
-        while self._size_bytes >= CHUNK_BYTES:
+        while self._size_bytes >= BATCH_BYTES:
             self._has_space.clear()
             await self._has_space.wait()
         self._chunk.lines.append(line)
-        self._size_bytes += len(line.data) + LINE_OVERHEAD_BYTES
+        self._size_bytes += size_of(line)
         self._has_content.set()
 
     def warn(self, warning: str) -> None:
         """Add a warning about missing lines."""
-        self._chunk.warnings.append(warning)
+        if warning not in self._chunk.warnings:
+            self._chunk.warnings.append(warning)
+        self.flush()
+
+    def note(self, notice: str) -> None:
+        """Add a notice about retained lines that no longer exist."""
+        self._chunk.notices.append(notice)
+        self.flush()
+
+    def flush(self) -> None:
+        """Have a chunk sent, even an empty one."""
         self._has_content.set()
 
     def close(self) -> None:
@@ -78,17 +87,8 @@ class LineBuffer:
             chunk, is_last = self._chunk, self._is_closed
             self._chunk, self._size_bytes = LogChunk(request_id=request_id), 0
             self._has_space.set()
+            chunk.is_last = is_last
             yield chunk
-
-
-@dataclass(frozen=True, slots=True)
-class LogSource:
-    """The dependencies for reading logs."""
-
-    runtime: Runtime
-    clock: Clock
-    status: Callable[[str], TaskStatus | None]
-    """Returns the status of a task on this node, by id."""
 
 
 async def publish_logs(stub: DispatcherAsyncStub, source: LogSource, request: LogRequest) -> None:
@@ -98,7 +98,7 @@ async def publish_logs(stub: DispatcherAsyncStub, source: LogSource, request: Lo
         reading = group.create_task(_read_all(source, request, lines))
         try:
             with convert_grpc_errors():
-                await stub.PublishLogs(lines.chunks())
+                await stub.PublishLogs(_chunks(source, request.options, lines))
         except SwarmPyError as error:
             log.debug("logs_ended", request=request.id, reason=error.message)
         lines.close()  # gRPC does not stop its task that waits for chunks when the manager responds
@@ -106,24 +106,30 @@ async def publish_logs(stub: DispatcherAsyncStub, source: LogSource, request: Lo
 
 
 async def local_logs(
-    source: LogSource, tasks: Sequence[Task], hostname: str, request: LocalLogsRequest
+    source: LogSource, hostname: str, request: LocalLogsRequest
 ) -> AsyncGenerator[LocalLogsResponse, None]:
     """Yield the logs of those of the node's tasks that a request names. Raises NotFound."""
-    target = request.target
+    target, tasks = request.target, source.tasks()
     found = [one for one in tasks if target in {one.service_name, task_name(one)}] or [
         one for one in tasks if one.id.startswith(target) or one.service_id.startswith(target)
     ]
     if not (target and found):
         raise NotFound(f"this node has no task of {target!r}")
+    _pattern(request.options)
     node_id = found[0].node_id
     names = {node_id: hostname} | {one.id: task_name(one, {node_id: hostname}) for one in found}
-    yield LocalLogsResponse(names=names)
+    yield LocalLogsResponse(names=names, can_search=True)
     lines = LineBuffer("")
     wanted = LogRequest(task_ids=[one.id for one in found], options=request.options)
+    if request.retained and not request.options.follow:
+        wanted.retained.owner_id = found[0].log_owner_id
+        if target == found[0].service_name:
+            wanted.retained.workloads.append(target)
+        wanted.retained.task_ids.extend(wanted.task_ids)
     reading = asyncio.create_task(_read_all(source, wanted, lines))  # noqa: TID251  a TaskGroup cannot span a yield
     reading.add_done_callback(lambda _: lines.close())
     try:
-        async for chunk in lines.chunks():
+        async for chunk in _chunks(source, request.options, lines):
             for line in chunk.lines:
                 line.node_id = node_id
             yield LocalLogsResponse(chunk=chunk)
@@ -134,10 +140,56 @@ async def local_logs(
 
 async def _read_all(source: LogSource, request: LogRequest, lines: LineBuffer) -> None:
     """Put every task's lines into the buffer, each task's in order, and close it."""
-    async with TaskGroup() as group:
-        for task_id in request.task_ids:
-            group.create_task(_read(source, task_id, request, lines))
+    options = request.options
+    is_search = request.HasField("retained") or options.grep or options.until_ms
+    if is_search and not options.follow:
+        await _search(source, request, lines)
+    else:
+        async with TaskGroup() as group:
+            for task_id in request.task_ids:
+                group.create_task(_read(source, task_id, request, lines))
     lines.close()
+
+
+async def _search(source: LogSource, request: LogRequest, lines: LineBuffer) -> None:
+    """Put the lines of all selected containers and files into the buffer, in time order."""
+    from swarmpy.agent.logs.search import LogSearch  # noqa: PLC0415  rarely needed
+
+    async def keep_alive() -> None:
+        while True:
+            await source.clock.sleep(KEEP_ALIVE_S)
+            lines.flush()
+
+    search = LogSearch(source, request, _pattern(request.options), lines)
+    async with TaskGroup() as group:
+        keeping_alive = group.create_task(keep_alive())
+        async with aclosing(search.run()) as batches:
+            async for batch in batches:
+                for line in batch:
+                    await lines.put(line)
+        keeping_alive.cancel()
+
+
+def _pattern(options: LogOptions) -> LogPattern | None:
+    """Raises InvalidInput."""
+    if not options.grep:
+        return None
+    from swarmpy.core.container.log_pattern import LogPattern  # noqa: PLC0415  rarely needed
+
+    return LogPattern(options.grep)
+
+
+async def _chunks(
+    source: LogSource, options: LogOptions, lines: LineBuffer
+) -> AsyncIterator[LogChunk]:
+    """Yield the buffer's chunks. Followed lines are filtered here, many at a time."""
+    pattern = _pattern(options) if options.follow else None
+    async for chunk in lines.chunks():
+        if pattern is None or not chunk.lines:
+            yield chunk
+            continue
+        matching = await source.in_thread(pattern.filter, chunk.lines)
+        yield LogChunk(request_id=chunk.request_id, lines=matching, warnings=chunk.warnings)
 
 
 async def _read(source: LogSource, task_id: str, request: LogRequest, lines: LineBuffer) -> None:
