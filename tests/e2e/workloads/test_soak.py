@@ -37,7 +37,7 @@ STACK = """
 services:
   web:
     image: $IMAGE
-    command: [sleep, "3600"]
+    command: [sh, -c, "echo started; exec sleep 3600"]
     stop_grace_period: 0s
     network_mode: none
     secrets: [key]
@@ -61,6 +61,7 @@ def test_500_deployments_stay_within_bounds(tmp_path):
         history_dir = node.state_dir / "metric-history"
         write_month(history_dir, time.time_ns() // 1_000_000, STACKS, [node.node_id])  # it is full
         own_images = len(engine.images())
+        retained = node.state_dir / "retained-logs"
 
         def deploy(name, version):
             layer = random.Random(f"{name} {version}").randbytes(100_000)
@@ -83,6 +84,10 @@ def test_500_deployments_stay_within_bounds(tmp_path):
             for name in STACKS:
                 client.wait_done(stack=name, timeout_s=300, steady_s=0)
             if version % ROUNDS_PER_SAMPLE == 0:
+                assert list(retained.glob("*/*.log"))
+                client.update_cluster(ClusterSpec(log_retention_s=1))
+                until(lambda: not list(retained.glob("*/*.log")), 120, "the logs have expired")
+                client.update_cluster(ClusterSpec(log_retention_s=3600))
                 # A changed policy is applied at once.
                 client.update_cluster(ClusterSpec(image_cleanup={"max_age_s": 1 + version / 1000}))
                 until(is_cleaned_up, 600, "the images of expired revisions are gone")
@@ -94,6 +99,7 @@ def test_500_deployments_stay_within_bounds(tmp_path):
                         "secrets": len(list(Path("/dev/shm").glob(f"swarmpy-*-{node.node_id}/*"))),
                         "engine_bytes": disk_bytes(engine.info()["DockerRootDir"]),
                         "state_bytes": tree_bytes(node.state_dir),
+                        "retained_log_bytes": tree_bytes(retained),
                         "rss_bytes": daemon.memory_info().rss,
                         "descriptors": daemon.num_fds(),
                         "threads": daemon.num_threads(),
@@ -105,6 +111,7 @@ def test_500_deployments_stay_within_bounds(tmp_path):
         for name in STACKS:
             client.remove_stack(name)
         until(lambda: not node.containers(ended=True), 120, "the containers are gone")
+        until(lambda: not list(retained.iterdir()), 120, "the retained logs are gone")
         until(lambda: client.prune() and len(engine.images()) == own_images, 120, "all is pruned")
 
     warm, last = samples[1], samples[-1]
@@ -113,6 +120,7 @@ def test_500_deployments_stay_within_bounds(tmp_path):
     assert last["secrets"] == len(STACKS)
     assert last["engine_bytes"] <= warm["engine_bytes"] + 10 * MB, "the new layers total 60 MB"
     assert last["state_bytes"] <= 100 * MB
+    assert last["retained_log_bytes"] <= warm["retained_log_bytes"] + 10_000
     assert last["rss_bytes"] <= warm["rss_bytes"] + 20 * MB
     assert last["descriptors"] <= warm["descriptors"] + 10
     assert last["threads"] <= warm["threads"] + 10
