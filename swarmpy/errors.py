@@ -223,7 +223,12 @@ def error_classes() -> dict[str, type[SwarmPyError]]:
     return {wire_name(cls): cls for cls in with_subclasses(SwarmPyError)}
 
 
-_CLI_NOUNS = {"cron job": "cronjob", "join token": "token", "load balancer": "balancer"}
+_CLI_NOUNS = {
+    "cron job": "cronjob",
+    "join token": "token",
+    "load balancer": "balancer",
+    "route": "ingress",
+}
 """Kinds whose CLI command has a different name."""
 
 
