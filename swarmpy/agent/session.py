@@ -49,6 +49,7 @@ from swarmpy.errors import (
 )
 from swarmpy.interfaces import Clock, GossipMembership, PathProber, Runtime
 from swarmpy.pb.dispatcher_pb2 import (
+    AccessLogAnswer,
     AgentMessage,
     CaUpdate,
     GossipAccess,
@@ -268,7 +269,7 @@ class Session:
                     components.on_sync_leases()
                 case "removed_log_owners" if components.logs.retainer is not None:
                     components.logs.retainer.remove_owners(message.removed_log_owners.ids)
-                case "probe" | "usage" | "ingress" | "storage":
+                case "probe" | "usage" | "ingress" | "access_log" | "storage":
                     group.create_task(self._report(message))
                 case "logs" | "exec" | "transfer":
                     group.create_task(self._serve(message))
@@ -330,7 +331,7 @@ class Session:
             await self._components.clock.sleep(heartbeat_s)
 
     async def _report(self, message: ManagerMessage) -> None:
-        """Respond to a probe, ingress, storage or usage request."""
+        """Respond to a probe, ingress, access log, storage or usage request."""
         if self._requests.locked():
             log.warning("request_dropped", limit=MAX_CONCURRENT_REQUESTS)
             return
@@ -344,6 +345,12 @@ class Session:
                 if message.ingress.services_only:
                     del answer.report.upstreams[:], answer.report.routes[:]
                 report = AgentMessage(ingress=answer)
+            elif message.HasField("access_log"):
+                question = message.access_log
+                entries = await components.routes.http.read_log(question.request)
+                report = AgentMessage(
+                    access_log=AccessLogAnswer(question_id=question.id, log=entries)
+                )
             elif message.HasField("storage"):
                 storage = await serve_storage_request(
                     components.runtime,

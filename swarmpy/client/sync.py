@@ -243,6 +243,8 @@ class SyncClient:
     route = _blocking(Client.route)
     ingress = _blocking(Client.ingress)
     watch_ingress = _blocking_iterator(Client.watch_ingress)
+    watch_ingress_clients = _blocking_iterator(Client.watch_ingress_clients)
+    ingress_logs = _blocking_iterator(Client.ingress_logs)
     explain_url = _blocking(Client.explain_url)
     create_volume = _blocking(Client.create_volume)
     volumes = _blocking(Client.volumes)

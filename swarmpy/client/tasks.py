@@ -70,7 +70,11 @@ class TaskCalls(Calls):
         return await self._connection.read(lambda c: c.Explain, ExplainRequest(target=ref))
 
     async def events(self, ref: str = "") -> list[Event]:
-        """List the events of one object, or of all objects, oldest first."""
+        """List the events of one object, or of all objects, oldest first.
+
+        Those of a stack, a service or a cron job include the events of its parts, also of removed
+        ones. An unknown `ref` causes a warning.
+        """
         request = ListEventsRequest(object=ref)
         response = await self._connection.read(lambda c: c.ListEvents, request)
         return list(response.events)

@@ -56,6 +56,7 @@ from swarmpy.daemon.superseded.record import RecoveryRecord
 from swarmpy.dataplane.connections import server_sockets
 from swarmpy.dataplane.container_prober import ContainerProber
 from swarmpy.dataplane.resets import reset_connections
+from swarmpy.ingress.node_log import NodeLog
 from swarmpy.pb.dispatcher_pb2 import GossipAccess, PingNodeRequest
 from swarmpy.pb.local_pb2 import NodeCondition
 from swarmpy.pb.objects_pb2 import ManagerStatus, NodeFault
@@ -117,6 +118,7 @@ class Node:
         self._renewal: Renewal
         """Set once the TLS key has been decrypted."""
         self._listeners: NodeListeners
+        self._access_log = NodeLog(settings.state_dir / "access-log", self._clock)
         self._disk_monitor = monitor = DiskMonitor(settings.state_dir, self._clock)
         self._writer = ThreadWriter(lambda: is_stalled(monitor.slow_disk()))
         self._status = NodeStatus(self._clock, [lambda: map(from_fault, monitor.faults())])
@@ -170,6 +172,7 @@ class Node:
                     group.create_task(self._status.run(), name="status"),
                     group.create_task(self._disk_monitor.run(), name="disk monitor"),
                     group.create_task(self._report_listening(), name="listening"),
+                    group.create_task(self._access_log.run(), name="access log"),
                     group.create_task(trim_heap(self._clock), name="heap"),
                 ]
                 self._settings.socket_path.parent.mkdir(parents=True, exist_ok=True)
@@ -241,7 +244,7 @@ class Node:
         overlay = await asyncio.to_thread(create_overlay, settings, node_id, self._clock)
         self._gossip = gossip = self._create_gossip(seal)
         gossip.outlive_daemon(self._traffic)
-        ingress = IngressClient(self._traffic) if self._traffic.hello.ingress_ports else None
+        ingress = self._create_ingress()
         host = HostNetwork(settings, node_id, choice.name, self._clock, gossip.neighbours)
         self._listeners = listeners = node_listeners(settings, is_manager=self._is_manager())
         gossip.report_errors_to(partial(listeners.report, GOSSIP, settings.gossip_port))
@@ -355,6 +358,11 @@ class Node:
         finally:
             self._status.forget_agent()
             await runtime.close()
+
+    def _create_ingress(self) -> IngressClient | None:
+        if not self._traffic.hello.ingress_ports:
+            return None
+        return IngressClient(self._traffic, self._access_log)
 
     def _create_gossip(self, seal: FileCipher) -> GossipComponent:
         stored = StoredGossipConfig(self._disk, self._settings.state_dir, seal, self._writer)

@@ -16,11 +16,12 @@ from swarmpy.core.routes.table import IngressTable
 from swarmpy.ingress.health import HealthChecker
 from swarmpy.ingress.isolation import IsolationChecker
 from swarmpy.ingress.ports import Port, describe_bind_error, open_listeners
+from swarmpy.ingress.request_buffer import RequestBuffer
 from swarmpy.ingress.supervisor import WorkerSupervisor
 from swarmpy.interfaces import Clock
 from swarmpy.listening_sockets import ListeningSockets
 from swarmpy.pb.http_pb2 import IngressReport, TaskTraffic
-from swarmpy.pb.ingress_local_pb2 import IngressHealth
+from swarmpy.pb.ingress_local_pb2 import IngressHealth, IngressTrace
 from swarmpy.task_group import TaskGroup
 
 log = structlog.get_logger()
@@ -37,7 +38,7 @@ LOG_EVERY: Final = 100
 
 
 class HttpRouter:
-    """Implements the `Ingress` interface. Call `start` and `close` from the same asyncio task."""
+    """Implements `Ingress`, except for `read_log`. Call `start` and `close` from the same task."""
 
     def __init__(
         self,
@@ -47,8 +48,10 @@ class HttpRouter:
         workers: int = 1,
         log_every: int = LOG_EVERY,
         sockets: ListeningSockets | None = None,
+        requests: RequestBuffer | None = None,
     ) -> None:
-        """One in `log_every` successful requests is written to the access log."""
+        """One in `log_every` successful requests is logged. The entries go to `requests`."""
+        self._requests = requests or RequestBuffer()
         self.has_successor = False
         """The next process accepts on the same sockets, so `close` can take more time."""
         self._registry = sockets
@@ -76,7 +79,8 @@ class HttpRouter:
         tasks = await self._running.enter_async_context(TaskGroup())
         tls_port = next((port.number for port in self._ports if port.is_tls), 443)
         self._supervisors = [
-            WorkerSupervisor(self._clock, self._log_every, tls_port) for _ in range(self._workers)
+            WorkerSupervisor(self._clock, self._log_every, tls_port, self._requests)
+            for _ in range(self._workers)
         ]
         parts = [
             tasks.create_task(supervisor.run(), name="ingress worker")
@@ -135,6 +139,10 @@ class HttpRouter:
             health = IngressHealth(unhealthy=unhealthy, is_isolated=is_isolated)
             for supervisor in self._supervisors:
                 await supervisor.set_health(health)
+
+    async def trace(self, order: IngressTrace) -> None:
+        for supervisor in self._supervisors:
+            await supervisor.trace(order)
 
     async def report(self) -> IngressReport:
         total = merge_reports([await supervisor.report() for supervisor in self._supervisors])

@@ -14,6 +14,7 @@ from swarmpy.core.routes.reports.stats import merge_reports
 from swarmpy.core.routes.table import IngressTable
 from swarmpy.errors import InvalidInput
 from swarmpy.ingress.ports import Port
+from swarmpy.ingress.request_buffer import RequestBuffer
 from swarmpy.ingress.table_diff import diff_tables
 from swarmpy.ingress.worker_process import WorkerProcess, spawn_worker
 from swarmpy.interfaces import Clock
@@ -25,6 +26,7 @@ from swarmpy.pb.ingress_local_pb2 import (
     IngressOrder,
     IngressRequests,
     IngressTell,
+    IngressTrace,
 )
 from swarmpy.task_group import raising_first_error
 from swarmpy.watchdog import Cause, Watchdog
@@ -41,8 +43,11 @@ REPORT_TIMEOUT_S: Final = 1.0
 class WorkerSupervisor:
     """Holds the state that a worker needs and the counters that it has reported."""
 
-    def __init__(self, clock: Clock, log_every: int, tls_port: int) -> None:
+    def __init__(
+        self, clock: Clock, log_every: int, tls_port: int, requests: RequestBuffer
+    ) -> None:
         self._clock = clock
+        self._requests = requests
         self._log_every = log_every
         self._tls_port = tls_port
         self._ports: list[tuple[Port, socket.socket]] = []
@@ -90,6 +95,10 @@ class WorkerSupervisor:
         """Send the results of the node's active checks."""
         self._health = health
         await self._send(IngressOrder(health=health))
+
+    async def trace(self, order: IngressTrace) -> None:
+        """Start or renew a trace. A worker that is not running gets the next renewal."""
+        await self._send(IngressOrder(trace=order))
 
     async def report(self) -> IngressReport:
         """Return the sum of the counters reported by the current and all earlier workers."""
@@ -174,6 +183,7 @@ class WorkerSupervisor:
                 self._last_report = message.report
                 self._reports += 1
             case "requests":
+                self._requests.add(message.requests)
                 _log(message.requests)
                 return
             case None:
@@ -190,5 +200,5 @@ def _log(batch: IngressRequests) -> None:
     for request in batch.requests:
         fields = {field.name: value for field, value in request.ListFields()}
         log.info("http_request", **fields)
-    if batch.untold:
-        log.warning("access_log_entries_dropped", count=batch.untold)
+    if batch.dropped:
+        log.warning("access_log_entries_dropped", count=sum(batch.dropped.values()))

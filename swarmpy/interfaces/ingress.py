@@ -6,6 +6,7 @@ from collections.abc import Collection, Mapping, Sequence
 from typing import Protocol
 
 from swarmpy.core.routes.table import IngressTable
+from swarmpy.pb.access_log_pb2 import NodeAccessLog, NodeAccessLogRequest
 from swarmpy.pb.http_pb2 import IngressReport, TaskTraffic
 
 
@@ -31,6 +32,9 @@ class Ingress(Protocol):
 
     async def report(self) -> IngressReport:
         """Return the health of the backends, and the counters since the router started."""
+
+    async def read_log(self, request: NodeAccessLogRequest) -> NodeAccessLog:
+        """Query the access log, and start or renew the request's trace. It works before `start`."""
 
     async def close(self) -> None:
         """Stop accepting requests, and give those in flight up to 10 s to finish."""

@@ -1,12 +1,14 @@
-"""Records the events that handlers cause: those of nodes, and who stopped or removed what."""
+"""Records the events that handlers cause: those of nodes, and who changed or removed what."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Literal
 
 from swarmpy.core.model.events import RecordEvent, node_display_name
+from swarmpy.core.stack.deployment_events import service_updated
 from swarmpy.manager.auth.admission import ACTOR
 from swarmpy.manager.controllers.apply_actions import apply_actions
+from swarmpy.manager.history.service_revisions import record_revision
 from swarmpy.pb.objects_pb2 import (
     EVENT_LEVEL_NORMAL,
     EVENT_LEVEL_WARNING,
@@ -68,3 +70,11 @@ def record_user_action(
         message=f"{action} by {user}",
     )
     apply_actions(tx, [RecordEvent(event)], ctx.ids, ctx.now_ms)
+
+
+def record_service_update(
+    ctx: ManagerContext, tx: Transaction, service: Service, reason: str
+) -> None:
+    """Add a revision for the caller's change of a single service, and an event that names them."""
+    record_revision(tx, service, reason, ctx.ids)
+    apply_actions(tx, [service_updated(service, ACTOR.get(), reason)], ctx.ids, ctx.now_ms)

@@ -10,6 +10,7 @@ from functools import partial
 
 from swarmpy.manager.api.stack.automatic_rollback import restore
 from swarmpy.manager.auth.join import TokenExpiryController
+from swarmpy.manager.brokers.access_log import AccessLogBroker
 from swarmpy.manager.brokers.connectivity import ConnectivityBroker
 from swarmpy.manager.brokers.exec import ExecBroker
 from swarmpy.manager.brokers.ingress import IngressBroker
@@ -27,6 +28,7 @@ from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.autoscaler import Autoscaler
 from swarmpy.manager.controllers.base import Controller, rerun_if_refused
 from swarmpy.manager.controllers.canary import CanarySampler
+from swarmpy.manager.controllers.event_keeper import keep_events
 from swarmpy.manager.controllers.gossip_keys import GossipKeyRotator
 from swarmpy.manager.controllers.outdated_files import FileVersionReaper
 from swarmpy.manager.controllers.quorum import QuorumReconciler
@@ -89,6 +91,7 @@ class LeaderState:
         self.stats = StatsCollector(ctx, self.sessions)
         self.autoscaler = Autoscaler(ctx, self.stats)
         self.ingress = IngressBroker(ctx, self.sessions)
+        self.access_log = AccessLogBroker(ctx, self.sessions)
         self.metrics = MetricSampler(ctx, self.stats, self.ingress)
         self.storage = StorageBroker(ctx, self.sessions)
         self.git = LeaderGit(ctx, self.transfers)
@@ -138,6 +141,7 @@ class LeaderState:
                 run_stack_restores, ctx, self.transfers, self.backups, self.storage
             ),
             "state backups": partial(run_state_backups, ctx, self.transfers, self.backups.locks),
+            "events": partial(keep_events, ctx),
             "problem events": ProblemRecorder(ctx).run,
             "notifications": partial(send_notifications, ctx),
             "git sources": self.git.run,

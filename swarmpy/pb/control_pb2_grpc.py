@@ -3,6 +3,7 @@
 import grpc
 import warnings
 
+from swarmpy.pb import access_log_pb2 as swarmpy_dot_pb_dot_access__log__pb2
 from swarmpy.pb import audit_pb2 as swarmpy_dot_pb_dot_audit__pb2
 from swarmpy.pb import backups_pb2 as swarmpy_dot_pb_dot_backups__pb2
 from swarmpy.pb import control_pb2 as swarmpy_dot_pb_dot_control__pb2
@@ -740,6 +741,11 @@ class ControlStub:
                 '/swarmpy.v1.Control/GetIngress',
                 request_serializer=swarmpy_dot_pb_dot_control__pb2.GetIngressRequest.SerializeToString,
                 response_deserializer=swarmpy_dot_pb_dot_control__pb2.GetIngressResponse.FromString,
+                _registered_method=True)
+        self.GetAccessLog = channel.unary_unary(
+                '/swarmpy.v1.Control/GetAccessLog',
+                request_serializer=swarmpy_dot_pb_dot_access__log__pb2.GetAccessLogRequest.SerializeToString,
+                response_deserializer=swarmpy_dot_pb_dot_access__log__pb2.AccessLogPage.FromString,
                 _registered_method=True)
         self.ExplainUrl = channel.unary_unary(
                 '/swarmpy.v1.Control/ExplainUrl',
@@ -1674,6 +1680,13 @@ class ControlServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def GetAccessLog(self, request, context):
+        """Returns entries of all nodes' access logs, or the busiest clients.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def ExplainUrl(self, request, context):
         """Returns the route that a request would match and the tasks that would serve it.
         """
@@ -2438,6 +2451,11 @@ def add_ControlServicer_to_server(servicer, server):
                     servicer.GetIngress,
                     request_deserializer=swarmpy_dot_pb_dot_control__pb2.GetIngressRequest.FromString,
                     response_serializer=swarmpy_dot_pb_dot_control__pb2.GetIngressResponse.SerializeToString,
+            ),
+            'GetAccessLog': grpc.unary_unary_rpc_method_handler(
+                    servicer.GetAccessLog,
+                    request_deserializer=swarmpy_dot_pb_dot_access__log__pb2.GetAccessLogRequest.FromString,
+                    response_serializer=swarmpy_dot_pb_dot_access__log__pb2.AccessLogPage.SerializeToString,
             ),
             'ExplainUrl': grpc.unary_unary_rpc_method_handler(
                     servicer.ExplainUrl,
@@ -6194,6 +6212,33 @@ class Control:
             '/swarmpy.v1.Control/GetIngress',
             swarmpy_dot_pb_dot_control__pb2.GetIngressRequest.SerializeToString,
             swarmpy_dot_pb_dot_control__pb2.GetIngressResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def GetAccessLog(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarmpy.v1.Control/GetAccessLog',
+            swarmpy_dot_pb_dot_access__log__pb2.GetAccessLogRequest.SerializeToString,
+            swarmpy_dot_pb_dot_access__log__pb2.AccessLogPage.FromString,
             options,
             channel_credentials,
             insecure,

@@ -7,6 +7,7 @@ consistent reads to the leader. Errors carry an ErrorDetail.
 
 from collections import abc as _abc
 from grpc import aio as _aio
+from swarmpy.pb import access_log_pb2 as _access_log_pb2
 from swarmpy.pb import audit_pb2 as _audit_pb2
 from swarmpy.pb import backups_pb2 as _backups_pb2
 from swarmpy.pb import control_pb2 as _control_pb2
@@ -243,6 +244,8 @@ class ControlStub:
     GetRoute: _grpc.UnaryUnaryMultiCallable[_control_pb2.GetRouteRequest, _control_pb2.RouteSummary]
     GetIngress: _grpc.UnaryUnaryMultiCallable[_control_pb2.GetIngressRequest, _control_pb2.GetIngressResponse]
     """Returns statistics of the ingress routers and their upstream tasks."""
+    GetAccessLog: _grpc.UnaryUnaryMultiCallable[_access_log_pb2.GetAccessLogRequest, _access_log_pb2.AccessLogPage]
+    """Returns entries of all nodes' access logs, or the busiest clients."""
     ExplainUrl: _grpc.UnaryUnaryMultiCallable[_control_pb2.ExplainUrlRequest, _control_pb2.UrlExplanation]
     """Returns the route that a request would match and the tasks that would serve it."""
     Explain: _grpc.UnaryUnaryMultiCallable[_control_pb2.ExplainRequest, _control_pb2.Explanation]
@@ -459,6 +462,8 @@ class ControlAsyncStub(ControlStub):
     GetRoute: _aio.UnaryUnaryMultiCallable[_control_pb2.GetRouteRequest, _control_pb2.RouteSummary]  # type: ignore[assignment]
     GetIngress: _aio.UnaryUnaryMultiCallable[_control_pb2.GetIngressRequest, _control_pb2.GetIngressResponse]  # type: ignore[assignment]
     """Returns statistics of the ingress routers and their upstream tasks."""
+    GetAccessLog: _aio.UnaryUnaryMultiCallable[_access_log_pb2.GetAccessLogRequest, _access_log_pb2.AccessLogPage]  # type: ignore[assignment]
+    """Returns entries of all nodes' access logs, or the busiest clients."""
     ExplainUrl: _aio.UnaryUnaryMultiCallable[_control_pb2.ExplainUrlRequest, _control_pb2.UrlExplanation]  # type: ignore[assignment]
     """Returns the route that a request would match and the tasks that would serve it."""
     Explain: _aio.UnaryUnaryMultiCallable[_control_pb2.ExplainRequest, _control_pb2.Explanation]  # type: ignore[assignment]
@@ -1494,6 +1499,14 @@ class ControlServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_control_pb2.GetIngressResponse, _abc.Awaitable[_control_pb2.GetIngressResponse]]:
         """Returns statistics of the ingress routers and their upstream tasks."""
+
+    @_abc_1.abstractmethod
+    def GetAccessLog(
+        self,
+        request: _access_log_pb2.GetAccessLogRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_access_log_pb2.AccessLogPage, _abc.Awaitable[_access_log_pb2.AccessLogPage]]:
+        """Returns entries of all nodes' access logs, or the busiest clients."""
 
     @_abc_1.abstractmethod
     def ExplainUrl(

@@ -25,35 +25,47 @@ _sym_db = _symbol_database.Default()
 from swarmpy.pb import http_pb2 as swarmpy_dot_pb_dot_http__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1eswarmpy/pb/ingress_local.proto\x12\nswarmpy.v1\x1a\x15swarmpy/pb/http.proto\"\xf8\x01\n\x0cIngressOrder\x12\x31\n\tlisteners\x18\x01 \x01(\x0b\x32\x1c.swarmpy.v1.IngressListenersH\x00\x12+\n\x06\x63hange\x18\x02 \x01(\x0b\x32\x19.swarmpy.v1.IngressChangeH\x00\x12+\n\x06health\x18\x03 \x01(\x0b\x32\x19.swarmpy.v1.IngressHealthH\x00\x12\'\n\x04tell\x18\x04 \x01(\x0b\x32\x17.swarmpy.v1.IngressTellH\x00\x12)\n\x05\x64rain\x18\x05 \x01(\x0b\x32\x18.swarmpy.v1.IngressDrainH\x00\x42\x07\n\x05order\"U\n\x10IngressListeners\x12.\n\tlisteners\x18\x01 \x03(\x0b\x32\x1b.swarmpy.v1.IngressListener\x12\x11\n\tlog_every\x18\x02 \x01(\r\"=\n\x0fIngressListener\x12\x0c\n\x04port\x18\x01 \x01(\r\x12\x0b\n\x03tls\x18\x02 \x01(\x08\x12\x0f\n\x07proxies\x18\x03 \x03(\t\"\x89\x02\n\rIngressChange\x12\x0f\n\x07version\x18\x01 \x01(\x04\x12\x13\n\x0broutes_gone\x18\x02 \x03(\r\x12\x0e\n\x06places\x18\x03 \x03(\r\x12\x0e\n\x06routes\x18\x04 \x03(\x0c\x12\r\n\x05pools\x18\x05 \x03(\x0c\x12\x12\n\npools_gone\x18\x06 \x03(\t\x12\x18\n\x10has_certificates\x18\x07 \x01(\x08\x12\x33\n\x0c\x63\x65rtificates\x18\x08 \x03(\x0b\x32\x1d.swarmpy.v1.ServerCertificate\x12\x10\n\x08tls_port\x18\t \x01(\r\x12.\n\x08settings\x18\xa6\x04 \x01(\x0b\x32\x1b.swarmpy.v1.IngressSettings\"8\n\rIngressHealth\x12\x11\n\tunhealthy\x18\x01 \x03(\t\x12\x14\n\x0bis_isolated\x18\xf4\r \x01(\x08\"\r\n\x0bIngressTell\"$\n\x0cIngressDrain\x12\x14\n\x0cidle_grace_s\x18? \x01(\x01\"\xd5\x01\n\x0bIngressNews\x12/\n\x08\x66ollowed\x18\x01 \x01(\x0b\x32\x1b.swarmpy.v1.IngressFollowedH\x00\x12+\n\x06report\x18\x02 \x01(\x0b\x32\x19.swarmpy.v1.IngressReportH\x00\x12/\n\x08requests\x18\x03 \x01(\x0b\x32\x1b.swarmpy.v1.IngressRequestsH\x00\x12/\n\x08\x61nswered\x18\x04 \x01(\x0b\x32\x1b.swarmpy.v1.IngressAnsweredH\x00\x42\x06\n\x04news\"3\n\x0fIngressFollowed\x12\x0f\n\x07version\x18\x01 \x01(\x04\x12\x0f\n\x07refusal\x18\x02 \x01(\t\"M\n\x0fIngressAnswered\x12\x0f\n\x07version\x18\x01 \x01(\x04\x12)\n\x07traffic\x18\xd2\x01 \x03(\x0b\x32\x17.swarmpy.v1.TaskTraffic\"O\n\x0fIngressRequests\x12,\n\x08requests\x18\x01 \x03(\x0b\x32\x1a.swarmpy.v1.IngressRequest\x12\x0e\n\x06untold\x18\x02 \x01(\r\"\xe0\x01\n\x0eIngressRequest\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0e\n\x06\x63lient\x18\x02 \x01(\t\x12\x0e\n\x06method\x18\x03 \x01(\t\x12\x0b\n\x03url\x18\x04 \x01(\t\x12\x0e\n\x06status\x18\x05 \x01(\r\x12\x0e\n\x06took_s\x18\x06 \x01(\x01\x12\x10\n\x08\x62ytes_in\x18\x07 \x01(\x04\x12\x11\n\tbytes_out\x18\x08 \x01(\x04\x12\r\n\x05route\x18\t \x01(\t\x12\x10\n\x08upstream\x18\n \x01(\t\x12\r\n\x05tries\x18\x0b \x01(\r\x12\x0e\n\x05\x63\x61use\x18\xca\x07 \x01(\t\x12\x10\n\x07refusal\x18\xec\x0e \x01(\tb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1eswarmpy/pb/ingress_local.proto\x12\nswarmpy.v1\x1a\x15swarmpy/pb/http.proto\"\xa4\x02\n\x0cIngressOrder\x12\x31\n\tlisteners\x18\x01 \x01(\x0b\x32\x1c.swarmpy.v1.IngressListenersH\x00\x12+\n\x06\x63hange\x18\x02 \x01(\x0b\x32\x19.swarmpy.v1.IngressChangeH\x00\x12+\n\x06health\x18\x03 \x01(\x0b\x32\x19.swarmpy.v1.IngressHealthH\x00\x12\'\n\x04tell\x18\x04 \x01(\x0b\x32\x17.swarmpy.v1.IngressTellH\x00\x12)\n\x05\x64rain\x18\x05 \x01(\x0b\x32\x18.swarmpy.v1.IngressDrainH\x00\x12*\n\x05trace\x18\xaa\x10 \x01(\x0b\x32\x18.swarmpy.v1.IngressTraceH\x00\x42\x07\n\x05order\"U\n\x10IngressListeners\x12.\n\tlisteners\x18\x01 \x03(\x0b\x32\x1b.swarmpy.v1.IngressListener\x12\x11\n\tlog_every\x18\x02 \x01(\r\"=\n\x0fIngressListener\x12\x0c\n\x04port\x18\x01 \x01(\r\x12\x0b\n\x03tls\x18\x02 \x01(\x08\x12\x0f\n\x07proxies\x18\x03 \x03(\t\"\x89\x02\n\rIngressChange\x12\x0f\n\x07version\x18\x01 \x01(\x04\x12\x13\n\x0broutes_gone\x18\x02 \x03(\r\x12\x0e\n\x06places\x18\x03 \x03(\r\x12\x0e\n\x06routes\x18\x04 \x03(\x0c\x12\r\n\x05pools\x18\x05 \x03(\x0c\x12\x12\n\npools_gone\x18\x06 \x03(\t\x12\x18\n\x10has_certificates\x18\x07 \x01(\x08\x12\x33\n\x0c\x63\x65rtificates\x18\x08 \x03(\x0b\x32\x1d.swarmpy.v1.ServerCertificate\x12\x10\n\x08tls_port\x18\t \x01(\r\x12.\n\x08settings\x18\xa6\x04 \x01(\x0b\x32\x1b.swarmpy.v1.IngressSettings\"8\n\rIngressHealth\x12\x11\n\tunhealthy\x18\x01 \x03(\t\x12\x14\n\x0bis_isolated\x18\xf4\r \x01(\x08\"\r\n\x0bIngressTell\"H\n\x0cIngressTrace\x12\x11\n\troute_ids\x18\x01 \x03(\t\x12\x0e\n\x06\x66ollow\x18\x02 \x01(\x08\x12\x15\n\rcount_clients\x18\x03 \x01(\x08\"$\n\x0cIngressDrain\x12\x14\n\x0cidle_grace_s\x18? \x01(\x01\"\xd5\x01\n\x0bIngressNews\x12/\n\x08\x66ollowed\x18\x01 \x01(\x0b\x32\x1b.swarmpy.v1.IngressFollowedH\x00\x12+\n\x06report\x18\x02 \x01(\x0b\x32\x19.swarmpy.v1.IngressReportH\x00\x12/\n\x08requests\x18\x03 \x01(\x0b\x32\x1b.swarmpy.v1.IngressRequestsH\x00\x12/\n\x08\x61nswered\x18\x04 \x01(\x0b\x32\x1b.swarmpy.v1.IngressAnsweredH\x00\x42\x06\n\x04news\"3\n\x0fIngressFollowed\x12\x0f\n\x07version\x18\x01 \x01(\x04\x12\x0f\n\x07refusal\x18\x02 \x01(\t\"M\n\x0fIngressAnswered\x12\x0f\n\x07version\x18\x01 \x01(\x04\x12)\n\x07traffic\x18\xd2\x01 \x03(\x0b\x32\x17.swarmpy.v1.TaskTraffic\"\x80\x03\n\x0fIngressRequests\x12,\n\x08requests\x18\x01 \x03(\x0b\x32\x1a.swarmpy.v1.IngressRequest\x12\x0e\n\x06untold\x18\x02 \x01(\r\x12-\n\x08\x66ollowed\x18\xaa\x10 \x03(\x0b\x32\x1a.swarmpy.v1.IngressRequest\x12:\n\x07\x64ropped\x18\xab\x10 \x03(\x0b\x32(.swarmpy.v1.IngressRequests.DroppedEntry\x12\x38\n\x06missed\x18\xac\x10 \x03(\x0b\x32\'.swarmpy.v1.IngressRequests.MissedEntry\x12+\n\x07\x63lients\x18\xad\x10 \x03(\x0b\x32\x19.swarmpy.v1.IngressClient\x1a.\n\x0c\x44roppedEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x04:\x02\x38\x01\x1a-\n\x0bMissedEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x04:\x02\x38\x01\"[\n\rIngressClient\x12\x0f\n\x07\x61\x64\x64ress\x18\x01 \x01(\t\x12\x10\n\x08route_id\x18\x02 \x01(\t\x12\x10\n\x08requests\x18\x03 \x01(\x04\x12\x15\n\rserver_errors\x18\x04 \x01(\x04\"\xa4\x02\n\x0eIngressRequest\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0e\n\x06\x63lient\x18\x02 \x01(\t\x12\x0e\n\x06method\x18\x03 \x01(\t\x12\x0b\n\x03url\x18\x04 \x01(\t\x12\x0e\n\x06status\x18\x05 \x01(\r\x12\x0e\n\x06took_s\x18\x06 \x01(\x01\x12\x10\n\x08\x62ytes_in\x18\x07 \x01(\x04\x12\x11\n\tbytes_out\x18\x08 \x01(\x04\x12\r\n\x05route\x18\t \x01(\t\x12\x10\n\x08upstream\x18\n \x01(\t\x12\r\n\x05tries\x18\x0b \x01(\r\x12\x0e\n\x05\x63\x61use\x18\xca\x07 \x01(\t\x12\x10\n\x07refusal\x18\xec\x0e \x01(\t\x12\x0e\n\x05\x61t_ms\x18\xaa\x10 \x01(\x03\x12\x11\n\x08route_id\x18\xab\x10 \x01(\t\x12\r\n\x04node\x18\xac\x10 \x01(\t\x12\x10\n\x07\x64ropped\x18\xad\x10 \x01(\x04\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'swarmpy.pb.ingress_local_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
+  _globals['_INGRESSREQUESTS_DROPPEDENTRY']._loaded_options = None
+  _globals['_INGRESSREQUESTS_DROPPEDENTRY']._serialized_options = b'8\001'
+  _globals['_INGRESSREQUESTS_MISSEDENTRY']._loaded_options = None
+  _globals['_INGRESSREQUESTS_MISSEDENTRY']._serialized_options = b'8\001'
   _globals['_INGRESSORDER']._serialized_start=70
-  _globals['_INGRESSORDER']._serialized_end=318
-  _globals['_INGRESSLISTENERS']._serialized_start=320
-  _globals['_INGRESSLISTENERS']._serialized_end=405
-  _globals['_INGRESSLISTENER']._serialized_start=407
-  _globals['_INGRESSLISTENER']._serialized_end=468
-  _globals['_INGRESSCHANGE']._serialized_start=471
-  _globals['_INGRESSCHANGE']._serialized_end=736
-  _globals['_INGRESSHEALTH']._serialized_start=738
-  _globals['_INGRESSHEALTH']._serialized_end=794
-  _globals['_INGRESSTELL']._serialized_start=796
-  _globals['_INGRESSTELL']._serialized_end=809
-  _globals['_INGRESSDRAIN']._serialized_start=811
-  _globals['_INGRESSDRAIN']._serialized_end=847
-  _globals['_INGRESSNEWS']._serialized_start=850
-  _globals['_INGRESSNEWS']._serialized_end=1063
-  _globals['_INGRESSFOLLOWED']._serialized_start=1065
-  _globals['_INGRESSFOLLOWED']._serialized_end=1116
-  _globals['_INGRESSANSWERED']._serialized_start=1118
-  _globals['_INGRESSANSWERED']._serialized_end=1195
-  _globals['_INGRESSREQUESTS']._serialized_start=1197
-  _globals['_INGRESSREQUESTS']._serialized_end=1276
-  _globals['_INGRESSREQUEST']._serialized_start=1279
-  _globals['_INGRESSREQUEST']._serialized_end=1503
+  _globals['_INGRESSORDER']._serialized_end=362
+  _globals['_INGRESSLISTENERS']._serialized_start=364
+  _globals['_INGRESSLISTENERS']._serialized_end=449
+  _globals['_INGRESSLISTENER']._serialized_start=451
+  _globals['_INGRESSLISTENER']._serialized_end=512
+  _globals['_INGRESSCHANGE']._serialized_start=515
+  _globals['_INGRESSCHANGE']._serialized_end=780
+  _globals['_INGRESSHEALTH']._serialized_start=782
+  _globals['_INGRESSHEALTH']._serialized_end=838
+  _globals['_INGRESSTELL']._serialized_start=840
+  _globals['_INGRESSTELL']._serialized_end=853
+  _globals['_INGRESSTRACE']._serialized_start=855
+  _globals['_INGRESSTRACE']._serialized_end=927
+  _globals['_INGRESSDRAIN']._serialized_start=929
+  _globals['_INGRESSDRAIN']._serialized_end=965
+  _globals['_INGRESSNEWS']._serialized_start=968
+  _globals['_INGRESSNEWS']._serialized_end=1181
+  _globals['_INGRESSFOLLOWED']._serialized_start=1183
+  _globals['_INGRESSFOLLOWED']._serialized_end=1234
+  _globals['_INGRESSANSWERED']._serialized_start=1236
+  _globals['_INGRESSANSWERED']._serialized_end=1313
+  _globals['_INGRESSREQUESTS']._serialized_start=1316
+  _globals['_INGRESSREQUESTS']._serialized_end=1700
+  _globals['_INGRESSREQUESTS_DROPPEDENTRY']._serialized_start=1607
+  _globals['_INGRESSREQUESTS_DROPPEDENTRY']._serialized_end=1653
+  _globals['_INGRESSREQUESTS_MISSEDENTRY']._serialized_start=1655
+  _globals['_INGRESSREQUESTS_MISSEDENTRY']._serialized_end=1700
+  _globals['_INGRESSCLIENT']._serialized_start=1702
+  _globals['_INGRESSCLIENT']._serialized_end=1793
+  _globals['_INGRESSREQUEST']._serialized_start=1796
+  _globals['_INGRESSREQUEST']._serialized_end=2088
 # @@protoc_insertion_point(module_scope)

@@ -35,6 +35,7 @@ class IngressOrder(_message.Message):
     HEALTH_FIELD_NUMBER: _builtins.int
     TELL_FIELD_NUMBER: _builtins.int
     DRAIN_FIELD_NUMBER: _builtins.int
+    TRACE_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def listeners(self) -> Global___IngressListeners:
         """the file descriptors accompany the message, in order"""
@@ -47,6 +48,8 @@ class IngressOrder(_message.Message):
     def tell(self) -> Global___IngressTell: ...
     @_builtins.property
     def drain(self) -> Global___IngressDrain: ...
+    @_builtins.property
+    def trace(self) -> Global___IngressTrace: ...
     def __init__(
         self,
         *,
@@ -55,12 +58,13 @@ class IngressOrder(_message.Message):
         health: Global___IngressHealth | None = ...,
         tell: Global___IngressTell | None = ...,
         drain: Global___IngressDrain | None = ...,
+        trace: Global___IngressTrace | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["change", b"change", "drain", b"drain", "health", b"health", "listeners", b"listeners", "order", b"order", "tell", b"tell"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["change", b"change", "drain", b"drain", "health", b"health", "listeners", b"listeners", "order", b"order", "tell", b"tell", "trace", b"trace"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["change", b"change", "drain", b"drain", "health", b"health", "listeners", b"listeners", "order", b"order", "tell", b"tell"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["change", b"change", "drain", b"drain", "health", b"health", "listeners", b"listeners", "order", b"order", "tell", b"tell", "trace", b"trace"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_order: _TypeAlias = _typing.Literal["listeners", "change", "health", "tell", "drain"]  # noqa: Y015
+    _WhichOneofReturnType_order: _TypeAlias = _typing.Literal["listeners", "change", "health", "tell", "drain", "trace"]  # noqa: Y015
     _WhichOneofArgType_order: _TypeAlias = _typing.Literal["order", b"order"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_order) -> _WhichOneofReturnType_order | None: ...
 
@@ -233,6 +237,37 @@ class IngressTell(_message.Message):
 Global___IngressTell: _TypeAlias = IngressTell  # noqa: Y015
 
 @_typing.final
+class IngressTrace(_message.Message):
+    """Report more than the sample of these routes, for a limited time."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ROUTE_IDS_FIELD_NUMBER: _builtins.int
+    FOLLOW_FIELD_NUMBER: _builtins.int
+    COUNT_CLIENTS_FIELD_NUMBER: _builtins.int
+    follow: _builtins.bool
+    """every request"""
+    count_clients: _builtins.bool
+    @_builtins.property
+    def route_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """"*": all routes, and requests that matched none"""
+
+    def __init__(
+        self,
+        *,
+        route_ids: _abc.Iterable[_builtins.str] | None = ...,
+        follow: _builtins.bool = ...,
+        count_clients: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["count_clients", b"count_clients", "follow", b"follow", "route_ids", b"route_ids"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___IngressTrace: _TypeAlias = IngressTrace  # noqa: Y015
+
+@_typing.final
 class IngressDrain(_message.Message):
     """Stop accepting requests, and exit when those in flight have finished."""
 
@@ -350,25 +385,121 @@ Global___IngressAnswered: _TypeAlias = IngressAnswered  # noqa: Y015
 class IngressRequests(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
+    @_typing.final
+    class DroppedEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.int
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.int = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    @_typing.final
+    class MissedEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.int
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.int = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     REQUESTS_FIELD_NUMBER: _builtins.int
     UNTOLD_FIELD_NUMBER: _builtins.int
+    FOLLOWED_FIELD_NUMBER: _builtins.int
+    DROPPED_FIELD_NUMBER: _builtins.int
+    MISSED_FIELD_NUMBER: _builtins.int
+    CLIENTS_FIELD_NUMBER: _builtins.int
     untold: _builtins.int
-    """number of entries dropped because there were too many"""
+    """unused; see `dropped`"""
     @_builtins.property
-    def requests(self) -> _containers.RepeatedCompositeFieldContainer[Global___IngressRequest]: ...
+    def requests(self) -> _containers.RepeatedCompositeFieldContainer[Global___IngressRequest]:
+        """for the stored log"""
+
+    @_builtins.property
+    def followed(self) -> _containers.RepeatedCompositeFieldContainer[Global___IngressRequest]:
+        """the other requests of followed routes"""
+
+    @_builtins.property
+    def dropped(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]:
+        """by route id, the entries that `requests` lacks"""
+
+    @_builtins.property
+    def missed(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]:
+        """by route id, followed requests that are in neither list"""
+
+    @_builtins.property
+    def clients(self) -> _containers.RepeatedCompositeFieldContainer[Global___IngressClient]: ...
     def __init__(
         self,
         *,
         requests: _abc.Iterable[Global___IngressRequest] | None = ...,
         untold: _builtins.int = ...,
+        followed: _abc.Iterable[Global___IngressRequest] | None = ...,
+        dropped: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
+        missed: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
+        clients: _abc.Iterable[Global___IngressClient] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["requests", b"requests", "untold", b"untold"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["clients", b"clients", "dropped", b"dropped", "followed", b"followed", "missed", b"missed", "requests", b"requests", "untold", b"untold"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___IngressRequests: _TypeAlias = IngressRequests  # noqa: Y015
+
+@_typing.final
+class IngressClient(_message.Message):
+    """The requests from one address."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ADDRESS_FIELD_NUMBER: _builtins.int
+    ROUTE_ID_FIELD_NUMBER: _builtins.int
+    REQUESTS_FIELD_NUMBER: _builtins.int
+    SERVER_ERRORS_FIELD_NUMBER: _builtins.int
+    address: _builtins.str
+    """behind a trusted proxy, the one that it reports; empty: all other clients"""
+    route_id: _builtins.str
+    """empty in sums"""
+    requests: _builtins.int
+    server_errors: _builtins.int
+    def __init__(
+        self,
+        *,
+        address: _builtins.str = ...,
+        route_id: _builtins.str = ...,
+        requests: _builtins.int = ...,
+        server_errors: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "requests", b"requests", "route_id", b"route_id", "server_errors", b"server_errors"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___IngressClient: _TypeAlias = IngressClient  # noqa: Y015
 
 @_typing.final
 class IngressRequest(_message.Message):
@@ -389,10 +520,15 @@ class IngressRequest(_message.Message):
     TRIES_FIELD_NUMBER: _builtins.int
     CAUSE_FIELD_NUMBER: _builtins.int
     REFUSAL_FIELD_NUMBER: _builtins.int
+    AT_MS_FIELD_NUMBER: _builtins.int
+    ROUTE_ID_FIELD_NUMBER: _builtins.int
+    NODE_FIELD_NUMBER: _builtins.int
+    DROPPED_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     client: _builtins.str
     method: _builtins.str
     url: _builtins.str
+    """without the values of its query"""
     status: _builtins.int
     took_s: _builtins.float
     bytes_in: _builtins.int
@@ -406,6 +542,14 @@ class IngressRequest(_message.Message):
     """of a refusal or a 5xx status; always set for 502 and 504"""
     refusal: _builtins.str
     """its code, if the router refused the request"""
+    at_ms: _builtins.int
+    """when the response ended, by the node's clock"""
+    route_id: _builtins.str
+    """empty: the request matched no route"""
+    node: _builtins.str
+    """its hostname; set by the leader"""
+    dropped: _builtins.int
+    """if set, this is no request, but stands for this many missing entries"""
     def __init__(
         self,
         *,
@@ -422,10 +566,14 @@ class IngressRequest(_message.Message):
         tries: _builtins.int = ...,
         cause: _builtins.str = ...,
         refusal: _builtins.str = ...,
+        at_ms: _builtins.int = ...,
+        route_id: _builtins.str = ...,
+        node: _builtins.str = ...,
+        dropped: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["bytes_in", b"bytes_in", "bytes_out", b"bytes_out", "cause", b"cause", "client", b"client", "id", b"id", "method", b"method", "refusal", b"refusal", "route", b"route", "status", b"status", "took_s", b"took_s", "tries", b"tries", "upstream", b"upstream", "url", b"url"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["at_ms", b"at_ms", "bytes_in", b"bytes_in", "bytes_out", b"bytes_out", "cause", b"cause", "client", b"client", "dropped", b"dropped", "id", b"id", "method", b"method", "node", b"node", "refusal", b"refusal", "route", b"route", "route_id", b"route_id", "status", b"status", "took_s", b"took_s", "tries", b"tries", "upstream", b"upstream", "url", b"url"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -4377,7 +4377,7 @@ Global___JoinToken: _TypeAlias = JoinToken  # noqa: Y015
 
 @_typing.final
 class Event(_message.Message):
-    """A notable occurrence, recorded for users. Events are kept in a bounded ring buffer."""
+    """A notable occurrence, recorded for users. A bounded number of events is kept."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -4394,6 +4394,9 @@ class Event(_message.Message):
     SERVICE_NAME_FIELD_NUMBER: _builtins.int
     PROBLEM_FIELD_NUMBER: _builtins.int
     STACK_ID_FIELD_NUMBER: _builtins.int
+    STACK_NAME_FIELD_NUMBER: _builtins.int
+    SERVICE_ID_FIELD_NUMBER: _builtins.int
+    PARENT_NAME_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     version: _builtins.int
     created_at_ms: _builtins.int
@@ -4411,7 +4414,12 @@ class Event(_message.Message):
     problem: _builtins.str
     """for ProblemStarted and ProblemEnded: the problem's reason in `status`"""
     stack_id: _builtins.str
-    """for those and for actions of users: the object's stack, if it has one"""
+    """the object's stack, if it has one"""
+    stack_name: _builtins.str
+    service_id: _builtins.str
+    """for events of a service and of its tasks"""
+    parent_name: _builtins.str
+    """the cron job of a run, or the service of a one-off task"""
     def __init__(
         self,
         *,
@@ -4428,10 +4436,13 @@ class Event(_message.Message):
         service_name: _builtins.str = ...,
         problem: _builtins.str = ...,
         stack_id: _builtins.str = ...,
+        stack_name: _builtins.str = ...,
+        service_id: _builtins.str = ...,
+        parent_name: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["created_at_ms", b"created_at_ms", "id", b"id", "kind", b"kind", "level", b"level", "message", b"message", "object_id", b"object_id", "object_name", b"object_name", "problem", b"problem", "reason", b"reason", "service_name", b"service_name", "stack_id", b"stack_id", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["created_at_ms", b"created_at_ms", "id", b"id", "kind", b"kind", "level", b"level", "message", b"message", "object_id", b"object_id", "object_name", b"object_name", "parent_name", b"parent_name", "problem", b"problem", "reason", b"reason", "service_id", b"service_id", "service_name", b"service_name", "stack_id", b"stack_id", "stack_name", b"stack_name", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -9,6 +9,7 @@ from collections.abc import Collection, Mapping, Sequence
 from swarmpy.core.routes.matcher import Matcher, compile_rules
 from swarmpy.core.routes.table import IngressTable
 from swarmpy.core.routes.url import normalize_host, target_path
+from swarmpy.pb.access_log_pb2 import NodeAccessLog, NodeAccessLogRequest
 from swarmpy.pb.http_pb2 import IngressReport, RouteReport, TaskTraffic
 
 
@@ -65,6 +66,10 @@ class FakeIngress:
             ],
             closed=self.closed,
         )
+
+    async def read_log(self, request: NodeAccessLogRequest) -> NodeAccessLog:
+        """The fake logs no requests."""
+        return NodeAccessLog(cursor=request.cursor + 1)
 
     async def close(self) -> None:
         self.running = False

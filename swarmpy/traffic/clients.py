@@ -16,10 +16,13 @@ from swarmpy.core.network.endpoints import member_of
 from swarmpy.core.network.overlay import default_gateway
 from swarmpy.core.network.routing import RoutingTable
 from swarmpy.core.routes.table import IngressTable
+from swarmpy.ingress.node_log import NodeLog
 from swarmpy.ingress.table_diff import diff_tables
 from swarmpy.interfaces import Clock, PidLookup
+from swarmpy.pb.access_log_pb2 import NodeAccessLog, NodeAccessLogRequest
 from swarmpy.pb.dispatcher_pb2 import ServiceEndpoints
 from swarmpy.pb.http_pb2 import IngressReport, TaskTraffic
+from swarmpy.pb.ingress_local_pb2 import IngressTrace
 from swarmpy.pb.objects_pb2 import Task
 from swarmpy.traffic import protocol
 from swarmpy.traffic.link import TrafficLink
@@ -117,7 +120,9 @@ class DnsClient:
 class IngressClient:
     """Implements `Ingress`."""
 
-    def __init__(self, link: TrafficLink) -> None:
+    def __init__(self, link: TrafficLink, access_log: NodeLog) -> None:
+        self._access_log = access_log
+        link.on_ingress_requests = access_log.add
         self.port_numbers: Sequence[int] = [port.number for port in link.hello.ingress_ports]
         self._link = link
         self._excluded: frozenset[int] = frozenset()
@@ -141,6 +146,14 @@ class IngressClient:
         report: IngressReport = await self._link.call(protocol.GetIngressReport)
         report.table_version = self._table.version if self._table else 0
         return report
+
+    async def read_log(self, request: NodeAccessLogRequest) -> NodeAccessLog:
+        query = request.query
+        trace = IngressTrace(
+            route_ids=request.route_ids, follow=query.follow, count_clients=query.count_clients
+        )
+        await self._link.call(lambda: protocol.TraceIngress(trace))  # it brings the newest entries
+        return await self._access_log.read(request)
 
     async def close(self) -> None:
         if not _is_agent_ending():

@@ -15,6 +15,7 @@ import structlog
 from swarmpy.interfaces import Clock
 from swarmpy.observe.mesh_counts import COUNTS
 from swarmpy.pb.http_pb2 import TaskTraffic
+from swarmpy.pb.ingress_local_pb2 import IngressRequests
 from swarmpy.replaced_code import replaced_files_in_tree
 from swarmpy.rpc.child_process import detached_process
 from swarmpy.task_group import raising_first_error
@@ -46,6 +47,7 @@ class TrafficLink:
         """Whether the process had a predecessor when it was attached."""
         self.is_serving = False
         self.ingress_draining: Sequence[TaskTraffic] = ()
+        self.on_ingress_requests: Callable[[IngressRequests], None] = lambda _batch: None
         self._state_dir = state_dir
         self._clock = clock
         self._channel: Channel | None = None
@@ -139,6 +141,8 @@ class TrafficLink:
                 self._watchdog.beat()
                 self.ingress_draining = reply.ingress_draining
                 COUNTS.update(reply.mesh_counts)
+                if reply.ingress_requests is not None:
+                    self.on_ingress_requests(reply.ingress_requests)
                 if (future := self._calls.get(reply.number)) and not future.done():
                     future.set_result(reply.result)
         finally:

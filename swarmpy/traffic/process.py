@@ -189,7 +189,9 @@ class TrafficProcess:
     def _reply(self, session: _Session, number: int, result: object) -> None:
         router = self._ingress.router
         draining = () if router is None else tuple(router.draining())
-        session.channel.send(protocol.Reply(number, result, draining, COUNTS))
+        is_received = session.is_serving and session is self._session
+        requests = self._ingress.requests.take() if is_received else None
+        session.channel.send(protocol.Reply(number, result, draining, COUNTS, requests))
 
     def _execute(self, session: _Session, number: int, order: protocol.Order) -> None:
         if isinstance(order, protocol.Heartbeat):
@@ -236,6 +238,8 @@ class TrafficProcess:
                 return self._ingress, partial(self._set_ingress, session, order)
             case protocol.GetIngressReport():
                 return self._ingress, self._ingress.report
+            case protocol.TraceIngress(trace):
+                return self._ingress, partial(self._ingress.trace, trace)
             case protocol.SetProxy(kind, changed):
                 proxy = self._proxy(kind)
                 session.proxies[proxy] = tables.next_routing_table(session.proxies[proxy], changed)

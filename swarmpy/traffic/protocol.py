@@ -22,7 +22,7 @@ from swarmpy.core.network.session_affinity import AffinityTable
 from swarmpy.ingress.ports import Port
 from swarmpy.pb.dispatcher_pb2 import Guard, ServiceEndpoints
 from swarmpy.pb.http_pb2 import IngressReport, TaskTraffic
-from swarmpy.pb.ingress_local_pb2 import IngressChange
+from swarmpy.pb.ingress_local_pb2 import IngressChange, IngressRequests, IngressTrace
 from swarmpy.pb.objects_pb2 import Task
 
 VERSION: Final = 1
@@ -94,6 +94,10 @@ class GetIngressReport:
     pass
 
 
+class TraceIngress(NamedTuple):
+    trace: IngressTrace
+
+
 class SetProxy(NamedTuple):
     kind: ProxyKind
     changed: Mapping[str, Any]
@@ -119,19 +123,24 @@ class Reply(NamedTuple):
     result: Any
     ingress_draining: tuple[TaskTraffic, ...]
     mesh_counts: Mapping[str, int]
+    ingress_requests: IngressRequests | None = None
+    """The access log entries since the previous reply."""
 
 
 Order: TypeAlias = (
     Hello | Heartbeat | Serving | KeepGossip | SetZone | ServeDns | KeepDns | SetIngress
-    | GetIngressReport | SetProxy | GetDraining | SetApiRelay
+    | GetIngressReport | TraceIngress | SetProxy | GetDraining | SetApiRelay
 )  # fmt: skip
 RECORDS: Final = (
     Hello, Heartbeat, Serving, KeepGossip, SetZone, ServeDns, KeepDns, SetIngress, GetIngressReport,
-    SetProxy, GetDraining, SetApiRelay, Reply, DualStack, Endpoint, Listener, Port, Vip,
-    VirtualPort,
+    TraceIngress, SetProxy, GetDraining, SetApiRelay, Reply, DualStack, Endpoint, Listener, Port,
+    Vip, VirtualPort,
 )  # fmt: skip
 COLLECTIONS: Final = (tuple, frozenset, dict, AffinityTable)
-MESSAGES: Final = (Guard, IngressChange, IngressReport, ServiceEndpoints, Task, TaskTraffic)
+MESSAGES: Final = (
+    Guard, IngressChange, IngressReport, IngressRequests, IngressTrace, ServiceEndpoints, Task,
+    TaskTraffic,
+)  # fmt: skip
 _TYPES: Final[Mapping[str, Any]] = {
     kind.__name__: kind for kind in (*RECORDS, *COLLECTIONS, *MESSAGES)
 }

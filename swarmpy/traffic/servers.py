@@ -17,9 +17,11 @@ from swarmpy.core.dns.zone import Zone
 from swarmpy.core.network.routing import RoutingTable
 from swarmpy.core.routes.table import IngressTable
 from swarmpy.errors import Unavailable
+from swarmpy.ingress.request_buffer import RequestBuffer
 from swarmpy.interfaces import Clock, PidLookup
 from swarmpy.listening_sockets import ListeningSockets
 from swarmpy.pb.http_pb2 import IngressReport, TaskTraffic
+from swarmpy.pb.ingress_local_pb2 import IngressTrace
 from swarmpy.task_group import TaskGroup
 from swarmpy.traffic import tables
 from swarmpy.traffic.protocol import Hello, ProxyKind
@@ -93,6 +95,11 @@ class Ingress(Server):
     _is_failing = False
     _has_errors = False
 
+    def __init__(self, hello: Hello, clock: Clock, sockets: ListeningSockets) -> None:
+        super().__init__(hello, clock, sockets)
+        self.requests = RequestBuffer()
+        """The access log entries that no daemon has received yet."""
+
     async def install(self, table: IngressTable, excluded: frozenset[int]) -> Mapping[str, str]:
         table = tables.with_keys(table, self._table.certificates)
         if excluded != self._excluded:
@@ -102,7 +109,9 @@ class Ingress(Server):
 
             workers = max(1, (os.cpu_count() or 1) // 2)  # leaves half of the cores to the tasks
             ports, self._excluded = self._hello.ingress_ports, excluded
-            self.router = HttpRouter(ports, self._clock, workers=workers, sockets=self._sockets)
+            self.router = HttpRouter(
+                ports, self._clock, workers=workers, sockets=self._sockets, requests=self.requests
+            )
             await self.router.start(excluded)
             self._running.push_async_callback(self.router.close)
         # Each daemon numbers its tables from 1.
@@ -125,6 +134,10 @@ class Ingress(Server):
     async def retry_ports(self) -> None:
         if self._has_errors:
             await self.install(self._table, self._excluded)
+
+    async def trace(self, order: IngressTrace) -> None:
+        if self.router is not None:
+            await self.router.trace(order)
 
     async def report(self) -> IngressReport:
         return IngressReport() if self.router is None else await self.router.report()

@@ -117,7 +117,7 @@ EXPECTED = {
     **rows("edit", "PruneDivergedCopies", named("volume", "db")),
     **rows("view", "GetVolume ListVolumeSnapshots", named("volume", "db")),
     **rows("view", "GetLoadBalancer", named("load_balancer", "lb")),
-    **rows("view", "GetRoute", lambda ns: {"route": compose(ns).routes[0].name}),
+    **rows("view", "GetRoute GetAccessLog", lambda ns: {"route": compose(ns).routes[0].name}),
     **rows("edit", "DeployStack", lambda ns: {"spec": compose(ns)}),
     **rows("edit", "FollowStack", lambda ns: {"stack": ns, "spec": {"url": "git://a.example/x"}}),
     **rows("view", "ListStackVariables", lambda ns: {"stack": ns}),

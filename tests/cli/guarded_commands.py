@@ -168,7 +168,7 @@ NEVER_ASKS = {
         credential: ls; stack: plan diff ls ps services logs history export config schema;
         stack env: ls; service: history ls ps inspect logs; cronjob: ls inspect runs;
         task: ls inspect logs; config: inspect ls; secret: inspect ls; image: ls; registry: ls;
-        network: ls inspect doctor top; balancer: ls inspect; ingress: ls inspect top explain;
+        network: ls inspect doctor top; balancer: ls inspect; ingress: ls inspect logs top explain;
         volume: ls snapshots inspect; repository: ls check; system: df; notify: ls test;
         dashboard: status; kubectl auth: can-i whoami; kubectl top: pods pod service nodes node;
         kubectl rollout: status history;

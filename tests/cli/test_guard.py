@@ -281,7 +281,7 @@ def test_a_stop_a_start_and_a_removal_name_their_user(shell):
     assert [
         (one["object_name"], one["reason"], one["message"])
         for one in events
-        if " by system:admin" in one["message"]
+        if one["message"].endswith(" by system:admin")
     ] == [
         ("shop", "Stopped", "stopped by system:admin"),
         ("shop", "Started", "started by system:admin"),

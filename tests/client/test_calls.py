@@ -487,7 +487,7 @@ async def test_stacks(client: Client) -> None:
     assert await client.stacks() == []
 
 
-@calls("ListRoutes GetRoute GetIngress ExplainUrl")
+@calls("ListRoutes GetRoute GetIngress GetAccessLog ExplainUrl")
 async def test_routes(client: Client) -> None:
     manifest = """
     services:
@@ -502,6 +502,8 @@ async def test_routes(client: Client) -> None:
     assert not (await client.route("shop_web")).troubles
     assert sorted(node.node_id for node in (await client.ingress()).nodes) == ["m1", "w1"]
     assert "shop_web" in (await client.explain_url("shop.example/cart")).summary
+    [page] = [page async for page in client.ingress_logs("shop_web")]
+    assert (sorted(page.cursors), page.warnings) == (["m1", "w1"], [])
 
 
 @calls("ApplyObjects DeleteObjects WriteKubernetesObjects ConvertKubernetesObjects")

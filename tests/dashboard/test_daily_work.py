@@ -314,6 +314,9 @@ async def test_repeated_events_of_a_services_tasks_are_grouped() -> None:
             assert await listed() == [("web", 2, "exit code 3"), ("db.1", 1, "exit code 2")]
             assert await listed("web.1") == [("web.1", 1, "exit code 1")]
             assert len(await listed(ungrouped=True)) == 3
+            last_ms = max(row.created_at_ms for row in swarm.store.view.events)
+            assert len(await listed(since=1, until=last_ms)) == 2
+            assert await listed(since=last_ms + 1) == await listed(until=1) == []
             activity = await tab.open("activity")
             assert not activity["empty"]
             recent = activity["events"]

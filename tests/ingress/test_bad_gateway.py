@@ -128,7 +128,7 @@ def logged_cause(first):
     with run_worker(first) as router:
         assert status_of(router.send(get("/"))) == 502
         deadline = time.monotonic() + TIMEOUT_S
-        while not router.router.log._requests and time.monotonic() < deadline:
+        while not router.router.log._batch.requests and time.monotonic() < deadline:
             time.sleep(0.001)
     [entry] = router.router.log.flush().requests
     return entry.cause

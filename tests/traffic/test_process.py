@@ -5,6 +5,7 @@ import contextlib
 import os
 import signal
 import socket
+from pathlib import Path
 
 import psutil
 import pytest
@@ -14,9 +15,11 @@ from swarmpy.core.routes.table import IngressTable
 from swarmpy.core.routes.url import HEALTH_PATH
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.daemon.lifecycle.processes import stop_traffic, traffic_pids
+from swarmpy.ingress.node_log import NodeLog
 from swarmpy.ingress.ports import Port
 from swarmpy.listening_sockets import ListeningSockets
 from swarmpy.observe.mesh_counts import COUNTS
+from swarmpy.pb.access_log_pb2 import NodeAccessLogRequest
 from swarmpy.pb.http_pb2 import HttpMatch, HttpRoute, PoolShare, ServerCertificate, UpstreamPool
 from swarmpy.traffic import protocol
 from swarmpy.traffic.channel import Channel
@@ -51,7 +54,7 @@ class Node:
             running.cancel()
 
     async def serve(self, link, **table):
-        ingress = IngressClient(link)
+        ingress = IngressClient(link, NodeLog(self.state_dir / "access-log", SystemClock()))
         assert await ingress.install(IngressTable(1, **table)) == {}
         assert await ProxyClient(link, "mesh").install(self.table) == {}
         await link.report_serving()
@@ -84,6 +87,19 @@ def node(tmp_path):
     yield Node(state_dir)
     stop_traffic(state_dir)
     COUNTS.update(counts)
+
+
+async def test_a_request_without_a_daemon_reaches_the_next_daemons_access_log(node):
+    async with node.daemon() as link:
+        await node.serve(link)
+    assert node.status(path=b"/a?token=secret") == 404
+    request = NodeAccessLogRequest(query={"limit": 10}, route_ids=["*"], max_bytes=10_000)
+    async with node.daemon() as link, asyncio.timeout(40):
+        ingress, urls = await node.serve(link), []
+        while "http://a/a?token=***" not in urls:
+            await asyncio.sleep(0.05)
+            urls = [one.url for one in (await ingress.read_log(request)).requests]
+    assert b"secret" not in b"".join(map(Path.read_bytes, node.state_dir.glob("access-log/*/*")))
 
 
 async def test_the_next_daemon_changes_nothing_until_it_serves(node):

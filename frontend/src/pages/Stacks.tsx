@@ -13,6 +13,7 @@ import { capitalize, count } from "../format";
 import { useView } from "../live";
 import { StackLogs } from "../observe/Logs";
 import { href, useRoute } from "../router";
+import { EventTable } from "./Events";
 import { RestoreStack } from "./Restore";
 import { ServiceTable } from "./Services";
 import type { Access, PageProps } from "./types";
@@ -180,6 +181,7 @@ function Stack({ id }: { id: string }) {
                 label: "Logs",
                 render: () => <StackLogs id={stack.id} />,
               },
+              { id: "events", label: "Events", render: () => <EventTable object={stack.id} /> },
               stack.follows_git && {
                 id: "commits",
                 label: "Commits",

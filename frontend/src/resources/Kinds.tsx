@@ -5,6 +5,7 @@ import { Tabs } from "../components/Tabs";
 import { capitalize } from "../format";
 import { useView } from "../live";
 import { TaskLogs } from "../observe/Logs";
+import { TimeRange, useTimeQuery } from "../pages/Events";
 import type { PageProps } from "../pages/types";
 import { href, useQuery } from "../router";
 
@@ -177,11 +178,22 @@ function ObjectTabs({ object }: { object: Details }) {
       </pre>
     </Card>
   );
+  const since = useTimeQuery("since");
+  const until = useTimeQuery("until");
+  const inRange = object.events.filter((event) => {
+    const ms = Date.parse(event.lastTimestamp) || 0;
+    return since <= ms && (!until || ms <= until);
+  });
   const events = () => (
     <Card flush>
+      {(since > 0 || until > 0) && (
+        <div class="toolbar">
+          <TimeRange since={since} until={until} />
+        </div>
+      )}
       <Table
         label="Events"
-        rows={object.events}
+        rows={inRange}
         empty="No recent events."
         columns={[
           { title: "Time", cell: (event) => <Time ms={Date.parse(event.lastTimestamp) || 0} /> },

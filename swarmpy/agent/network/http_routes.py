@@ -13,6 +13,7 @@ from swarmpy.core.routes.other_proxies.takeover import host_ports, mesh_ports
 from swarmpy.core.routes.table import IngressTable, TableBuilder
 from swarmpy.interfaces import Ingress
 from swarmpy.interfaces.ingress import DashboardRelay
+from swarmpy.pb.access_log_pb2 import NodeAccessLog, NodeAccessLogRequest
 from swarmpy.pb.dispatcher_pb2 import ServiceEndpoints
 from swarmpy.pb.http_pb2 import IngressReport, IngressSettings, ServerCertificate, TaskTraffic
 from swarmpy.pb.objects_pb2 import Route, Task
@@ -100,6 +101,9 @@ class HttpRoutes:
         if self._ingress is None or self._installed is None:
             return IngressReport()
         return await self._ingress.report()
+
+    async def read_log(self, request: NodeAccessLogRequest) -> NodeAccessLog:
+        return NodeAccessLog() if self._ingress is None else await self._ingress.read_log(request)
 
     async def run(self) -> None:
         """Install every change and retry failed ports, until cancelled."""

@@ -18,6 +18,8 @@ from swarmpy.cli.lazy import group_app
 from swarmpy.cli.local.locate import local_state_dir
 from swarmpy.cli.output import render, time
 from swarmpy.cli.output.table import Columns
+from swarmpy.client.address import selected_context
+from swarmpy.client.targets import LocalSocket
 from swarmpy.daemon import config_keys, systemd
 from swarmpy.daemon.log_file import LogReader, since
 from swarmpy.daemon.settings import Settings, default_state_dir, is_member, load
@@ -88,7 +90,7 @@ def _print_file(state_dir: Path, count: int | None, since_s: float | None, *, fo
     path = log_file(state_dir)
     if not path.exists():
         if not is_member(state_dir):
-            raise NotFound(f"no node found in {state_dir}", remedy="give its --state-dir")
+            raise _no_node(state_dir)
         raise NotFound(
             f"{path} does not exist",
             remedy="a node that runs with --foreground logs to its standard error",
@@ -100,6 +102,17 @@ def _print_file(state_dir: Path, count: int | None, since_s: float | None, *, fo
     if follow:
         for batch in reader.follow():
             _write(selected(batch))
+
+
+def _no_node(state_dir: Path) -> NotFound:
+    context = selected_context()
+    if context is None or isinstance(context.target, LocalSocket):
+        return NotFound(f"no node found in {state_dir}", remedy="give its --state-dir")
+    return NotFound(
+        "daemon logs reads the node on this host and ignores the context, but this host has none",
+        remedy="run the command on the node's host; from here, use swarmpy ingress logs for HTTP "
+        "requests, or swarmpy events",
+    )
 
 
 def _write(lines: Iterable[bytes]) -> None:

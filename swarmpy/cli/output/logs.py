@@ -34,7 +34,7 @@ ALL = -1
 """The --tail value that selects all lines."""
 
 
-def _parse_tail(text: str) -> int:
+def parse_tail(text: str) -> int:
     return ALL if text == "all" else max(ALL, int(text))
 
 
@@ -48,7 +48,7 @@ class LogFlags:
         typer.Option(
             "--tail",
             "-n",
-            parser=_parse_tail,
+            parser=parse_tail,
             metavar="N|all",
             help="Number of lines to show from the end of each replica's logs.",
         ),

@@ -127,7 +127,9 @@ def show(
 
 def show_one(row: R, columns: Columns[R], output: Format, to_plain: Callable[[R], Any]) -> None:
     """Print one row that follows an earlier list, as a line of text or JSON, or as YAML."""
-    if output is Format.TABLE:
+    if output.template:
+        write_verbatim(f"{output.template.fill(Fields(row, columns, to_plain))}\n", sys.stdout)
+    elif output is Format.TABLE:
         echo("  ".join(escape_controls(column(row)) for column in columns.values()))
     elif output is Format.JSON:
         echo_document(json.dumps(to_plain(row), ensure_ascii=False))

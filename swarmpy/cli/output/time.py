@@ -50,6 +50,15 @@ def past_ms(text: str) -> int:
     return parse(text) if "-" in text else now_ms() - int(duration_s(text) * 1000)
 
 
+def parse_range(since: str, until: str) -> tuple[int, int]:
+    """Parse the values of --since and --until as `past_ms` does. An empty one becomes 0."""
+    since_ms = max(past_ms(since), 0) if since else 0
+    until_ms = max(past_ms(until), 1) if until else 0
+    if until and until_ms < since_ms:
+        raise typer.BadParameter(f"--until {until} is earlier than --since {since}")
+    return since_ms, until_ms
+
+
 def format_timestamp(at_ms: int) -> str:
     """Format a time as ISO 8601 in UTC, with milliseconds."""
     at = datetime.fromtimestamp(at_ms / 1000, UTC)

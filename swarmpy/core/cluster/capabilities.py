@@ -126,6 +126,7 @@ ACME_EXTERNAL_ACCOUNT: Final = _register(
     # A manager that does not know the field would return its key to clients.
     fields=("Cluster.acme_external_account", "UpdateClusterRequest.acme_external_account"),
 )
+ACCESS_LOG: Final = _register("access-log", "read the access log")
 APPEND_ONLY_REPOSITORIES: Final = _register(
     "append-only-repositories",
     "set whether a repository is append-only",
@@ -202,6 +203,7 @@ EXTENDED_SCHEDULES: Final = _register(
         )
     },
 )
+EVENT_OWNERS: Final = _register("event-owners", "select the events of a stack")
 FAIL_ON: Final = _register(
     "fail-on", "set x-swarmpy.fail_on", fields=("StackSpec.fail_on", "Stack.fail_on")
 )

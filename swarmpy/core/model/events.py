@@ -6,6 +6,7 @@ import shlex
 from collections.abc import Mapping
 from dataclasses import dataclass
 from datetime import UTC, datetime
+from typing import Final
 
 from swarmpy.core.model.protocol import format_protocol
 from swarmpy.pb.objects_pb2 import (
@@ -22,6 +23,9 @@ from swarmpy.pb.objects_pb2 import (
     TaskStatus,
     Volume,
 )
+
+STACK_DEPLOYED: Final = "StackDeployed"
+SERVICE_UPDATED: Final = "ServiceUpdated"
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,22 +81,39 @@ def volume_event(
     volume: Volume, reason: str, message: str, *, warning: bool = False
 ) -> RecordEvent:
     """Return an event about a volume. `reason` is one CamelCase word."""
-    return _record_event("volume", volume.id, volume.spec.name, reason, message, warning=warning)
+    action = _record_event("volume", volume.id, volume.spec.name, reason, message, warning=warning)
+    action.event.stack_id = volume.stack_id  # the volume may not be stored yet
+    return action
 
 
 def stack_event(stack: Stack, reason: str, message: str, *, warning: bool = False) -> RecordEvent:
     """Return an event about a stack. `reason` is one CamelCase word."""
     action = _record_event("stack", stack.id, stack.name, reason, message, warning=warning)
-    action.event.stack_id = stack.id
+    action.event.stack_id, action.event.stack_name = stack.id, stack.name
     return action
 
 
 def event_matches(event: Event, reference: str) -> bool:
-    """Return whether an event is about the object with this id or name.
+    """Return whether an event is about the object with this id or name, or about a part of it.
 
-    A service name also matches the events of its tasks. "" matches every event.
+    The parts of a stack are its objects, those of a service its tasks, and those of a cron job its
+    runs. "" matches every event.
     """
-    return reference in {"", event.object_id, event.object_name, event.service_name}
+    return reference in {
+        "",
+        event.object_id,
+        event.object_name,
+        event.service_id,
+        event.service_name,
+        event.parent_name,
+        event.stack_id,
+        event.stack_name,
+    }
+
+
+def is_in_range(at_ms: int, since_ms: int, until_ms: int) -> bool:
+    """Return whether a time is in a range that includes both ends. 0 leaves an end open."""
+    return since_ms <= at_ms and (not until_ms or at_ms <= until_ms)
 
 
 def task_name(task: Task, hostnames: Mapping[str, str] | None = None) -> str:

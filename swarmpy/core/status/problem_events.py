@@ -11,7 +11,7 @@ The stored events are the only lasting state, so a new leader continues from the
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from typing import Final, TypeAlias
 
 from swarmpy.core.model.events import format_utc_time
@@ -26,11 +26,6 @@ FLAP_WINDOW_MS: Final = 6 * 3600_000
 CAUSE_MAX_CHARS: Final = 1000
 ADMINISTRATOR_KINDS: Final = frozenset({"repository", "receiver"})
 """Only administrators may read the causes of their problems, but others may read events."""
-
-PROBLEM_EVENTS_KEPT: Final = 300
-TRIM_ABOVE: Final = 800
-"""It leaves room for the events until the next check, before the store drops the oldest ones."""
-TRIM_TO: Final = 700
 
 Key: TypeAlias = tuple[str, str, str]
 
@@ -85,16 +80,6 @@ class OpenProblems:
         return due
 
 
-def displacing_events(stored: Sequence[Event]) -> list[Event]:
-    """Return the old events to delete, so that a crash loop's cannot displace those of problems."""
-    if len(stored) <= TRIM_ABOVE:
-        return []
-    kept = set([event.id for event in stored if event.problem][-PROBLEM_EVENTS_KEPT:])
-    if not kept:
-        return []
-    return [event for event in stored if event.id not in kept][: len(stored) - TRIM_TO]
-
-
 def _key(event: Event) -> Key:
     return event.kind, event.object_id, event.problem
 
@@ -109,4 +94,5 @@ def _end_event(start: Event, absent_since_ms: int) -> Event:
         message=f"{start.problem}: not seen since {format_utc_time(absent_since_ms)}",
         problem=start.problem,
         stack_id=start.stack_id,
+        stack_name=start.stack_name,
     )

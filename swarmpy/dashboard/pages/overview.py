@@ -7,7 +7,7 @@ from functools import partial
 from typing import Any
 
 from swarmpy.core.auth.rbac import EVERYTHING
-from swarmpy.core.model.events import event_matches
+from swarmpy.core.model.events import SERVICE_UPDATED, STACK_DEPLOYED, event_matches, is_in_range
 from swarmpy.dashboard.cache import SwarmState
 from swarmpy.dashboard.pages.members import administered_namespaces
 from swarmpy.dashboard.pages.nodes import LIST_NODES
@@ -116,6 +116,8 @@ def _grouped(events: Iterable[Event]) -> list[list[Event]]:
         subject = event.service_name or (
             event.object_id if event.kind == "node" else event.object_name
         )
+        if event.reason in {STACK_DEPLOYED, SERVICE_UPDATED}:  # each names another revision
+            subject = event.id
         groups.setdefault((event.kind, subject, event.reason, event.level), []).append(event)
     return list(groups.values())
 
@@ -135,6 +137,8 @@ def _event(state: SwarmState, group: Sequence[Event]) -> Json:
         link = ["nodes", event.object_id]
     elif event.object_id in state.services:
         link = ["services", event.object_name]
+    elif event.object_id in state.stacks:
+        link = ["stacks", event.object_name]
     elif event.service_name:
         link = ["services", event.service_name]
     return {
@@ -151,15 +155,18 @@ def _event(state: SwarmState, group: Sequence[Event]) -> Json:
 
 
 async def events(ctx: ViewContext) -> Json:
-    """List the events of the `object` (an ID, or a service's name), or all, newest first.
+    """List the events of the `object` (an ID or a name) and its parts, or all, newest first.
 
-    Repeated events are grouped, unless `ungrouped` is set.
+    `since` and `until` limit the time. Repeated events are grouped, unless `ungrouped` is set.
     """
     reference, only_warnings = ctx.params.text("object", ""), ctx.params.flag("warnings")
+    since_ms, until_ms = ctx.params.number("since", 0), ctx.params.number("until", 0)
     found = _newest_first(
         row
         for row in ctx.state.tables["events"].values()
-        if event_matches(row, reference) and (row.level == EVENT_LEVEL_WARNING or not only_warnings)
+        if event_matches(row, reference)
+        and is_in_range(row.created_at_ms, since_ms, until_ms)
+        and (row.level == EVENT_LEVEL_WARNING or not only_warnings)
     )
     matching = await searched(ctx, found, _event_text)
     groups = [[row] for row in matching] if ctx.params.flag("ungrouped") else _grouped(matching)

@@ -7,6 +7,7 @@ import gc
 import os
 import socket
 import sys
+import time
 from functools import cache
 from traceback import format_tb
 
@@ -36,7 +37,8 @@ def main() -> None:
     drop_privileges()  # the parent opens all listening sockets and passes them in
     loop = Loop(_log_crash)
     config = RouteConfig(seed=int.from_bytes(os.urandom(4)))
-    router = WorkerState(loop, config, AccessLog(), prefix=os.urandom(5).hex().encode())
+    access_log = AccessLog(time.time)  # noqa: TID251  a Clock would load asyncio
+    router = WorkerState(loop, config, access_log, prefix=os.urandom(5).hex().encode())
     control_socket = socket.socket(fileno=int(sys.argv[1]))
     control_socket.setblocking(False)
     loop.add(ControlConnection(router, control_socket), IN)

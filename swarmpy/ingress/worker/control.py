@@ -90,6 +90,8 @@ class ControlConnection(Connection):
                 self._router.is_isolated = order.health.is_isolated
             case "tell":
                 self._send_message(IngressNews(report=build_report(self._router)))
+            case "trace":
+                self._router.log.trace(order.trace, self.loop.now)
             case "drain":
                 self._drain(order.drain.idle_grace_s)
             case None:
@@ -157,9 +159,9 @@ class ControlConnection(Connection):
             self._report_draining()
         self._router.config.release_held()
         self._overload_guard.check()
-        requests = self._router.log.flush()
+        self._router.log.expire_traces(self.loop.now)
         if not self.has_unsent:  # an empty message is a heartbeat
-            self._send_message(IngressNews(requests=requests))
+            self._send_message(IngressNews(requests=self._router.log.flush()))
         self._drain_clients_if_due()
         if self._router.is_draining and self._drain_at == NEVER and not self._clients():
             self.loop.is_stopped = True

@@ -62,14 +62,15 @@ class ExchangeRecord(ResponseHandler):
             )
         if refusal is not None:
             router.refusals[refusal.code] += 1
-            client = self.request.forwarded.client
-            entry = router.log.add_refusal(self.id, refusal, client, router.loop.now)
-        elif router.log.should_log(self.status):
-            cause = cause if self.status >= 500 else ""
-            entry = router.log.add(self.id, self.request.forwarded.client, self.status, cause)
-        else:
+        elif not router.log.should_add(self.status):
             return
+        route_id = route.id if route is not None else ""
+        client = self.request.forwarded.client
+        entry = router.log.add(route_id, client, self.status, refusal, router.loop.now)
         if entry is not None:
+            entry.id = self.id.decode()
+            if refusal is None and self.status >= 500:
+                entry.cause = cause
             describe_request(entry, self.request)
             entry.took_s, entry.tries = took_s, self._tries
             entry.bytes_in, entry.bytes_out = self.bytes_in, self.bytes_out

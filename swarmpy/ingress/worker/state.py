@@ -219,7 +219,9 @@ class WorkerState:
         """Count and log a refusal outside an exchange. Return the request id for its page."""
         request_id = self.next_id()
         self.refusals[refusal.code] += 1
-        self.log.add_refusal(request_id, refusal, client, self.loop.now)
+        entry = self.log.add("", client, refusal.status, refusal, self.loop.now)
+        if entry is not None:
+            entry.id = request_id.decode()
         return request_id
 
     def next_id(self) -> bytes:

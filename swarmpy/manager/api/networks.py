@@ -8,7 +8,9 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 
+from swarmpy.core.auth.rbac import EVERYTHING
 from swarmpy.core.findings.finding import sentence
+from swarmpy.core.routes.access_log import ALL_ROUTES
 from swarmpy.core.routes.reports.explain import explain_url
 from swarmpy.core.routes.reports.stats import merge_reports
 from swarmpy.core.routes.table import IngressTable, ingress_table
@@ -16,12 +18,15 @@ from swarmpy.core.stack.networks import reject_subnet_overlap, reject_unusable_g
 from swarmpy.core.validation.stack import validate_network
 from swarmpy.errors import AlreadyExists
 from swarmpy.manager.api.lookup import assign_namespace, prune_stack, reject_if_network_used
+from swarmpy.manager.auth.admission import CALLER
+from swarmpy.manager.auth.rbac import access_log_permissions
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.dispatcher.certificates import server_certificates
 from swarmpy.manager.health.certificates import certificate_states
 from swarmpy.manager.leader import LeaderState
 from swarmpy.manager.queries.route_policies import policy_problems
 from swarmpy.manager.queries.route_status import problems_of_route
+from swarmpy.pb.access_log_pb2 import AccessLogPage, GetAccessLogRequest
 from swarmpy.pb.control_pb2 import (
     CreateNetworkRequest,
     ExplainUrlRequest,
@@ -69,6 +74,12 @@ class Routes:
         response.tasks.extend(_tasks(self._ctx.store.view, upstream_ids))
         return response
 
+    async def get_access_log(self, request: GetAccessLogRequest) -> AccessLogPage:
+        route_ids = _logged_route_ids(await self._ctx.read(), request.route)
+        if not route_ids:
+            return AccessLogPage(warnings=["there is no route whose requests you may read"])
+        return await self._leader_state().access_log.run(request, route_ids)
+
     async def explain_url(self, request: ExplainUrlRequest) -> UrlExplanation:
         """Explain how a request is routed, and report the state of its possible upstreams."""
         view = await self._ctx.read()
@@ -112,6 +123,21 @@ class Routes:
             for route_id in {user.id for user in state.routes} & found.keys():
                 found[route_id].certificates.add(name=state.name, expires_at_ms=state.expires_at_ms)
         return list(found.values())
+
+
+def _logged_route_ids(view: View, reference: str) -> list[str]:
+    """Return the ids of the routes to read. A name may have belonged to another namespace."""
+    if reference:
+        return [view.routes.resolve(reference).id]
+    caller = CALLER.get()
+    rights = None if caller is None else caller.authorize(view)
+    if rights is None or rights.allows(EVERYTHING):
+        return [ALL_ROUTES]
+    return [
+        route.id
+        for route in view.routes
+        if all(map(rights.allows, access_log_permissions(view, route)))
+    ]
 
 
 def _tasks(view: View, upstream_ids: Iterable[str]) -> list[Task]:

@@ -8,13 +8,14 @@ from contextlib import nullcontext, suppress
 from typing import Any
 
 from swarmpy.core.auth.rbac import READ
-from swarmpy.core.model.events import event_matches
+from swarmpy.core.model.events import event_matches, node_display_name, task_name
 from swarmpy.core.model.kubernetes import kubernetes_object
 from swarmpy.errors import InvalidInput
 from swarmpy.manager.api.files import without_data
 from swarmpy.manager.auth.admission import CALLER
 from swarmpy.manager.auth.calls import RIGHTS_TABLES
 from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.queries.event_owners import SUBJECT_TABLES
 from swarmpy.manager.server import Send
 from swarmpy.pb.control_pb2 import (
     ListEventsRequest,
@@ -25,6 +26,7 @@ from swarmpy.pb.control_pb2 import (
     WatchRequest,
 )
 from swarmpy.pb.objects_pb2 import KubernetesObject
+from swarmpy.rpc import call_warnings
 from swarmpy.store.recent import RecentCommits, kind_topic, topics_of
 from swarmpy.store.view import View
 from swarmpy.store.watch import Commit, RowChange
@@ -35,13 +37,27 @@ class Events:
         self._ctx = ctx
 
     async def list_events(self, request: ListEventsRequest) -> ListEventsResponse:
-        """Return all events, or those of one object given by id or name, oldest first.
-
-        A service's events include those of its tasks.
-        """
-        events = (await self._ctx.read()).events
-        matching = [row for row in events if event_matches(row, request.object)]
+        """Return all events, or those of one object and its parts, oldest first."""
+        view, reference = await self._ctx.read(), request.object
+        matching = [row for row in view.events if event_matches(row, reference)]
+        if reference and not matching and not _exists(view, reference):
+            call_warnings.warn(
+                f"no object has the name or full ID {reference!r}, and no event mentions it; "
+                "a service's name starts with its stack's, as in shop_web"
+            )
         return ListEventsResponse(events=matching)
+
+
+def _exists(view: View, reference: str) -> bool:
+    """Return whether an object that can have events has this id or name."""
+    if any(reference == task_name(task) for task in view.tasks):
+        return True
+    if any(reference == node_display_name(node) for node in view.nodes):
+        return True
+    for table in map(view.table, ("stacks", "nodes", *SUBJECT_TABLES)):
+        if reference in table or ("name" in table.schema.indexes and table.by("name", reference)):
+            return True
+    return False
 
 
 MAX_PENDING_COMMITS = 256

@@ -46,6 +46,7 @@ from swarmpy.manager.auth.admission import TABLES as ADMITTED_TABLES
 from swarmpy.manager.auth.namespaces import Namespaces
 from swarmpy.manager.auth.service_accounts import account_with_id, sso_account
 from swarmpy.manager.history.stack_revisions import revisions_of
+from swarmpy.manager.queries.event_owners import subject_of
 from swarmpy.manager.queries.volumes import volume_finder
 from swarmpy.pb.access_pb2 import AccessQuestion
 from swarmpy.pb.control_pb2 import (
@@ -68,6 +69,7 @@ from swarmpy.pb.objects_pb2 import (
     Revision,
     Role,
     RoleBinding,
+    Route,
     Secret,
     Service,
     Stack,
@@ -100,9 +102,6 @@ EMBEDDED_RESOURCES = {
 }
 """Kind of object that is stored inside a service -> its RBAC resource."""
 
-EVENT_SUBJECTS = ("tasks", "services", "kubernetes_objects", "cron_jobs", "volumes", "routes")
-"""The tables of namespaced objects that have events."""
-
 
 def required_permissions(view: View, call: str, request: Any) -> Iterable[AccessQuestion]:
     """Return the permissions that a call requires of anyone but a cluster administrator.
@@ -129,19 +128,10 @@ def namespace_of(view: View, row: Any) -> str:
             service = view.services.find(row.service_id)
             return "" if service is None else namespace_of(view, service)
         case Event():
-            subject = view.stacks.find(row.stack_id) or _subject_of(view, row)
+            subject = view.stacks.find(row.stack_id) or subject_of(view, row)
             return "" if subject is None else namespace_of(view, subject)
         case _:
             return Namespaces(view).of_object(row)
-
-
-def _subject_of(view: View, event: Event) -> Any:
-    """Return the object that an event is about. For a deleted task, return its service."""
-    for table in EVENT_SUBJECTS:
-        if (row := view.table(table).find(event.object_id)) is not None:
-            return row
-    services = view.services.by("name", event.service_name)
-    return next((row for row in services if row.created_at_ms <= event.created_at_ms), None)
 
 
 def _is_cluster_scoped(row: Role | RoleBinding | Account) -> bool:
@@ -160,6 +150,12 @@ def permission_for(view: View, verb: str, resource: str, row: Any) -> AccessQues
             name = row.spec.name
     name = name.removeprefix(f"{namespace}_")
     return AccessQuestion(verb=verb, resource=resource, namespace=namespace, name=name)
+
+
+def access_log_permissions(view: View, route: Route) -> list[AccessQuestion]:
+    """Return the permissions to read a route's requests, which are as private as task logs."""
+    logs = AccessQuestion(verb="get", resource="pods/log", namespace=namespace_of(view, route))
+    return [permission_for(view, "get", RESOURCE_OF["routes"], route), logs]
 
 
 def resource_in(table: str, row: Any) -> str | None:
@@ -666,6 +662,9 @@ REQUIRED_PERMISSIONS: Mapping[str, PermissionRule] = {
     "GetSecret": _on_versions("get", "secrets", "secret"),
     "GetCronJob": _on_object("get", "cron_jobs", "cron_job"),
     "GetLoadBalancer": _on_object("get", "load_balancers", "load_balancer"),
+    "GetAccessLog": lambda view, request: (
+        access_log_permissions(view, view.routes.resolve(request.route)) if request.route else ()
+    ),  # without a route, the handler selects those that the caller may read
     "GetRoute": _on_object("get", "routes", "route"),
     "GetVolume": _on_volume("get"),
     "RemoveVolume": _for_remove_volume,

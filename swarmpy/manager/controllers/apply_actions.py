@@ -89,6 +89,7 @@ from swarmpy.manager.controllers.task_preparation import (
 from swarmpy.manager.history.probation import set_rollback_target
 from swarmpy.manager.history.service_revisions import revert_to_revision, store_verdict
 from swarmpy.manager.queries.deleted_files import deleted_file_reason
+from swarmpy.manager.queries.event_owners import set_owners
 from swarmpy.manager.queries.volumes import volume_finder
 from swarmpy.manager.storage.data_watch import end_watch, keep_changes
 from swarmpy.manager.storage.hostnames import Hostnames
@@ -201,6 +202,7 @@ def _create(tx: Transaction, action: CreateRun | RecordEvent | BindVolume, ids: 
             tx.services.create(_with_id(run, ids))
             tx.cron_jobs.check(run.cron_job_id)
         case RecordEvent(event):
+            set_owners(tx.view, event)
             tx.events.create(_with_id(event, ids))
         case BindVolume():
             _store_binding(tx, action, ids)

@@ -363,6 +363,8 @@ def _route_response(leader_state: LeaderState, node_id: str, message: AgentMessa
             leader_state.connectivity.on_report(node_id, message.probes)
         case "ingress":
             leader_state.ingress.on_report(node_id, message.ingress)
+        case "access_log":
+            leader_state.access_log.on_report(node_id, message.access_log)
         case "storage":
             leader_state.storage.on_report(node_id, message.storage)
         case "usage":

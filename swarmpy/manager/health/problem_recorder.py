@@ -13,7 +13,7 @@ from typing import Final
 import structlog
 
 from swarmpy.core.model.events import RecordEvent
-from swarmpy.core.status.problem_events import OpenProblems, displacing_events, start_event
+from swarmpy.core.status.problem_events import OpenProblems, start_event
 from swarmpy.errors import SwarmPyError
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.apply_actions import apply_actions
@@ -75,14 +75,10 @@ class ProblemRecorder:
         present = (start_event(one, stack_ids.get(one.namespace, "")) for one in problems)
         stored = list(ctx.store.view.events)
         events = self._open.observe(present, stored, snapshot.now_ms)[:EVENTS_PER_CHECK]
-        displacing = displacing_events(stored)
 
         def decide(tx: Transaction) -> None:
-            for event in displacing:
-                if tx.events.find(event.id):
-                    tx.events.delete(event.id)
             apply_actions(tx, list(map(RecordEvent, events)), ctx.ids, ctx.now_ms)
 
-        if events or displacing:
+        if events:
             await ctx.write(decide)
             self._open.mark_recorded(events)

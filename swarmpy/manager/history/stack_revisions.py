@@ -11,6 +11,7 @@ from swarmpy.core.model.file_versions import following_references, version_numbe
 from swarmpy.core.model.references import file_references
 from swarmpy.core.model.service import phase, runs_to_completion
 from swarmpy.core.model.task import is_serving
+from swarmpy.core.stack.deployment_events import stack_deployed
 from swarmpy.core.stack.history import (
     expired,
     has_changed,
@@ -152,7 +153,20 @@ def record(
     revision.outcome, revision.deployed_by = REVISION_OUTCOME_IN_PROGRESS, ACTOR.get()
     tx.stack_revisions.create(revision)
     _store_earlier_revisions(tx, stack, before, revision)
+    event = stack_deployed(stack, revision, _changed_services(tx, services)).event
+    event.id = ctx.ids.new_id()
+    tx.events.create(event)
     return revision.number
+
+
+def _changed_services(tx: Transaction, services: list[Service]) -> list[Service]:
+    """Return those of `services` that `tx` creates or gives a new spec."""
+    changed = []
+    for service in services:
+        stored = tx.view.services.find(service.id)
+        if stored is None or stored.spec_version != service.spec_version:
+            changed.append(service)
+    return changed
 
 
 def _store_earlier_revisions(

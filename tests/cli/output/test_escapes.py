@@ -162,7 +162,7 @@ config create c 1.yaml; config update c 2.yaml; config ls; secret create s 1.yam
 secret update s 2.yaml; secret ls; image ls; image rm none; registry ls; registry rm none
 network create net; network ls; network doctor; balancer create --selector a=b lb
 balancer select lb a=c; balancer weigh lb a=c:2; balancer ls; ingress ls; ingress acme
-ingress explain http://shop.test/; volume create v; volume ls; volume move v w1
+ingress explain http://shop.test/; ingress logs; volume create v; volume ls; volume move v w1
 volume reattach v w1; system df; system prune --force
 cluster update --strategy binpack; token create
 token ls; token revoke none; swarm join-token worker; swarm update --strategy spread; swarm ca

@@ -273,6 +273,17 @@ def test_every_list_is_accessible(page: Page) -> None:
         check_page(page, route.replace("/", "-"))
 
 
+def test_the_events_of_a_stack_are_limited_to_the_time_in_the_url(page: Page) -> None:
+    deployments = page.get_by_role("row").filter(has_text="revision 1 by")
+    go(page, "stacks/shop?tab=events&since=1000&until=2000")
+    expect(page.get_by_text(re.compile("From .* until"))).to_be_visible()
+    check_page(page, "stack-events-range")
+    expect(deployments).to_have_count(0)
+    page.get_by_role("link", name="Show all times").click()
+    expect(deployments).to_have_count(1)
+    check_page(page, "stack-events")
+
+
 def test_a_stack_is_created_and_rolled_back_and_a_removal_asks_first(page: Page, client) -> None:
     one = "services:\n  a: {image: 'swarmpy/hello:1'}\n"
     go(page, "stacks")

@@ -63,7 +63,7 @@ class Harness:
     def __init__(self, first: IngressTable, certificates: Sequence[ServerCertificate] = ()) -> None:
         self.injected_bugs = 0
         self.loop = Loop(self._on_bug)
-        self.router = WorkerState(self.loop, RouteConfig(seed=1), AccessLog(), b"test")
+        self.router = WorkerState(self.loop, RouteConfig(seed=1), AccessLog(time.time), b"test")
         self.router.config.update(diff_tables(IngressTable(), first))
         self.certificates = Certificates()
         self.certificates.update(certificates)

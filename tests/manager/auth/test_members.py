@@ -136,7 +136,9 @@ async def test_listings_have_only_the_objects_of_the_members_namespace(swarm):
     assert (names(listed.services), len(listed.tallies)) == (["a_web"], 1)
     assert [row.stack.name for row in await ed.stacks()] == ["a"]
     assert [row.id for row in await ed.tasks()] == ["t-a_web"]
-    assert {row.id for row in await ed.events()} == {"e-a_web", "e-deleted-task", "e-of-a"}
+    [deployed] = [row.id for row in await swarm.admin.events("a") if row.reason == "StackDeployed"]
+    own_events = {deployed, "e-a_web", "e-deleted-task", "e-of-a"}
+    assert {row.id for row in await ed.events()} == own_events
     assert names(row.cron_job for row in await ed.cron_jobs()) == ["a_nightly"]
     assert names(row.volume for row in await ed.volumes()) == ["a_db"]
     assert [row.route.stack_id for row in await ed.routes()] == [view.stacks.resolve("a").id]

@@ -8,9 +8,7 @@ import pytest
 from swarmpy.core.status.problem_events import ENDED, STARTED, OpenProblems, start_event
 from swarmpy.manager.health import problem_recorder
 from swarmpy.pb.monitoring_pb2 import HealthProblem
-from swarmpy.pb.objects_pb2 import Event
 from swarmpy.pb.types_pb2 import NODE_STATE_DOWN, NODE_STATE_READY
-from swarmpy.store.apply import EVENTS_KEPT
 from swarmpy.testing import builders
 from tests.manager.one_manager import leader_context, put
 
@@ -56,15 +54,6 @@ async def test_a_short_recovery_does_not_end_a_problem(ctx):
     assert recorded(ctx) == [STARTED]
     await run_for(ctx, 90)
     assert recorded(ctx) == [STARTED, ENDED]
-
-
-async def test_other_events_do_not_displace_those_of_a_problem(ctx):
-    await set_state(ctx, NODE_STATE_DOWN, 30)
-    for first in range(0, 2 * EVENTS_KEPT, 100):
-        await put(ctx.store, events=[Event(id=f"e{first + number}") for number in range(100)])
-        await run_for(ctx, 20)
-    oldest, *_, newest = ctx.store.view.events
-    assert (oldest.reason, newest.id) == (STARTED, f"e{2 * EVENTS_KEPT - 1}")
 
 
 async def test_an_idle_swarm_is_seldom_checked_and_writes_nothing(ctx):

@@ -12,8 +12,10 @@ from swarmpy.cli.lazy import command_app
 from swarmpy.cli.output import render, time
 from swarmpy.cli.output.serialize import enum_value_name, plain
 from swarmpy.cli.output.table import Columns
-from swarmpy.core.model.events import event_matches
+from swarmpy.core.cluster.capabilities import EVENT_OWNERS, has_capability
+from swarmpy.core.model.events import event_matches, is_in_range, node_display_name
 from swarmpy.pb.objects_pb2 import Event, EventLevel
+from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER
 
 app = command_app()
 
@@ -32,7 +34,7 @@ def events(
         str,
         typer.Argument(
             metavar="[OBJECT]",
-            help="ID or name of an object. Default: all objects.",
+            help="ID or name of a stack, a service or another object. Default: all objects.",
             show_default=False,
         ),
     ] = "",
@@ -44,15 +46,40 @@ def events(
             help="Show events since a time (e.g. 2026-12-01T22:00Z) or a duration ago (e.g. 12h).",
         ),
     ] = "",
+    until: Annotated[
+        str, typer.Option(metavar="DURATION|TIME", help="Show events up to a time, as for --since.")
+    ] = "",
     output: FormatOption = Format.TABLE,
 ) -> None:
-    """List events, oldest first."""
-    since_ms = time.past_ms(since) if since else 0
+    """List events, oldest first.
+
+    A stack's events include those of all its objects, and a service's those of its tasks, also
+    after they were removed.
+    """
+    since_ms, until_ms = time.parse_range(since, until)
+    if follow and until:
+        raise typer.BadParameter("--follow cannot be combined with --until")
     with SyncClient.connect() as client:
         past = client.events(ref)
-        render.show([one for one in past if one.created_at_ms >= since_ms], _COLUMNS, output, plain)
+        if ref:
+            _warn_of_old_managers(client)
+        shown = [one for one in past if is_in_range(one.created_at_ms, since_ms, until_ms)]
+        render.show(shown, _COLUMNS, output, plain)
         if follow:
             _follow(client, ref, {event.id for event in past}, output)
+
+
+def _warn_of_old_managers(client: SyncClient) -> None:
+    names = [
+        node_display_name(node)
+        for node in client.visible_nodes()
+        if node.role == NODE_ROLE_MANAGER and not has_capability(node, EVENT_OWNERS)
+    ]
+    if names:
+        render.warn(
+            "a stack's events are incomplete while a manager with an older version leads; "
+            f"upgrade {', '.join(sorted(names))}, or list all events"
+        )
 
 
 def _follow(client: SyncClient, ref: str, seen: set[str], output: Format) -> None:

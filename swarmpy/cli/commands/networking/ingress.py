@@ -10,6 +10,7 @@ from typing import Annotated, Any
 import typer
 
 from swarmpy import SyncClient
+from swarmpy.cli.commands.networking import ingress_requests
 from swarmpy.cli.flags.base import Format, FormatOption, InspectFlags, ListFlags, with_flags
 from swarmpy.cli.flags.parse import pairs, read_input_file, read_secret_text
 from swarmpy.cli.lazy import group_app
@@ -167,13 +168,24 @@ def inspect(route: Annotated[str, typer.Argument(metavar="ROUTE")], flags: Inspe
         render.inspect(client.route(route), flags.output)
 
 
+app.command("logs")(ingress_requests.logs)
+
+
 @app.command("top")
-def top(output: FormatOption = Format.TABLE) -> None:
+def top(
+    clients: Annotated[
+        bool, typer.Option("--clients", help="List the busiest client addresses instead.")
+    ] = False,
+    output: FormatOption = Format.TABLE,
+) -> None:
     """Display request statistics of tasks, and count refused requests.
 
     On a terminal, the table refreshes until you press Ctrl-C.
     """
     with SyncClient.connect() as client:
+        if clients:
+            ingress_requests.show_clients(client, output)
+            return
         samples = client.watch_ingress(INTERVAL_S)
         before = next(samples)
         if output is not Format.TABLE or not render.is_live():

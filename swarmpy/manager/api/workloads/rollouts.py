@@ -18,8 +18,9 @@ from swarmpy.manager.api.workloads.services import edit_service, names_for
 from swarmpy.manager.api.workloads.stop import reject_if_stopped
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.apply_actions import apply_actions
+from swarmpy.manager.events import record_service_update
 from swarmpy.manager.history.probation import continue_probation
-from swarmpy.manager.history.service_revisions import record_revision, reopen_verdict
+from swarmpy.manager.history.service_revisions import reopen_verdict
 from swarmpy.manager.queries.image_pins import digests_of_revision
 from swarmpy.manager.storage.preview import check_update, warn_of_restart
 from swarmpy.pb.control_pb2 import (
@@ -68,7 +69,7 @@ class Rollouts:
                     roll_back(service, digests, self._ctx.now_ms)
                 reason = "rolled back"
             check_update(tx.view, tx.view.services.get(service.id), service)
-            record_revision(tx, service, reason, self._ctx.ids)
+            record_service_update(self._ctx, tx, service, reason)
 
         return await edit_service(self._ctx, request.service, change)
 
@@ -117,7 +118,7 @@ class Rollouts:
             warn_of_restart(tx.view, service)
             restart(service, tx.view)
             continue_probation(tx, service, self._ctx.now_ms)
-            record_revision(tx, service, "restarted", self._ctx.ids)
+            record_service_update(self._ctx, tx, service, "restarted")
 
         return await edit_service(self._ctx, request.service, change)
 

@@ -36,7 +36,7 @@ from swarmpy.manager.api.workloads.service_changes import (
 )
 from swarmpy.manager.api.workloads.stop import reject_if_stopped
 from swarmpy.manager.context import ManagerContext
-from swarmpy.manager.events import record_user_action
+from swarmpy.manager.events import record_service_update, record_user_action
 from swarmpy.manager.history.probation import continue_probation
 from swarmpy.manager.history.service_revisions import record_revision
 from swarmpy.manager.kubernetes.derived import Part, owners_of
@@ -138,7 +138,7 @@ class Services:
             if is_changed:
                 continue_probation(tx, service, self._ctx.now_ms)
                 record_platforms(tx, service, self._ctx.image_platforms)
-                record_revision(tx, service, request.reason or "updated", self._ctx.ids)
+                record_service_update(self._ctx, tx, service, request.reason or "updated")
 
         return await edit_service(self._ctx, request.service, change, dry_run=request.dry_run)
 
