@@ -24,6 +24,7 @@ from swarmpy.agent.pressure_watch import PressureWatch
 from swarmpy.agent.reporter import Reporter
 from swarmpy.agent.storage.requests import serve_storage_request
 from swarmpy.agent.storage.volumes.inventory import VolumeSync
+from swarmpy.agent.storage.volumes.sizes import VolumeMeter
 from swarmpy.agent.stream import Stream
 from swarmpy.agent.swarm_time import SwarmTime
 from swarmpy.agent.tasks.worker import Worker
@@ -63,6 +64,7 @@ from swarmpy.pb.dispatcher_pb2 import (
     ProbeReport,
     ProbeRequest,
 )
+from swarmpy.pb.storage_pb2 import StorageReport
 from swarmpy.pb.types_pb2 import NodeRole
 from swarmpy.task_group import TaskGroup
 
@@ -184,6 +186,7 @@ class Session:
         self._call: Stream[AgentMessage, ManagerMessage] = Stream(
             stub.Session()  # type: ignore[call-arg]  # the stubs want an iterator
         )
+        self._volume_meter = VolumeMeter(components.runtime, components.clock)
         self._requests = asyncio.Semaphore(MAX_CONCURRENT_REQUESTS)
         self._forwarded_connections = asyncio.Semaphore(MAX_CONCURRENT_REQUESTS)
 
@@ -351,6 +354,10 @@ class Session:
                 report = AgentMessage(
                     access_log=AccessLogAnswer(question_id=question.id, log=entries)
                 )
+            elif message.storage.measure_volumes:
+                sizes = await self._volume_meter.measure(message.storage.measure_volumes)
+                storage = StorageReport(request_id=message.storage.id, volume_sizes=sizes)
+                report = AgentMessage(storage=storage)
             elif message.HasField("storage"):
                 storage = await serve_storage_request(
                     components.runtime,

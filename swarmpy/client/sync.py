@@ -252,6 +252,8 @@ class SyncClient:
     backup_volume = _blocking(Client.backup_volume)
     restore_volume = _blocking(Client.restore_volume)
     download_backup_output = _blocking(Client.download_backup_output)
+    backup_files = _blocking(Client.backup_files)
+    download_backup_file = _blocking(Client.download_backup_file)
     backup_stack = _blocking(Client.backup_stack)
     restore_points = _blocking(Client.restore_points)
     snapshot_volume = _blocking(Client.snapshot_volume)

@@ -7,7 +7,7 @@ import concurrent.futures
 import errno
 import os
 import threading
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import aclosing, asynccontextmanager, contextmanager, suppress
 from dataclasses import dataclass
 from functools import partial
@@ -15,8 +15,10 @@ from pathlib import Path
 from typing import BinaryIO, TypeAlias, TypeVar
 
 from swarmpy.client.calls import Calls
+from swarmpy.core.storage.backups.files import normalized_path
 from swarmpy.errors import InvalidInput, StorageCorrupt, StorageFull, SwarmPyError, Unavailable
-from swarmpy.pb.backups_pb2 import DownloadBackupOutputRequest, VolumeSnapshot
+from swarmpy.pb.backup_files_pb2 import VolumeFile, VolumeFileQuery
+from swarmpy.pb.backups_pb2 import BackupOutputChunk, DownloadBackupOutputRequest, VolumeSnapshot
 from swarmpy.pb.volume_archive_pb2 import (
     VOLUME_ARCHIVE_PHASE_COPYING,
     VOLUME_ARCHIVE_PHASE_DONE,
@@ -39,6 +41,21 @@ class ArchiveProgress:
     """Transferred so far."""
     stopping: tuple[str, ...] = ()
     """The names of the tasks that are being stopped, if that is the current step."""
+
+
+@dataclass(frozen=True, slots=True)
+class BackupListing:
+    snapshot: VolumeSnapshot
+    files: list[VolumeFile]
+
+
+@dataclass(frozen=True, slots=True)
+class BackupDownload:
+    snapshot: VolumeSnapshot
+    path: Path | None = None
+    """What was created; None if the data went to an open file."""
+    left_out: tuple[bytes, ...] = ()
+    """The symbolic links that lead outside a downloaded directory; on Windows, all links."""
 
 
 OnProgress: TypeAlias = Callable[[ArchiveProgress], None]
@@ -117,14 +134,118 @@ class VolumeArchiveCalls(Calls):
         request = DownloadBackupOutputRequest(
             volume=ref, repository=repository, snapshot_id=snapshot_id, not_after_ms=not_after_ms
         )
+        return await self._download_to_file(request, file)
+
+    async def backup_files(
+        self,
+        ref: str,
+        path: str | bytes = "",
+        *,
+        repository: str = "",
+        snapshot_id: str = "",
+        not_after_ms: int = 0,
+    ) -> BackupListing:
+        """List a directory in a volume's backup, or one file. `path` starts at the volume's root.
+
+        The snapshot is selected as in `restore_snapshot`, and the volume need not exist any more.
+
+        Raises:
+            NotFound: there is no such snapshot, or it does not have the path.
+        """
+        request = DownloadBackupOutputRequest(
+            volume=ref,
+            repository=repository,
+            snapshot_id=snapshot_id,
+            not_after_ms=not_after_ms,
+            files=VolumeFileQuery(path=_backup_path(path), list=True),
+        )
+        files: list[VolumeFile] = []
+
+        async def receive(chunk: BackupOutputChunk) -> None:
+            files.extend(chunk.files)
+
+        return BackupListing(await self._download(request, receive), files)
+
+    async def download_backup_file(
+        self,
+        ref: str,
+        path: str | bytes,
+        destination: File,
+        *,
+        repository: str = "",
+        snapshot_id: str = "",
+        not_after_ms: int = 0,
+    ) -> BackupDownload:
+        """Download a file or directory from the backup that `backup_files` lists.
+
+        `destination` is a new name, a directory to put it in, or an open file, which gets a
+        directory as a tar archive. Nothing is replaced, and the name appears only on success.
+
+        Raises:
+            NotFound: there is no such snapshot, or it does not have the path.
+            AlreadyExists: the destination exists.
+            StorageFull: the destination's disk is full.
+        """
+        request = DownloadBackupOutputRequest(
+            volume=ref,
+            repository=repository,
+            snapshot_id=snapshot_id,
+            not_after_ms=not_after_ms,
+            files=VolumeFileQuery(path=_backup_path(path)),
+        )
+        if isinstance(destination, str | os.PathLike):
+            return await self._download_to_new_path(request, Path(destination))
+        return BackupDownload(await self._download_to_file(request, destination))
+
+    async def _download_to_file(
+        self, request: DownloadBackupOutputRequest, file: File
+    ) -> VolumeSnapshot:
+        async with _output(file) as output:
+
+            async def receive(chunk: BackupOutputChunk) -> None:
+                with _file_errors("write", file):
+                    await _in_thread(partial(_write_all, output, chunk.data))
+
+            return await self._download(request, receive)
+
+    async def _download_to_new_path(
+        self, request: DownloadBackupOutputRequest, requested: Path
+    ) -> BackupDownload:
+        from swarmpy.client._destination import Destination, free_path  # noqa: PLC0415
+
+        with _file_errors("write", requested):
+            path = await _in_thread(partial(free_path, requested, request.files.path))
+        destination = Destination(path)
+
+        async def receive(chunk: BackupOutputChunk) -> None:
+            with _file_errors("write", path):
+                if chunk.files:
+                    await _in_thread(partial(destination.start, chunk.files[0]))
+                await _in_thread(partial(destination.write, chunk.data))
+
+        try:
+            snapshot = await self._download(request, receive)
+            with _file_errors("write", path):
+                await _in_thread(destination.publish)
+        finally:
+            await _in_thread(destination.close)
+        return BackupDownload(snapshot, path, tuple(destination.left_out))
+
+    async def _download(
+        self,
+        request: DownloadBackupOutputRequest,
+        receive: Callable[[BackupOutputChunk], Awaitable[None]],
+    ) -> VolumeSnapshot:
+        """Pass on the chunks, and return their snapshot once all of them have arrived."""
         chunks = self._connection.stream(lambda c: c.DownloadBackupOutput, request)
-        async with _output(file) as output, aclosing(chunks):
+        async with aclosing(chunks):
             async for chunk in chunks:
                 if chunk.HasField("snapshot"):
                     return chunk.snapshot
-                with _file_errors("write", file):
-                    await _in_thread(partial(_write_all, output, chunk.data))
-            raise Unavailable(f"the download for volume {ref!r} ended early", remedy="repeat it")
+                await receive(chunk)
+        raise Unavailable(
+            f"the download for volume {request.volume!r} ended early", remedy="repeat it"
+        )
 
     async def restore_volume(
         self,
@@ -217,6 +338,10 @@ class _Upload:
         if not self._closed.is_set():
             yield last
         await self._closed.wait()
+
+
+def _backup_path(path: str | bytes) -> bytes:
+    return normalized_path(os.fsencode(path))
 
 
 def _ignore(_progress: ArchiveProgress) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from swarmpy.client.calls import Calls
+from swarmpy.core.storage.volumes.sizes import MEASURE_TIMEOUT_S
 from swarmpy.pb.control_pb2 import (
     CreateVolumeRequest,
     GetVolumeRequest,
@@ -25,14 +26,18 @@ class VolumeCalls(Calls):
         return await self._connection.write(lambda c: c.CreateVolume, request)
 
     async def volumes(
-        self, *, node: str = "", stack: str = "", host_paths: bool = False
+        self, *, node: str = "", stack: str = "", host_paths: bool = False, measure: bool = False
     ) -> list[VolumeSummary]:
         """List all volumes, or those of one node or stack, with their users.
 
-        With `host_paths`, the records of where written host paths are come too.
+        With `host_paths`, the records of where written host paths are come too. With `measure`, the
+        nodes count the files, which can take 45 s, and each summary has `sizes`. `node` then also
+        selects the standby copies and former copies on that node, and no other node measures.
         """
-        request = ListVolumesRequest(node=node, stack=stack, host_paths=host_paths)
-        return list((await self._connection.read(lambda c: c.ListVolumes, request)).volumes)
+        request = ListVolumesRequest(node=node, stack=stack, host_paths=host_paths, measure=measure)
+        extra_s = MEASURE_TIMEOUT_S if measure else 0
+        response = await self._connection.read(lambda c: c.ListVolumes, request, extra_s=extra_s)
+        return list(response.volumes)
 
     async def volume(self, ref: str) -> VolumeSummary:
         """Return one volume with its users. Raises NotFound."""

@@ -9,6 +9,7 @@ from typing import Protocol, TypeAlias
 
 from swarmpy.core.storage.backups.snapshots import Snapshot
 from swarmpy.errors import WrongState
+from swarmpy.pb.backup_files_pb2 import VolumeFile
 from swarmpy.pb.backups_pb2 import RepositoryAccess
 
 
@@ -105,10 +106,22 @@ class BackupEngine(Protocol):
     async def size_bytes(self, access: RepositoryAccess, snapshot_id: str) -> int:
         """Return the total size of a snapshot's files. The holes of sparse files count."""
 
+    def files(
+        self, access: RepositoryAccess, snapshot_id: str, path: bytes
+    ) -> AsyncGenerator[VolumeFile, None]:
+        """Yield the entry at a path, if there is one, and then those directly below it.
+
+        The path has no leading slash. The root, b"", has no entry of its own.
+        """
+
     def dump(
         self, access: RepositoryAccess, snapshot_id: str, name: str
     ) -> AsyncGenerator[bytes, None]:
-        """Yield the content of one file. It is complete only if the iteration ends normally."""
+        """Yield the content of a file, or a tar archive of a directory. The root is "".
+
+        The archive has the entries below the directory, parents first, with their paths from the
+        root. The data is complete only if the iteration ends normally.
+        """
 
     async def forget(
         self, access: RepositoryAccess, snapshot_ids: Sequence[str], *, prune: bool

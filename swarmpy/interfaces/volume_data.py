@@ -40,6 +40,13 @@ class Staging:
     """Chosen by the caller: letters, digits and hyphens, such as "move-<id>"."""
 
 
+@dataclass(frozen=True, slots=True)
+class Usage:
+    size_bytes: int
+    is_complete: bool
+    """False if the measurement has ended before all files were counted."""
+
+
 class VolumeData(Protocol):
     """Reads and replaces the data of this node's volumes.
 
@@ -58,8 +65,11 @@ class VolumeData(Protocol):
     async def has_data(self, volume: Volume) -> bool:
         """Return whether the volume exists on this node and is not empty."""
 
-    async def size_bytes(self, volume: Volume, limit_s: float) -> int:
-        """Return the disk space of the files found within the time limit. Raises NotFound."""
+    async def usage(self, volume: Volume, limit_s: float) -> Usage:
+        """Return the disk space of the files found within the time limit. Raises NotFound.
+
+        No link is followed, mounts below the volume are left out, and hard links count once.
+        """
 
     async def location(self, volume: Volume) -> bytes:
         """Return a value that two nodes have in common only if they share the volume's data.

@@ -8,6 +8,7 @@ from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
 from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
+from swarmpy.pb import backup_files_pb2 as _backup_files_pb2
 import builtins as _builtins
 import sys
 import typing as _typing
@@ -979,11 +980,16 @@ class DownloadBackupOutputRequest(_message.Message):
     REPOSITORY_FIELD_NUMBER: _builtins.int
     SNAPSHOT_ID_FIELD_NUMBER: _builtins.int
     NOT_AFTER_MS_FIELD_NUMBER: _builtins.int
+    FILES_FIELD_NUMBER: _builtins.int
     volume: _builtins.str
     """also the name of a volume that no longer exists"""
     repository: _builtins.str
     snapshot_id: _builtins.str
     not_after_ms: _builtins.int
+    @_builtins.property
+    def files(self) -> _backup_files_pb2.VolumeFileQuery:
+        """unset: the output of the backup command"""
+
     def __init__(
         self,
         *,
@@ -991,10 +997,11 @@ class DownloadBackupOutputRequest(_message.Message):
         repository: _builtins.str = ...,
         snapshot_id: _builtins.str = ...,
         not_after_ms: _builtins.int = ...,
+        files: _backup_files_pb2.VolumeFileQuery | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["files", b"files"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["not_after_ms", b"not_after_ms", "repository", b"repository", "snapshot_id", b"snapshot_id", "volume", b"volume"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["files", b"files", "not_after_ms", b"not_after_ms", "repository", b"repository", "snapshot_id", b"snapshot_id", "volume", b"volume"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1004,9 +1011,14 @@ Global___DownloadBackupOutputRequest: _TypeAlias = DownloadBackupOutputRequest  
 class BackupOutputChunk(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
+    FILES_FIELD_NUMBER: _builtins.int
     DATA_FIELD_NUMBER: _builtins.int
     SNAPSHOT_FIELD_NUMBER: _builtins.int
     data: _builtins.bytes
+    @_builtins.property
+    def files(self) -> _containers.RepeatedCompositeFieldContainer[_backup_files_pb2.VolumeFile]:
+        """A listing; or the one entry whose data follows, which for a directory is a tar archive."""
+
     @_builtins.property
     def snapshot(self) -> Global___VolumeSnapshot:
         """only in the last message; the data is incomplete without it"""
@@ -1014,12 +1026,13 @@ class BackupOutputChunk(_message.Message):
     def __init__(
         self,
         *,
+        files: _abc.Iterable[_backup_files_pb2.VolumeFile] | None = ...,
         data: _builtins.bytes = ...,
         snapshot: Global___VolumeSnapshot | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["snapshot", b"snapshot"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["data", b"data", "snapshot", b"snapshot"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["data", b"data", "files", b"files", "snapshot", b"snapshot"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -23,6 +23,7 @@ from swarmpy.pb import objects_pb2 as _objects_pb2
 from swarmpy.pb import specs_pb2 as _specs_pb2
 from swarmpy.pb import stack_restore_pb2 as _stack_restore_pb2
 from swarmpy.pb import types_pb2 as _types_pb2
+from swarmpy.pb import volume_sizes_pb2 as _volume_sizes_pb2
 import builtins as _builtins
 import sys
 import typing as _typing
@@ -3110,6 +3111,7 @@ class StackSummary(_message.Message):
     TASKS_WANTED_FIELD_NUMBER: _builtins.int
     SERVICES_STOPPED_FIELD_NUMBER: _builtins.int
     GIT_STATE_FIELD_NUMBER: _builtins.int
+    LAST_DEPLOYMENT_FIELD_NUMBER: _builtins.int
     services: _builtins.int
     tasks_running: _builtins.int
     tasks_wanted: _builtins.int
@@ -3118,6 +3120,10 @@ class StackSummary(_message.Message):
     """if it follows a repository: "follows Git", "differs from Git", ..."""
     @_builtins.property
     def stack(self) -> _objects_pb2.Stack: ...
+    @_builtins.property
+    def last_deployment(self) -> Global___LastDeployment:
+        """unset without a revision, or the right to its history"""
+
     def __init__(
         self,
         *,
@@ -3127,14 +3133,46 @@ class StackSummary(_message.Message):
         tasks_wanted: _builtins.int = ...,
         services_stopped: _builtins.int = ...,
         git_state: _builtins.str = ...,
+        last_deployment: Global___LastDeployment | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["stack", b"stack"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["last_deployment", b"last_deployment", "stack", b"stack"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["git_state", b"git_state", "services", b"services", "services_stopped", b"services_stopped", "stack", b"stack", "tasks_running", b"tasks_running", "tasks_wanted", b"tasks_wanted"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["git_state", b"git_state", "last_deployment", b"last_deployment", "services", b"services", "services_stopped", b"services_stopped", "stack", b"stack", "tasks_running", b"tasks_running", "tasks_wanted", b"tasks_wanted"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___StackSummary: _TypeAlias = StackSummary  # noqa: Y015
+
+@_typing.final
+class LastDeployment(_message.Message):
+    """A stack's newest revision, as its history shows it."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    AT_MS_FIELD_NUMBER: _builtins.int
+    COMMIT_FIELD_NUMBER: _builtins.int
+    DEPLOYER_FIELD_NUMBER: _builtins.int
+    HAS_FAILED_FIELD_NUMBER: _builtins.int
+    at_ms: _builtins.int
+    commit: _builtins.str
+    """the short ID, with "-dirty" if there were uncommitted changes"""
+    deployer: _builtins.str
+    has_failed: _builtins.bool
+    def __init__(
+        self,
+        *,
+        at_ms: _builtins.int = ...,
+        commit: _builtins.str = ...,
+        deployer: _builtins.str = ...,
+        has_failed: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["at_ms", b"at_ms", "commit", b"commit", "deployer", b"deployer", "has_failed", b"has_failed"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___LastDeployment: _TypeAlias = LastDeployment  # noqa: Y015
 
 @_typing.final
 class ListStacksResponse(_message.Message):
@@ -4957,21 +4995,25 @@ class ListVolumesRequest(_message.Message):
     NODE_FIELD_NUMBER: _builtins.int
     STACK_FIELD_NUMBER: _builtins.int
     HOST_PATHS_FIELD_NUMBER: _builtins.int
+    MEASURE_FIELD_NUMBER: _builtins.int
     node: _builtins.str
     """each filter is optional"""
     stack: _builtins.str
     host_paths: _builtins.bool
     """also return the records of host paths"""
+    measure: _builtins.bool
+    """Also measure the sizes. `node` then selects all that has a copy there, and only that is measured."""
     def __init__(
         self,
         *,
         node: _builtins.str = ...,
         stack: _builtins.str = ...,
         host_paths: _builtins.bool = ...,
+        measure: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["host_paths", b"host_paths", "node", b"node", "stack", b"stack"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["host_paths", b"host_paths", "measure", b"measure", "node", b"node", "stack", b"stack"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -5024,6 +5066,7 @@ class VolumeSummary(_message.Message):
     VOLUME_FIELD_NUMBER: _builtins.int
     USERS_FIELD_NUMBER: _builtins.int
     TASKS_FIELD_NUMBER: _builtins.int
+    SIZES_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def volume(self) -> _objects_pb2.Volume: ...
     @_builtins.property
@@ -5034,16 +5077,21 @@ class VolumeSummary(_message.Message):
     def tasks(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """names of non-terminated tasks that use it"""
 
+    @_builtins.property
+    def sizes(self) -> _containers.RepeatedCompositeFieldContainer[_volume_sizes_pb2.VolumeSize]:
+        """only if they were requested; one for each copy"""
+
     def __init__(
         self,
         *,
         volume: _objects_pb2.Volume | None = ...,
         users: _abc.Iterable[_builtins.str] | None = ...,
         tasks: _abc.Iterable[_builtins.str] | None = ...,
+        sizes: _abc.Iterable[_volume_sizes_pb2.VolumeSize] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["volume", b"volume"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["tasks", b"tasks", "users", b"users", "volume", b"volume"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["sizes", b"sizes", "tasks", b"tasks", "users", b"users", "volume", b"volume"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

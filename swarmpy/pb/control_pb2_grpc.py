@@ -1371,7 +1371,7 @@ class ControlServicer:
         raise NotImplementedError('Method not implemented!')
 
     def DownloadBackupOutput(self, request, context):
-        """Streams what a volume's backup command has printed.
+        """Streams from a volume's snapshot: its backup command's output, a listing, a file or a directory.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -170,7 +170,7 @@ class ControlStub:
     BackupStack: _grpc.UnaryUnaryMultiCallable[_restore_points_pb2.BackupStackRequest, _restore_points_pb2.RestorePoint]
     ListRestorePoints: _grpc.UnaryUnaryMultiCallable[_restore_points_pb2.ListRestorePointsRequest, _restore_points_pb2.ListRestorePointsResponse]
     DownloadBackupOutput: _grpc.UnaryStreamMultiCallable[_backups_pb2.DownloadBackupOutputRequest, _backups_pb2.BackupOutputChunk]
-    """Streams what a volume's backup command has printed."""
+    """Streams from a volume's snapshot: its backup command's output, a listing, a file or a directory."""
     AddRepository: _grpc.UnaryUnaryMultiCallable[_backups_pb2.AddRepositoryRequest, _backups_pb2.AddRepositoryResponse]
     """Opens a restic repository, or creates it if the location has none, and stores its credentials."""
     ListRepositories: _grpc.UnaryUnaryMultiCallable[_backups_pb2.ListRepositoriesRequest, _backups_pb2.ListRepositoriesResponse]
@@ -388,7 +388,7 @@ class ControlAsyncStub(ControlStub):
     BackupStack: _aio.UnaryUnaryMultiCallable[_restore_points_pb2.BackupStackRequest, _restore_points_pb2.RestorePoint]  # type: ignore[assignment]
     ListRestorePoints: _aio.UnaryUnaryMultiCallable[_restore_points_pb2.ListRestorePointsRequest, _restore_points_pb2.ListRestorePointsResponse]  # type: ignore[assignment]
     DownloadBackupOutput: _aio.UnaryStreamMultiCallable[_backups_pb2.DownloadBackupOutputRequest, _backups_pb2.BackupOutputChunk]  # type: ignore[assignment]
-    """Streams what a volume's backup command has printed."""
+    """Streams from a volume's snapshot: its backup command's output, a listing, a file or a directory."""
     AddRepository: _aio.UnaryUnaryMultiCallable[_backups_pb2.AddRepositoryRequest, _backups_pb2.AddRepositoryResponse]  # type: ignore[assignment]
     """Opens a restic repository, or creates it if the location has none, and stores its credentials."""
     ListRepositories: _aio.UnaryUnaryMultiCallable[_backups_pb2.ListRepositoriesRequest, _backups_pb2.ListRepositoriesResponse]  # type: ignore[assignment]
@@ -1149,7 +1149,7 @@ class ControlServicer(metaclass=_abc_1.ABCMeta):
         request: _backups_pb2.DownloadBackupOutputRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_abc.Iterator[_backups_pb2.BackupOutputChunk], _abc.AsyncIterator[_backups_pb2.BackupOutputChunk]]:
-        """Streams what a volume's backup command has printed."""
+        """Streams from a volume's snapshot: its backup command's output, a listing, a file or a directory."""
 
     @_abc_1.abstractmethod
     def AddRepository(

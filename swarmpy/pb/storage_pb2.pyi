@@ -8,6 +8,7 @@ from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
 from google.protobuf.internal import containers as _containers
 from swarmpy.pb import binds_pb2 as _binds_pb2
+from swarmpy.pb import volume_sizes_pb2 as _volume_sizes_pb2
 import builtins as _builtins
 import sys
 import typing as _typing
@@ -254,6 +255,7 @@ class StorageRequest(_message.Message):
     CREATE_PATHS_FIELD_NUMBER: _builtins.int
     COMPARE_FILES_FIELD_NUMBER: _builtins.int
     MEASURE_DATA_FIELD_NUMBER: _builtins.int
+    MEASURE_VOLUMES_FIELD_NUMBER: _builtins.int
     SURVEY_FIELD_NUMBER: _builtins.int
     LIST_POOLS_FIELD_NUMBER: _builtins.int
     REMOVE_POOL_FIELD_NUMBER: _builtins.int
@@ -282,6 +284,8 @@ class StorageRequest(_message.Message):
         """host paths, and names of volumes in the engine"""
 
     @_builtins.property
+    def measure_volumes(self) -> _containers.RepeatedCompositeFieldContainer[_volume_sizes_pb2.SizeQuery]: ...
+    @_builtins.property
     def survey(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """host paths, and names of engine volumes"""
 
@@ -304,6 +308,7 @@ class StorageRequest(_message.Message):
         create_paths: _abc.Iterable[_binds_pb2.NewPath] | None = ...,
         compare_files: _abc.Iterable[_binds_pb2.Delivery] | None = ...,
         measure_data: _abc.Iterable[_builtins.str] | None = ...,
+        measure_volumes: _abc.Iterable[_volume_sizes_pb2.SizeQuery] | None = ...,
         survey: _abc.Iterable[_builtins.str] | None = ...,
         list_pools: _builtins.bool = ...,
         remove_pool: Global___StoredPool | None = ...,
@@ -312,7 +317,7 @@ class StorageRequest(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["remove_pool", b"remove_pool"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["compare_files", b"compare_files", "create_paths", b"create_paths", "id", b"id", "image_namespace", b"image_namespace", "inspect_images", b"inspect_images", "inspect_paths", b"inspect_paths", "list_pools", b"list_pools", "measure", b"measure", "measure_data", b"measure_data", "remove_image_ids", b"remove_image_ids", "remove_pool", b"remove_pool", "remove_task_ids", b"remove_task_ids", "survey", b"survey"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["compare_files", b"compare_files", "create_paths", b"create_paths", "id", b"id", "image_namespace", b"image_namespace", "inspect_images", b"inspect_images", "inspect_paths", b"inspect_paths", "list_pools", b"list_pools", "measure", b"measure", "measure_data", b"measure_data", "measure_volumes", b"measure_volumes", "remove_image_ids", b"remove_image_ids", "remove_pool", b"remove_pool", "remove_task_ids", b"remove_task_ids", "survey", b"survey"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -468,6 +473,27 @@ class StorageReport(_message.Message):
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
     @_typing.final
+    class VolumeSizesEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        @_builtins.property
+        def value(self) -> _volume_sizes_pb2.VolumeSize: ...
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _volume_sizes_pb2.VolumeSize | None = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _typing.Literal["value", b"value"]  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    @_typing.final
     class SurveyEntry(_message.Message):
         DESCRIPTOR: _descriptor.Descriptor
 
@@ -517,6 +543,7 @@ class StorageReport(_message.Message):
     PATHS_FIELD_NUMBER: _builtins.int
     COMPARED_FILES_FIELD_NUMBER: _builtins.int
     DATA_BYTES_FIELD_NUMBER: _builtins.int
+    VOLUME_SIZES_FIELD_NUMBER: _builtins.int
     SURVEY_FIELD_NUMBER: _builtins.int
     POOLS_FIELD_NUMBER: _builtins.int
     IMAGE_DIGESTS_FIELD_NUMBER: _builtins.int
@@ -544,6 +571,10 @@ class StorageReport(_message.Message):
         """by index; one that is omitted is unknown"""
 
     @_builtins.property
+    def volume_sizes(self) -> _containers.MessageMap[_builtins.str, _volume_sizes_pb2.VolumeSize]:
+        """for measure_volumes, by volume id"""
+
+    @_builtins.property
     def survey(self) -> _containers.MessageMap[_builtins.str, Global___DataFacts]:
         """one that is omitted is unknown"""
 
@@ -565,13 +596,14 @@ class StorageReport(_message.Message):
         paths: _abc.Mapping[_builtins.str, _binds_pb2.PathState.ValueType] | None = ...,
         compared_files: _abc.Mapping[_builtins.int, _binds_pb2.DeliveryReport] | None = ...,
         data_bytes: _builtins.int = ...,
+        volume_sizes: _abc.Mapping[_builtins.str, _volume_sizes_pb2.VolumeSize] | None = ...,
         survey: _abc.Mapping[_builtins.str, Global___DataFacts] | None = ...,
         pools: _abc.Iterable[Global___StoredPool] | None = ...,
         image_digests: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["storage", b"storage"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["compared_files", b"compared_files", "data_bytes", b"data_bytes", "errors", b"errors", "image_digests", b"image_digests", "incomplete", b"incomplete", "paths", b"paths", "pools", b"pools", "removed_image_ids", b"removed_image_ids", "removed_task_ids", b"removed_task_ids", "request_id", b"request_id", "storage", b"storage", "survey", b"survey"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["compared_files", b"compared_files", "data_bytes", b"data_bytes", "errors", b"errors", "image_digests", b"image_digests", "incomplete", b"incomplete", "paths", b"paths", "pools", b"pools", "removed_image_ids", b"removed_image_ids", "removed_task_ids", b"removed_task_ids", "request_id", b"request_id", "storage", b"storage", "survey", b"survey", "volume_sizes", b"volume_sizes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -36,7 +36,7 @@ from swarmpy.errors import (
 )
 from swarmpy.interfaces import StoredVolume
 from swarmpy.interfaces.transfer import MAX_FRAME_BYTES, TransferStream
-from swarmpy.interfaces.volume_data import CopyResult, Pause, Progress, Staging
+from swarmpy.interfaces.volume_data import CopyResult, Pause, Progress, Staging, Usage
 from swarmpy.pb.objects_pb2 import Task, Volume
 
 if TYPE_CHECKING:
@@ -196,6 +196,9 @@ class FakeVolumeData:
 
     async def size_bytes(self, volume: Volume, limit_s: float) -> int:
         return _size(self._existing(volume))
+
+    async def usage(self, volume: Volume, limit_s: float) -> Usage:
+        return Usage(await self.size_bytes(volume, limit_s), is_complete=True)
 
     async def location(self, volume: Volume) -> bytes:
         self._check_local(volume)

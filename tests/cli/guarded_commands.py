@@ -169,7 +169,7 @@ NEVER_ASKS = {
         stack env: ls; service: history ls ps inspect logs; cronjob: ls inspect runs;
         task: ls inspect logs; config: inspect ls; secret: inspect ls; image: ls; registry: ls;
         network: ls inspect doctor top; balancer: ls inspect; ingress: ls inspect logs top explain;
-        volume: ls snapshots inspect; repository: ls check; system: df; notify: ls test;
+        volume: ls snapshots files inspect; repository: ls check; system: df; notify: ls test;
         dashboard: status; kubectl auth: can-i whoami; kubectl top: pods pod service nodes node;
         kubectl rollout: status history;
         kubectl: get describe diff wait logs cluster-info config version explain api-resources

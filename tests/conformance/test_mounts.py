@@ -336,7 +336,7 @@ async def a_missing_host_path_is_not_copied_as_an_empty_directory(host):
     volume = host.volume()
     volume.host_path.path = path
     with pytest.raises(NotFound, match="has no data on this node"):
-        await host.runtime.volume_data.size_bytes(volume, limit_s=10)
+        await host.runtime.volume_data.usage(volume, limit_s=10)
     with pytest.raises(NotFound, match="has no data on this node"):
         await host.runtime.volume_data.mirror(volume, COPY_ID, nullcontext)
     assert await host.states(path) == [PATH_STATE_MISSING]

@@ -195,4 +195,5 @@ def test_a_move_removes_a_copy_only_in_a_stacks_directory(stack, tmp_path, paren
 @pytest.mark.parametrize(("name", "limit_s", "mib"), [("", 600, 1), ("db", 600, 1), ("", -1, 0)])
 async def test_data_is_measured_within_a_time_limit(data, stack, name, limit_s, mib):
     (stack / "db").write_bytes(b"x" * (1 << 20))
-    assert await data.size_bytes(row_of(stack / name), limit_s) >> 20 == mib
+    usage = await data.usage(row_of(stack / name), limit_s)
+    assert (usage.size_bytes >> 20, usage.is_complete) == (mib, limit_s > 0)

@@ -9,9 +9,10 @@ from contextlib import suppress
 import structlog
 
 from swarmpy.agent.logs.retainer import LogRetainer
+from swarmpy.core.storage.volumes.sizes import volume_at
 from swarmpy.errors import SwarmPyError
 from swarmpy.interfaces import Clock, Runtime
-from swarmpy.pb.objects_pb2 import HostPath, TaskStatus, Volume
+from swarmpy.pb.objects_pb2 import TaskStatus
 from swarmpy.pb.storage_pb2 import StorageReport, StorageRequest
 from swarmpy.pb.types_pb2 import TASK_STATE_RUNNING
 
@@ -114,10 +115,10 @@ async def _serve_paths(runtime: Runtime, request: StorageRequest) -> StorageRepo
         else:
             log.info("bind_source_created", path=new.path)
     for key in request.measure_data:
-        volume = Volume(engine_name=key, host_path=HostPath(path=key) if "/" in key else None)
         with suppress(SwarmPyError):
             limit_s = MEASURE_TIME_S / len(request.measure_data)
-            report.data_bytes += await runtime.volume_data.size_bytes(volume, limit_s)
+            usage = await runtime.volume_data.usage(volume_at(key), limit_s)
+            report.data_bytes += usage.size_bytes
     return report
 
 

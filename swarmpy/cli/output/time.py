@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 import re
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 
 import typer
 
@@ -61,5 +61,6 @@ def parse_range(since: str, until: str) -> tuple[int, int]:
 
 def format_timestamp(at_ms: int) -> str:
     """Format a time as ISO 8601 in UTC, with milliseconds."""
-    at = datetime.fromtimestamp(at_ms / 1000, UTC)
+    # On Windows, `fromtimestamp` refuses a time before 1970, which a file can have.
+    at = datetime(1970, 1, 1, tzinfo=UTC) + timedelta(milliseconds=at_ms)
     return at.isoformat(timespec="milliseconds").replace("+00:00", "Z")

@@ -135,6 +135,9 @@ APPEND_ONLY_REPOSITORIES: Final = _register(
 BACKEND_TLS: Final = _register(
     "backend-tls", "route to a backend that expects TLS", fields=("RouteBackend.tls",)
 )
+BACKUP_FILES: Final = _register(
+    "backup-files", "read the files of a backup", fields=("DownloadBackupOutputRequest.files",)
+)
 BIND_DIRECTORIES: Final = _register(
     "bind-directories",
     "look for or create the source of a bind mount",
@@ -472,6 +475,9 @@ STACK_RESTORES: Final = _register(
     fields=("Stack.restore", "Stack.last_restore", "StackRevision.has_restored_data"),
 )
 VOLUME_MOVES: Final = _register("volume-moves", "move a volume", fields=("Volume.move",))
+VOLUME_SIZES: Final = _register(
+    "volume-sizes", "measure volumes", fields=("ListVolumesRequest.measure",)
+)
 VOLUME_STANDBYS: Final = _register(
     "volume-standbys",
     "keep a standby copy of a volume",

@@ -74,7 +74,10 @@ def _reported_problems(node: Node) -> Iterator[Problem]:
         severity = SEVERITY_CRITICAL if is_critical else SEVERITY_WARNING
         yield Problem(severity, fault.reason, fault.cause, fault.remedy)
     if status.disk_pressure:
-        remedy = "free disk space on that host; it gets no new tasks until then"
+        remedy = (
+            "free disk space on that host; it gets no new tasks until then; see what uses it: "
+            f"swarmpy system df {name}, swarmpy volume ls --size --node {name}"
+        )
         yield Problem(SEVERITY_WARNING, "DiskPressure", status.disk_pressure, remedy)
     if status.memory_pressure:
         remedy = (

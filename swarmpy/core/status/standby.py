@@ -50,7 +50,10 @@ def standby_problems(volume: Volume, nodes: Mapping[str, Node], now_ms: int) -> 
             f"{pool.free_bytes >> 20} of {pool.total_bytes >> 20} MiB free"
         )
         is_fixed = volume.spec.standby.pool_bytes and pool.host_free_bytes
-        remedy = "increase standby.pool_size" if is_fixed else "free disk space on that host"
+        remedy = "increase standby.pool_size"
+        if not is_fixed:
+            host = node_name(nodes.get(node_id), node_id)
+            remedy = f"free disk space on that host; see swarmpy volume ls --size --node {host}"
         is_limited = 0 < status.pool_limit_bytes <= pool.file_bytes + pool.room_bytes
         if is_limited and not is_fixed:
             cause += f", and requests.storage of quota {status.pool_quota} limits its growth"

@@ -25,7 +25,8 @@ def full_disk(state_dir: Path) -> NodeFault:
     return NodeFault(
         reason=Reason.DISK_FULL,
         cause=f"the disk of {state_dir} is full, so the node cannot store changes",
-        remedy="free space on that disk; a running daemon then continues by itself",
+        remedy="free space on that disk; a running daemon then continues by itself; "
+        "swarmpy volume ls --size shows the largest volumes",
     )
 
 

@@ -36,9 +36,11 @@ from swarmpy.core.storage.volumes.reattach import (
     owner_id,
     reattach,
 )
+from swarmpy.core.storage.volumes.sizes import holder_ids
 from swarmpy.core.validation.volumes import validate_volume
 from swarmpy.errors import AlreadyExists, InUse, WrongState
 from swarmpy.manager.api.lookup import assign_namespace, find_node
+from swarmpy.manager.auth.admission import CALLER
 from swarmpy.manager.brokers.storage import StorageBroker
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.apply_actions import apply_actions
@@ -116,10 +118,28 @@ class Volumes:
         if request.stack:
             stack_id = view.stacks.resolve(request.stack).id
             rows = [row for row in rows if row.stack_id == stack_id]
-        if request.node:
-            node_id = find_node(view, request.node).id
+        node_id = find_node(view, request.node).id if request.node else ""
+        if request.measure:
+            return await self._measured(view, rows, node_id)
+        if node_id:
             rows = [row for row in rows if node_id in row.node_ids]
         return ListVolumesResponse(volumes=[_summary(view, row) for row in rows])
+
+    async def _measured(self, view: View, rows: list[Volume], node_id: str) -> ListVolumesResponse:
+        """Return the volumes with their sizes. No node works for one that the caller cannot see."""
+        from swarmpy.manager.auth.visibility import Visibility  # noqa: PLC0415  it imports this module
+
+        assert self._broker is not None, "the leader serves this call"
+        if (call := CALLER.get()) is not None:
+            visibility = Visibility(view, call.authorize(view))
+            rows = [row for row in rows if visibility.shows("volumes", row)]
+        if node_id:
+            rows = [row for row in rows if node_id in holder_ids(row)]
+        summaries = [_summary(view, row) for row in rows]
+        sizes = await self._broker().volume_sizes(rows, node_id)
+        for summary in summaries:
+            summary.sizes.extend(sizes[summary.volume.id])
+        return ListVolumesResponse(volumes=summaries)
 
     async def get_volume(self, request: GetVolumeRequest) -> VolumeSummary:
         view = await self._ctx.read()

@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping, Sequence
 from functools import cache
 from typing import Any, TypeAlias
 
-from swarmpy.core.auth.rbac import EVERYTHING, READ, USE, Authorizer
+from swarmpy.core.auth.rbac import EVERYTHING, READ, STACK_HISTORY_RESOURCES, USE, Authorizer
 from swarmpy.core.auth.resources import RESOURCES, object_permission
 from swarmpy.core.model.kubernetes.kubernetes_events import is_event
 from swarmpy.core.model.kubernetes.kubernetes_object import TEMPLATE_ANNOTATION, is_secret
@@ -20,6 +20,7 @@ from swarmpy.pb.control_pb2 import (
     ListNodesResponse,
     ListServicesResponse,
     ListStackRevisionsResponse,
+    ListStacksResponse,
     MeasureTasksResponse,
     WatchBatch,
     WatchChange,
@@ -238,6 +239,17 @@ def _services(user: Visibility, response: ListServicesResponse) -> None:
     _keep(response.tallies, lambda tally: tally.service_id in ids)
 
 
+def _stacks(user: Visibility, response: ListStacksResponse) -> None:
+    _listing("stacks", "stack")(user, response)
+    for summary in response.stacks:
+        read_history = (
+            AccessQuestion(verb="list", resource=resource, namespace=summary.stack.name)
+            for resource in STACK_HISTORY_RESOURCES
+        )
+        if not all(map(user.rights.allows, read_history)):
+            summary.ClearField("last_deployment")
+
+
 def _stack(user: Visibility, response: GetStackResponse) -> None:
     if not user.shows("stacks", response.stack):
         response.Clear()
@@ -275,7 +287,7 @@ def _images(user: Visibility, response: ListPushedImagesResponse) -> None:
 
 RESPONSE_FILTERS: Mapping[str, ResponseFilter] = {
     "ListNodes": _nodes,
-    "ListStacks": _listing("stacks", "stack"),
+    "ListStacks": _stacks,
     "GetStack": _stack,
     "ListStackRevisions": _stack_revisions,
     "ListServices": _services,

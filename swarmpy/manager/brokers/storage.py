@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Collection, Mapping, Sequence
 
+from swarmpy.core.cluster.capabilities import VOLUME_SIZES, has_capability
 from swarmpy.core.container.cleanup import (
     Workloads,
     expired_images,
@@ -21,6 +22,12 @@ from swarmpy.core.model.events import node_display_name
 from swarmpy.core.model.node import is_ready
 from swarmpy.core.model.task import is_terminated
 from swarmpy.core.storage.survey import Survey
+from swarmpy.core.storage.volumes.sizes import (
+    MEASURE_TIMEOUT_S,
+    holder_ids,
+    size_query,
+    unmeasured_reason,
+)
 from swarmpy.manager.brokers.fan_out import FanOut
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.base import wait_for_either
@@ -34,7 +41,7 @@ from swarmpy.pb.binds_pb2 import (
     PathState,
 )
 from swarmpy.pb.dispatcher_pb2 import ManagerMessage
-from swarmpy.pb.objects_pb2 import Node
+from swarmpy.pb.objects_pb2 import Node, Volume
 from swarmpy.pb.storage_pb2 import (
     DataFacts,
     FileSystemUsage,
@@ -48,6 +55,7 @@ from swarmpy.pb.storage_pb2 import (
     UsageTotal,
 )
 from swarmpy.pb.types_pb2 import NODE_STATE_DOWN
+from swarmpy.pb.volume_sizes_pb2 import VolumeSize
 
 TIMEOUT_S = 13.0
 """A prune takes two rounds, which must fit into a client's deadline of 30 s."""
@@ -180,6 +188,34 @@ class StorageBroker:
         reports = await self._send({node.id: request for node in nodes}, SURVEY_TIMEOUT_S)
         return {key: one.data_bytes for key, one in reports.items() if one.data_bytes}
 
+    async def volume_sizes(
+        self, volumes: Sequence[Volume], only_node_id: str = ""
+    ) -> dict[str, list[VolumeSize]]:
+        """Return, by volume id, the size of each copy or why it is unknown."""
+        nodes = self._ctx.store.view.nodes
+        sizes: dict[str, list[VolumeSize]] = {volume.id: [] for volume in volumes}
+        requests = defaultdict[str, StorageRequest](StorageRequest)
+        for volume in volumes:
+            if reason := unmeasured_reason(volume):
+                sizes[volume.id].append(VolumeSize(error=reason))
+                continue
+            for node_id in holder_ids(volume):
+                node = nodes.find(node_id)
+                if node is None or (only_node_id and node_id != only_node_id):
+                    continue
+                size = VolumeSize(node_id=node.id, hostname=node_display_name(node))
+                size.error = _measuring_obstacle(node)
+                sizes[volume.id].append(size)
+                if not size.error:
+                    requests[node.id].measure_volumes.append(size_query(volume, node.id))
+        reports = await self._send(requests, MEASURE_TIMEOUT_S)
+        for volume_id, copies in sizes.items():
+            for size in copies:
+                if report := reports.get(size.node_id):
+                    unanswered = VolumeSize(error="; ".join(report.errors))
+                    size.MergeFrom(report.volume_sizes.get(volume_id, unanswered))
+        return sizes
+
     def _from_inventory(self, node_id: str, name: str) -> DataFacts | None:
         inventory = self._sessions.inventory_of(node_id)
         if inventory is None or name.startswith("/"):
@@ -287,6 +323,14 @@ class StorageBroker:
         reports = await self._fan_out.gather(requests, build, timeout_s) if requests else {}
         missing = StorageReport(errors=["the node is not connected or did not respond in time"])
         return {node_id: reports.get(node_id, missing) for node_id in requests}
+
+
+def _measuring_obstacle(node: Node) -> str:
+    if node.status.state == NODE_STATE_DOWN:
+        return "the node is down"
+    if not has_capability(node, VOLUME_SIZES):
+        return "the node's version is too old to measure volumes; upgrade it"
+    return ""
 
 
 def _add_totals(usage: NodeDiskUsage, storage: NodeStorage, prunable: Selection) -> None:

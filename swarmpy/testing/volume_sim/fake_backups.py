@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 import hashlib
+import io
+import os
+import tarfile
 from collections.abc import AsyncGenerator, Callable, Mapping, MutableMapping, Sequence
 from dataclasses import dataclass, field
-from pathlib import Path
+from pathlib import Path, PurePosixPath
 
 from swarmpy.core.storage.backups.order import oldest_first, position
 from swarmpy.core.storage.backups.snapshots import EMPTY_TAG, SHORT_ID_LENGTH, Snapshot
@@ -13,6 +16,11 @@ from swarmpy.core.storage.backups.unreadable import report_unreadable
 from swarmpy.errors import NotFound, PermissionDenied, StorageCorrupt, SwarmPyError, WrongState
 from swarmpy.interfaces import Clock
 from swarmpy.interfaces.backups import Content, Saved
+from swarmpy.pb.backup_files_pb2 import (
+    VOLUME_FILE_TYPE_DIRECTORY,
+    VOLUME_FILE_TYPE_FILE,
+    VolumeFile,
+)
 from swarmpy.pb.backups_pb2 import RepositoryAccess
 
 Files = dict[str, bytes]
@@ -110,13 +118,24 @@ class FakeBackupEngine:
     async def size_bytes(self, access: RepositoryAccess, snapshot_id: str) -> int:
         return sum(map(len, self._files(access, snapshot_id).values()))
 
+    async def files(
+        self, access: RepositoryAccess, snapshot_id: str, path: bytes
+    ) -> AsyncGenerator[VolumeFile, None]:
+        for name, data in _entries(self._files(access, snapshot_id)).items():
+            file = VolumeFile(path=os.fsencode(name), type=VOLUME_FILE_TYPE_DIRECTORY, mode=0o755)
+            if data is not None:
+                file.type, file.size_bytes, file.mode = VOLUME_FILE_TYPE_FILE, len(data), 0o644
+            if path in {file.path, file.path.rpartition(b"/")[0]}:
+                yield file
+
     async def dump(
         self, access: RepositoryAccess, snapshot_id: str, name: str
     ) -> AsyncGenerator[bytes, None]:
-        files = self._files(access, snapshot_id)
-        if name not in files:
+        entries = _entries(self._files(access, snapshot_id))
+        if name and name not in entries:
             raise WrongState(f"snapshot {snapshot_id} has no file {name}")
-        yield files[name]
+        data = entries.get(name)
+        yield _archive(entries, name) if data is None else data
 
     async def forget(
         self, access: RepositoryAccess, snapshot_ids: Sequence[str], *, prune: bool
@@ -162,6 +181,27 @@ class FakeBackupEngine:
         repository.files[key] = files
         added_bytes = sum(map(len, set(files.values()) - known))
         return Saved(key[:8], sum(map(len, files.values())), added_bytes)
+
+
+def _entries(files: Files) -> dict[str, bytes | None]:
+    """Return the files, each after its directories, which have None."""
+    entries: dict[str, bytes | None] = {}
+    for name, data in sorted(files.items()):
+        entries.update(dict.fromkeys(map(str, reversed(PurePosixPath(name).parents[:-1]))))
+        entries[name] = data
+    return entries
+
+
+def _archive(entries: Mapping[str, bytes | None], directory: str) -> bytes:
+    buffer = io.BytesIO()
+    with tarfile.open(fileobj=buffer, mode="w") as archive:
+        for name, data in entries.items():
+            if not directory or name.startswith(f"{directory}/"):
+                member = tarfile.TarInfo(name)
+                member.type = tarfile.DIRTYPE if data is None else tarfile.REGTYPE
+                member.size = len(data or b"")
+                archive.addfile(member, io.BytesIO(data or b""))
+    return buffer.getvalue()
 
 
 def _digest(text: str) -> str:

@@ -1,5 +1,7 @@
 """What `stack deploy` says about the services that a failure leaves updated."""
 
+import json
+
 import pytest
 
 from tests.simulation.test_deployment_report import report, versions
@@ -72,3 +74,18 @@ services:
     output = deploy(1)
     assert "shop_migrate: not run after a rollback" in output
     assert "completed" not in output
+
+
+def test_the_list_of_stacks_has_the_newest_revision_and_whether_it_failed(run, tmp_path):
+    def last_deployment(version, labels="{}"):
+        path = tmp_path / "compose.yaml"
+        path.write_text(f"services: {{web: {{image: 'web:{version}', labels: {labels}}}}}")
+        run("stack", "deploy", "-c", str(path), "shop")
+        [summary] = json.loads(run("stack", "ls", "--format", "json").stdout)
+        return summary["last_deployment"]
+
+    first = last_deployment(1)
+    assert not first.get("has_failed")
+    second = last_deployment(2, "{fake.exit_after_s: '1', fake.exit_code: '1'}")
+    assert second["has_failed"]
+    assert int(second["at_ms"]) > int(first["at_ms"])

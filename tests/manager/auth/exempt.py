@@ -95,7 +95,8 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
         "BackupVolumeRequest": "volume live",
         "RestoreSnapshotRequest": "volume repository snapshot_id not_after_ms into force",
         "CancelVolumeRestoreRequest": "volume",
-        "DownloadBackupOutputRequest": "volume repository snapshot_id not_after_ms",
+        "DownloadBackupOutputRequest": "volume repository snapshot_id not_after_ms files",
+        "VolumeFileQuery": "path list",
         "BackupStackRequest": "stack",
         "RestoreStackRequest": "stack point_id not_after_ms source data_only allow_incomplete "
         "force dry_run no_backup",

@@ -9,11 +9,11 @@ import json
 import tempfile
 from pathlib import Path
 
+from swarmpy.core.storage.backups.files import SINGLE_FILE
 from swarmpy.core.storage.volumes.archive import VERSION
 from swarmpy.runtime.storage.volume_data.archive_writer import write_archive
 from swarmpy.runtime.storage.volume_data.entry import Totals
 from swarmpy.runtime.storage.volume_data.staging import opened
-from swarmpy.runtime.storage.volume_data.tree_reader import SINGLE_FILE
 from swarmpy.testing.conformance.volume_data import export
 from tests.runtime.volume_data.trees import Node, describe, populate
 

@@ -11,7 +11,7 @@ from typing import Annotated
 import typer
 
 from swarmpy import SyncClient
-from swarmpy.cli.commands.volume import move, pools, snapshots
+from swarmpy.cli.commands.volume import files, move, pools, sizes, snapshots
 from swarmpy.cli.commands.volume.archive import backup, restore
 from swarmpy.cli.flags.base import InspectFlags, ListFlags, YesOption, parse_choice, with_flags
 from swarmpy.cli.flags.parse import pairs
@@ -23,6 +23,7 @@ from swarmpy.cli.output.table import Columns
 from swarmpy.cli.output.volumes import report_removed, warning_about_holders
 from swarmpy.core.model.node import is_ready
 from swarmpy.core.model.volumes import POLICY_FIELDS, copy_policy, data_kind, is_before_switch
+from swarmpy.core.storage.volumes.sizes import total_bytes
 from swarmpy.pb.control_pb2 import VolumeSummary
 from swarmpy.pb.objects_pb2 import Volume
 from swarmpy.pb.specs_pb2 import (
@@ -113,9 +114,10 @@ _COLUMNS: Columns[_Row] = {
     "USED BY": lambda row: row.used_by,
     "AGE": lambda row: time.age(row.summary.volume.created_at_ms),
 }
-_COPY_COLUMNS: Columns[_Row] = {
+_OPTIONAL_COLUMNS: Columns[_Row] = {
     "LAST BACKUP": lambda row: row.last_backup,
     "STANDBY": lambda row: row.standby,
+    "SIZE BY NODE": lambda row: sizes.describe_copies(row.summary.sizes),
 }
 """Each is shown only if some volume has a value for it."""
 
@@ -222,25 +224,41 @@ def ls(
     host_paths: Annotated[
         bool, typer.Option("--host-paths", help="Also list the host paths that tasks write to.")
     ] = False,
+    size: Annotated[
+        bool,
+        typer.Option(
+            "--size",
+            help="Measure the disk space of the volumes and host paths, and list the largest "
+            "first. With --node, measure all copies on that node.",
+        ),
+    ] = False,
     *,
     flags: ListFlags,
 ) -> None:
     """List volumes with their nodes and users, including the anonymous volumes that are kept."""
     with SyncClient.connect() as client:
-        volumes = client.volumes(node=node, stack=stack, host_paths=host_paths)
+        volumes = client.volumes(
+            node=node, stack=stack, host_paths=host_paths or size, measure=size
+        )
         hostnames = {item.id: item.description.hostname for item in client.visible_nodes()}
-    rows = [
-        _Row(item, hostnames) for item in sorted(volumes, key=lambda item: item.volume.spec.name)
-    ]
-    columns = {**_COLUMNS, **{key: of for key, of in _COPY_COLUMNS.items() if any(map(of, rows))}}
+    volumes.sort(key=lambda item: (-total_bytes(item.sizes), item.volume.spec.name))
+    rows = [_Row(item, hostnames) for item in volumes]
+    columns = {
+        **_COLUMNS,
+        **{key: of for key, of in _OPTIONAL_COLUMNS.items() if any(map(of, rows))},
+    }
+    if size:
+        columns["SIZE"] = lambda row: sizes.describe_total(row.summary.sizes)
     render.listing(
         rows, columns, lambda row: row.summary.volume.id, flags, lambda row: plain(row.summary)
     )
+    sizes.warn_of_incomplete_sizes(volumes)
 
 
 app.command("backup")(backup)
 app.command("restore")(restore)
 app.command("snapshots")(snapshots.snapshots)
+app.command("files")(files.files)
 
 
 @app.command("inspect")

@@ -80,7 +80,7 @@ def backup(
     target = _standard_stream(sys.stdout, "write an archive to") if file == "-" else file
     if live:
         render.warn(LIVE_WARNING)
-    with _terminable(), SyncClient.connect() as client, _progress() as report:
+    with terminable(), SyncClient.connect() as client, _progress() as report:
         summary = client.backup_volume(volume, target, live=live, node=node, on_progress=report)
     where = "stdout" if file == "-" else file
     line = f"backed up volume {summary.volume} on {summary.hostname} to {where}"
@@ -117,7 +117,7 @@ def restore(
     if force and guard.questions.can_ask:
         guard.confirm([_overwritten(volume)])
     with (
-        _terminable(),
+        terminable(),
         SyncClient.connect() as client,
         warning_about_holders(client, volume),
         _progress() as report,
@@ -140,11 +140,8 @@ def _download_output(volume: str, file: str, flags: RestoreFlags) -> None:
             "only --repository, --snapshot and --at can be combined with --output",
             remedy="omit the other flags: a download does not change the volume",
         )
-    if not file:
-        raise InvalidInput("--output is empty", remedy="name a file, or - for stdout")
-    not_after_ms = parse_at(flags.at)
-    target = _standard_stream(sys.stdout, "write a backup to") if file == "-" else file
-    with _terminable(), SyncClient.connect() as client:
+    target, not_after_ms = download_target(file), parse_at(flags.at)
+    with terminable(), SyncClient.connect() as client:
         snapshot = client.download_backup_output(
             volume,
             target,
@@ -156,6 +153,13 @@ def _download_output(volume: str, file: str, flags: RestoreFlags) -> None:
         f"✔ wrote the output in snapshot {snapshot.id[:SHORT_ID_LENGTH]} of "
         f"{format_utc_time(snapshot.at_ms)} to {'stdout' if file == '-' else file}"
     )
+
+
+def download_target(output: str) -> str | BinaryIO:
+    """Return the path or the stream that --output names."""
+    if not output:
+        raise InvalidInput("--output is empty", remedy="name a file, or - for stdout")
+    return _standard_stream(sys.stdout, "write a backup to") if output == "-" else output
 
 
 def _standard_stream(stream: TextIO, action: str) -> BinaryIO:
@@ -198,7 +202,7 @@ def _progress() -> Iterator[OnProgress]:
 
 
 @contextmanager
-def _terminable() -> Iterator[None]:
+def terminable() -> Iterator[None]:
     """Treat SIGTERM like Ctrl-C, so that a partial file is removed."""
     if threading.current_thread() is not threading.main_thread():
         yield

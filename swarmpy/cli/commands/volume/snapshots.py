@@ -19,6 +19,10 @@ from swarmpy.pb.backups_pb2 import (
     VolumeSnapshot,
 )
 
+RepositoryOption = Annotated[
+    str,
+    typer.Option(metavar="NAME", help="Default: the one that the volume uses.", show_default=False),
+]
 _PHASES = {BACKUP_PHASE_COPYING: "updating the local copy", BACKUP_PHASE_UPLOADING: "uploading"}
 
 
@@ -43,12 +47,7 @@ def back_up_to_repository(volume: str, repository: str) -> None:
 def snapshots(
     volume: Annotated[str, typer.Argument(metavar="VOLUME")],
     flags: ListFlags,
-    repository: Annotated[
-        str,
-        typer.Option(
-            metavar="NAME", help="Default: the one that the volume uses.", show_default=False
-        ),
-    ] = "",
+    repository: RepositoryOption = "",
 ) -> None:
     """List a volume's backups in a repository, oldest first.
 

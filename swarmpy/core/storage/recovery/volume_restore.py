@@ -30,10 +30,15 @@ class NoSnapshot(NotFound):
 
 
 def choose_snapshot(
-    snapshots: Sequence[Snapshot], volume: Volume, swarm_id: str, *, is_output: bool = False
+    snapshots: Sequence[Snapshot], volume: Volume, swarm_id: str, *, is_output: bool | None = False
 ) -> Snapshot:
-    """Return `matching_snapshot`. Raises as that, and NoSnapshot if it has the other content."""
+    """Return `matching_snapshot`. Raises as that, and NoSnapshot if it has the other content.
+
+    If `is_output` is None, it may have files or the output of a command.
+    """
     snapshot = matching_snapshot(snapshots, volume, swarm_id)
+    if is_output is None:
+        return snapshot
     if error := content_error(snapshot, volume.restore, is_output=is_output):
         raise NoSnapshot(error.message, remedy=error.remedy)
     return snapshot

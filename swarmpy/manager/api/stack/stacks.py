@@ -6,6 +6,7 @@ from collections.abc import Callable
 
 from swarmpy.core.findings.finding import merged, sentence
 from swarmpy.core.model.service import phase
+from swarmpy.core.stack.origin import describe_commit, describe_deployer
 from swarmpy.core.status.service import ServiceLookup
 from swarmpy.core.storage.notes import kept_volume_notes
 from swarmpy.manager.api.lookup import caller_may
@@ -40,6 +41,7 @@ from swarmpy.pb.control_pb2 import (
     DeployStackResponse,
     GetStackRequest,
     GetStackResponse,
+    LastDeployment,
     ListStackRevisionsRequest,
     ListStackRevisionsResponse,
     ListStacksRequest,
@@ -48,7 +50,7 @@ from swarmpy.pb.control_pb2 import (
     RemoveStackResponse,
     StackSummary,
 )
-from swarmpy.pb.objects_pb2 import Stack
+from swarmpy.pb.objects_pb2 import REVISION_OUTCOME_FAILED, Stack
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
 
@@ -162,4 +164,18 @@ def _summary(view: View, stack: Stack, lookup: ServiceLookup) -> StackSummary:
         services_stopped=sum(phase(row).is_stopped for row in services),
         tasks_running=sum(replicas.ready for replicas in counts),
         tasks_wanted=sum(replicas.desired for replicas in counts),
+        last_deployment=_last_deployment(view, stack),
+    )
+
+
+def _last_deployment(view: View, stack: Stack) -> LastDeployment | None:
+    revisions = stack_revisions.revisions_of(view, stack.id)
+    if not revisions:
+        return None
+    newest = revisions[-1]
+    return LastDeployment(
+        at_ms=newest.created_at_ms,
+        commit=describe_commit(newest.origin),
+        deployer=describe_deployer(newest),
+        has_failed=newest.outcome == REVISION_OUTCOME_FAILED,
     )

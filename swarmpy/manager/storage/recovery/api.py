@@ -1,4 +1,4 @@
-"""Handlers that start and cancel restores from repositories, and download a command's output."""
+"""Handlers that start and cancel restores from repositories, and download from snapshots."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ from typing import Final
 
 from swarmpy.core.findings.catalogue.protection import RESTORED_TO_DEFAULT_NAMESPACE
 from swarmpy.core.model.service import NO_STACK
+from swarmpy.core.storage.backups.files import normalized_path
 from swarmpy.core.storage.backups.repositories import repository_to_read
 from swarmpy.core.storage.backups.snapshots import OUTPUT_FILE, Snapshot, volume_snapshot
 from swarmpy.core.storage.volumes.hold import check_available
@@ -58,10 +59,14 @@ class VolumeRestores:
     async def download_backup_output(
         self, request: DownloadBackupOutputRequest, send: Send
     ) -> None:
-        """Send the output in the snapshot that a restore would choose. It needs no other node."""
+        """Read from the snapshot that a restore would choose. It needs no other node."""
         from swarmpy.manager.storage.recovery.restores import find_snapshot  # noqa: PLC0415  seldom used
+        from swarmpy.manager.storage.recovery.snapshot_files import SnapshotFiles  # noqa: PLC0415  seldom used
 
         _validate(request)
+        path = normalized_path(request.files.path)
+        wants_output = not request.HasField("files")
+        is_output = True if wants_output else None  # every kind of snapshot has files
         view, engine = await self._ctx.read(), self._ctx.backup_engine()
         source, namespace = snapshot_source(view, request.volume, by_time=not request.snapshot_id)
         repository = repository_to_read(source, view.repositories, request.repository)
@@ -69,12 +74,18 @@ class VolumeRestores:
         # A prune would remove the files that restic is about to read.
         async with self._downloads, self._leader_state().backups.locks[repository.id].shared():
             with not_retried(), _as_plain_not_found():
-                snapshot = await find_snapshot(self._ctx, wanted, is_output=True)
-                chunks = engine.dump(repository.access, snapshot.id, OUTPUT_FILE)
+                snapshot = await find_snapshot(self._ctx, wanted, is_output=is_output)
+                files = SnapshotFiles(engine, repository.access, snapshot)
+                if wants_output:
+                    chunks = files.content(OUTPUT_FILE)
+                elif request.files.list:
+                    chunks = files.listing(path)
+                else:
+                    chunks = files.download(path)
                 async with aclosing(chunks):
-                    async for data in chunks:
+                    async for chunk in chunks:
                         async with stall_timeout():
-                            await send(BackupOutputChunk(data=data))
+                            await send(chunk)
         await send(BackupOutputChunk(snapshot=volume_snapshot(snapshot, repository.name)))
 
     async def restore_snapshot(self, request: RestoreSnapshotRequest) -> Volume:

@@ -211,8 +211,10 @@ class RestoreJob:
         return row
 
 
-async def find_snapshot(ctx: ManagerContext, row: Volume, *, is_output: bool = False) -> Snapshot:
-    """Return the snapshot for `row.restore`.
+async def find_snapshot(
+    ctx: ManagerContext, row: Volume, *, is_output: bool | None = False
+) -> Snapshot:
+    """Return the snapshot for `row.restore`. `is_output` is as in `choose_snapshot`.
 
     Raises as `choose_snapshot`, and StorageCorrupt if an unreadable one may be the right one.
     """

@@ -8,7 +8,7 @@ import json
 import os
 import stat
 from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequence
-from contextlib import suppress
+from contextlib import aclosing, suppress
 from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
@@ -28,6 +28,7 @@ from swarmpy.errors import (
 )
 from swarmpy.interfaces import Clock
 from swarmpy.interfaces.backups import Content, Saved
+from swarmpy.pb.backup_files_pb2 import VolumeFile
 from swarmpy.pb.backups_pb2 import RepositoryAccess
 from swarmpy.runtime.disk_space import disk_space
 from swarmpy.runtime.storage.btrfs.support import is_btrfs
@@ -37,6 +38,7 @@ from swarmpy.runtime.storage.restic.errors import (
     unreadable_ids,
     unreadable_snapshot,
 )
+from swarmpy.runtime.storage.restic.listing import lines_of, listed_files
 from swarmpy.runtime.storage.restic.process import READ_BYTES, Command, running
 from swarmpy.runtime.storage.restic.spool import spooled
 from swarmpy.runtime.storage.volume_data.tree_writer import reserve_bytes
@@ -176,22 +178,24 @@ class Restic:
         output = await self._run("read from", access, arguments, LIST_S)
         return int(_parse(output[output.find(b"{") :])["total_size"])
 
-    async def dump(
+    def files(
+        self, access: RepositoryAccess, snapshot_id: str, path: bytes
+    ) -> AsyncGenerator[VolumeFile, None]:
+        def lines(*flags: str) -> AsyncGenerator[bytes, None]:
+            arguments = ["ls", "--no-lock", "--quiet", *flags, "--", snapshot_id]
+            return lines_of(self._stream(access, [*arguments, f"/{os.fsdecode(path)}"]))
+
+        async def records() -> AsyncGenerator[Mapping[str, Any], None]:
+            async with aclosing(lines("--json")) as printed:
+                async for line in printed:
+                    yield _parse(line)
+
+        return listed_files(records(), lines)
+
+    def dump(
         self, access: RepositoryAccess, snapshot_id: str, name: str
     ) -> AsyncGenerator[bytes, None]:
-        arguments = ["dump", "--no-lock", "--quiet", "--", snapshot_id, f"/{name}"]
-        async with running(access, arguments, self._cache) as command:
-            while True:
-                try:
-                    async with asyncio.timeout(STALL_S):
-                        data = await command.stdout.read(READ_BYTES)
-                except TimeoutError:
-                    raise _timed_out("read from", access, command, STALL_S) from None
-                if not data:
-                    break
-                yield data
-            if await command.wait():
-                raise failure("read from", access, command.stderr_lines)
+        return self._stream(access, ["dump", "--no-lock", "--quiet", "--", snapshot_id, f"/{name}"])
 
     async def forget(
         self, access: RepositoryAccess, snapshot_ids: Sequence[str], *, prune: bool
@@ -292,6 +296,23 @@ class Restic:
         if code:
             raise failure(action, access, command.stderr_lines)
         return output, command.stderr_lines
+
+    async def _stream(
+        self, access: RepositoryAccess, arguments: Sequence[str]
+    ) -> AsyncGenerator[bytes, None]:
+        """Yield a command's output as it arrives. Raises at the end if the command has failed."""
+        async with running(access, arguments, self._cache) as command:
+            while True:
+                try:
+                    async with asyncio.timeout(STALL_S):
+                        data = await command.stdout.read(READ_BYTES)
+                except TimeoutError:
+                    raise _timed_out("read from", access, command, STALL_S) from None
+                if not data:
+                    break
+                yield data
+            if await command.wait():
+                raise failure("read from", access, command.stderr_lines)
 
     async def _save(
         self,

@@ -30,7 +30,7 @@ from swarmpy.errors import (
 )
 from swarmpy.interfaces import Clock
 from swarmpy.interfaces.transfer import TransferStream
-from swarmpy.interfaces.volume_data import CopyResult, Pause, Progress, Staging
+from swarmpy.interfaces.volume_data import CopyResult, Pause, Progress, Staging, Usage
 from swarmpy.pb.objects_pb2 import Volume
 from swarmpy.runtime.storage.volume_data.directories import STAGING_SUBVOLUME, VolumeDirectories
 from swarmpy.runtime.storage.volume_data.entry import Totals, UnsafePath, quoted
@@ -54,13 +54,20 @@ class LocalVolumeData:
             directory = await self._directories.find(volume)
             return directory is not None and await asyncio.to_thread(_has_entries, directory)
 
-    async def size_bytes(self, volume: Volume, limit_s: float) -> int:
-        from swarmpy.runtime.storage.volume_data.mirror import allocated_bytes
+    async def usage(self, volume: Volume, limit_s: float) -> Usage:
+        from swarmpy.runtime.storage.volume_data.usage import (
+            allocated_without_mounts,
+            require_own_disk,
+        )
 
-        with _translated_errors("read", volume.spec.name):
+        with _translated_errors("measure", volume.spec.name):
+            if data_kind(volume).is_host_path:
+                await asyncio.to_thread(require_own_disk, volume.host_path.path)
             root, now = await self._existing(volume, Totals()), self._clock.monotonic
             deadline_s = now() + limit_s
-            return await asyncio.to_thread(allocated_bytes, root, lambda: now() > deadline_s)
+            return await asyncio.to_thread(
+                allocated_without_mounts, root, lambda: now() > deadline_s
+            )
 
     async def location(self, volume: Volume) -> bytes:
         from swarmpy.runtime.storage.volume_data.sync import directory_identity

@@ -7,7 +7,6 @@ import errno
 import math
 import os
 import stat
-from collections.abc import Callable
 from contextlib import closing
 from pathlib import Path
 from threading import Event
@@ -23,7 +22,6 @@ from swarmpy.runtime.storage.volume_data.manifest import CHUNK, Changes, Cursor
 from swarmpy.runtime.storage.volume_data.pipe import Aborted, run_blocking
 from swarmpy.runtime.storage.volume_data.staging import StagingCopy, opened
 from swarmpy.runtime.storage.volume_data.syscalls import (
-    SECTOR_BYTES,
     clone_range,
     may_have_reflinks,
     read_at,
@@ -31,6 +29,7 @@ from swarmpy.runtime.storage.volume_data.syscalls import (
 )
 from swarmpy.runtime.storage.volume_data.tree_reader import Found, walk
 from swarmpy.runtime.storage.volume_data.tree_update import FileUpdate
+from swarmpy.runtime.storage.volume_data.usage import allocated
 
 MAX_LIVE_PASSES: Final = 6
 SHORT_PASS_S: Final = 0.3
@@ -146,8 +145,8 @@ class Mirror:
         A clone counts in full, because it takes that room as the source is overwritten.
         """
         tree = self._copy.tree
-        present = allocated_bytes(tree, self._is_cancelled.is_set) if tree.exists() else 0
-        needed = max(0, allocated_bytes(self._source, self._is_cancelled.is_set) - present)
+        present = allocated(tree, self._is_cancelled.is_set).size_bytes if tree.exists() else 0
+        needed = max(0, allocated(self._source, self._is_cancelled.is_set).size_bytes - present)
         space = disk_space(str(tree.parent))
         threshold = STORAGE_RESERVE.bytes_of(space.total_bytes)
         reserve = threshold if space.free_bytes >= threshold else RESERVE_BYTES
@@ -165,13 +164,3 @@ class Mirror:
             self._space_checked_at = now
             if disk_space(str(self._copy.tree)).free_bytes < RESERVE_BYTES:
                 raise OSError(errno.ENOSPC, f"less than {RESERVE_BYTES >> 20} MiB are free")
-
-
-def allocated_bytes(directory: Path, is_cancelled: Callable[[], bool]) -> int:
-    total = 0
-    with opened(directory) as root, closing(walk(root, Totals())) as tree:
-        for found in tree:
-            if is_cancelled():
-                break
-            total += 0 if found.first_path else found.status.st_blocks * SECTOR_BYTES
-    return total

@@ -19,6 +19,7 @@ from pathlib import Path
 from typing import BinaryIO
 
 from swarmpy.core.model.binds import stack_of
+from swarmpy.core.storage.backups.files import SINGLE_FILE
 from swarmpy.errors import WrongState
 from swarmpy.runtime.storage import host_paths
 from swarmpy.runtime.storage.volume_data import manifest, sync
@@ -26,7 +27,6 @@ from swarmpy.runtime.storage.volume_data.archive_reader import read_archive
 from swarmpy.runtime.storage.volume_data.entry import Totals
 from swarmpy.runtime.storage.volume_data.pipe import Pipe
 from swarmpy.runtime.storage.volume_data.syscalls import exchange, sync_file_system
-from swarmpy.runtime.storage.volume_data.tree_reader import SINGLE_FILE
 from swarmpy.runtime.storage.volume_data.tree_update import TreeUpdate
 from swarmpy.runtime.storage.volume_data.tree_writer import TreeWriter, remove_entry
 

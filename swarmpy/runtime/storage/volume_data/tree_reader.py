@@ -10,16 +10,14 @@ from __future__ import annotations
 import errno
 import os
 import stat
-from collections.abc import Generator, Iterable, Iterator
+from collections.abc import Container, Generator, Iterable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
+from swarmpy.core.storage.backups.files import SINGLE_FILE
 from swarmpy.runtime.storage.volume_data.entry import HARD_LINK, MAX_DEPTH, Entry, Totals
 from swarmpy.runtime.storage.volume_data.syscalls import SECTOR_BYTES, data_extents
 from swarmpy.runtime.storage.volume_tree import HANDLE
-
-SINGLE_FILE = "swarmpy-file.1"
-"""The name of a mounted file in its backup. The number is the format version."""
 
 
 @dataclass(slots=True)
@@ -63,12 +61,12 @@ class Found:
         return entry
 
 
-def walk(root: int, totals: Totals) -> Generator[Found, None, None]:
+def walk(root: int, totals: Totals, skipped: Container[bytes] = ()) -> Generator[Found, None, None]:
     """Yield the root and everything below it: parents first, and names in byte order.
 
-    Sockets and names that disappear are skipped. Memory grows only with the largest directory and
-    the number of files that have several names. Keeps `totals.path` current. A root that is a
-    regular file appears as a directory with the only entry SINGLE_FILE.
+    Sockets, names that disappear and the paths in `skipped` are left out. Memory grows only with
+    the largest directory and the number of files that have several names. Keeps `totals.path`
+    current. A root that is a regular file appears as a directory with the only entry SINGLE_FILE.
     """
     first_paths: dict[tuple[int, int], bytes] = {}
     if stat.S_ISREG((status := os.fstat(root)).st_mode):
@@ -85,6 +83,8 @@ def walk(root: int, totals: Totals) -> Generator[Found, None, None]:
                 os.close(stack.pop()[0])
                 continue
             totals.path = path = prefix + name
+            if path in skipped:
+                continue
             if len(stack) > MAX_DEPTH:
                 raise OSError(errno.ENAMETOOLONG, f"nested more than {MAX_DEPTH} levels deep")
             found = _find(directory, totals.attached.get(path, name), path, first_paths)
