@@ -160,7 +160,7 @@ export function useView<T>(view: string | null, params: Params = {}): Live<T> {
 }
 
 /** Returns a stream's first model for these `params`. A reconnection does not replace it. */
-export function useFirstMessage<T>(view: string, params: Params): Live<T> {
+export function useFirstMessage<T>(view: string | null, params: Params): Live<T> {
   const key = JSON.stringify([view, params]);
   const [state, setState] = useState<Live<T> & { key?: string }>({});
   const current: Live<T> = state.key === key ? state : {};

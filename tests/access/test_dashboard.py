@@ -42,7 +42,7 @@ EXPECTED_VIEWS = {
         ANYONE,
         """access health activity events stacks services tasks cron_jobs volumes networks routes
         configs secrets members kinds new_stack new_config new_secret new_member new_node
-        new_git_stack""",
+        new_git_stack last_deployments volume_sizes""",
     ),
     **rows(ANYONE, "kind_objects", kind="pods"),
     **rows("view", "kind_object", kind="deployments", namespace="NS", name="web"),

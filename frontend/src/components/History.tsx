@@ -150,7 +150,7 @@ export function Commits({ id }: { id: string }) {
           <ol class="list history">
             <li>
               <div class="spread">
-                <p>{summary}</p>
+                <p class="wrap">{summary}</p>
                 <Actions offers={offers} />
               </div>
             </li>

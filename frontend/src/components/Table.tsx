@@ -20,6 +20,7 @@ interface TableProps<Row> {
   empty?: ComponentChildren;
 }
 
+/** On a phone, each row is a block: its first cell, and below it the others with their titles. */
 export function Table<Row>({ label, columns, rows, empty }: TableProps<Row> & { rows: Row[] }) {
   if (!rows.length) return <Empty>{empty ?? `No ${label.toLowerCase()}.`}</Empty>;
   const classOf = (column: Column<Row>) => (column.optional ? "optional" : undefined);
@@ -39,8 +40,8 @@ export function Table<Row>({ label, columns, rows, empty }: TableProps<Row> & { 
           {rows.map((row, index) => (
             <tr key={(row as { id?: string }).id ?? index}>
               {columns.map((column) => (
-                <td key={column.title} class={classOf(column)}>
-                  {column.cell(row)}
+                <td key={column.title} class={classOf(column)} data-title={column.title}>
+                  <div class="cell">{column.cell(row)}</div>
                 </td>
               ))}
             </tr>

@@ -1,6 +1,6 @@
 import { Pencil, Plus } from "lucide";
 import { Actions, NewObject, type Offer } from "../components/Actions";
-import { Card, Facts, Icon, Notice, ObjectPage, Page, Time } from "../components/basics";
+import { Badge, Card, Facts, Icon, Notice, ObjectPage, Page, Time } from "../components/basics";
 import { FailedDeployment } from "../components/FailedDeployment";
 import { Commits, History } from "../components/History";
 import { type BackupSummary, RestorePoints } from "../components/RestorePoints";
@@ -9,9 +9,10 @@ import { type Column, PagedTable } from "../components/Table";
 import { Tabs } from "../components/Tabs";
 import { StoredVariables } from "../components/Variables";
 import { EditStack, NewStack } from "../editor/StackEditor";
-import { capitalize, count } from "../format";
+import { capitalize, count, userName } from "../format";
 import { useView } from "../live";
 import { StackLogs } from "../observe/Logs";
+import { NONE } from "../resources/cells";
 import { href, useRoute } from "../router";
 import { EventTable } from "./Events";
 import { RestoreStack } from "./Restore";
@@ -54,16 +55,39 @@ const OBJECT_LABELS = {
   networks: "Networks",
 };
 
-const COLUMNS: Column<StackRow>[] = [
+interface Deployment {
+  at_ms: number;
+  commit: string;
+  by: string;
+  failed: boolean;
+}
+
+function LastDeployment({ deployment }: { deployment?: Deployment }) {
+  if (!deployment) return NONE;
+  return (
+    <>
+      <div class="row">
+        <Time ms={deployment.at_ms} />
+        {deployment.commit && <code title="Commit">{deployment.commit}</code>}
+        {deployment.failed && <Badge tone="bad">failed</Badge>}
+      </div>
+      {deployment.by && <div class="cell-note">by {userName(deployment.by)}</div>}
+    </>
+  );
+}
+
+const columns = (deployments: Record<string, Deployment> = {}): Column<StackRow>[] => [
   { title: "Stack", cell: (row) => <a href={href(["stacks", row.name])}>{row.name}</a> },
   { title: "Status", cell: (row) => <StatusBadge status={row.status} /> },
   { title: "Services", cell: (row) => count(row.services), optional: true },
   { title: "Replicas", cell: (row) => <Replicas {...row} /> },
+  { title: "Last deployment", cell: (row) => <LastDeployment deployment={deployments[row.id]} /> },
   { title: "Created", cell: (row) => <Time ms={row.created_at_ms} />, optional: true },
 ];
 
 export function Stacks() {
   const access = useView<Access>("access").data;
+  const last = useView<{ deployments: Record<string, Deployment> }>("last_deployments").data;
   if (useRoute().query.has("new")) return <NewStack />;
   return (
     <Page
@@ -81,7 +105,7 @@ export function Stacks() {
         )
       }
     >
-      <PagedTable label="Stacks" view="stacks" columns={COLUMNS} />
+      <PagedTable label="Stacks" view="stacks" columns={columns(last?.deployments)} />
     </Page>
   );
 }

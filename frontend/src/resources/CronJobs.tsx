@@ -41,9 +41,9 @@ const nextRun = (job: Summary) =>
   job.inactive ? <Badge tone="warn">{job.inactive}</Badge> : <Time ms={job.next_ms} />;
 
 const schedule = (job: Summary) => (
-  <span class="nowrap">
-    <code>{job.schedule}</code> <span class="muted small">{job.time_zone}</span>
-  </span>
+  <>
+    <code class="nowrap">{job.schedule}</code> <span class="muted small">{job.time_zone}</span>
+  </>
 );
 
 export function CronJobs() {

@@ -1,8 +1,9 @@
 // The lists of volumes, networks and routes.
-import { Badge, Page, Time } from "../components/basics";
-import { PagedTable } from "../components/Table";
-import { capitalize, count } from "../format";
-import { nowMs } from "../live";
+import { useState } from "preact/hooks";
+import { Badge, ErrorNotice, Page, Time } from "../components/basics";
+import { type Column, PagedTable } from "../components/Table";
+import { bytes, capitalize, count } from "../format";
+import { nowMs, useFirstMessage } from "../live";
 import { href } from "../router";
 import { CREATED, NAME, NONE, type Resource, STACK, USED_BY, type Used } from "./cells";
 
@@ -45,22 +46,74 @@ const SCOPES: Record<string, string> = {
   slot: "One per replica",
 };
 
-export function Volumes() {
+/** The disk space of one node's copy. With an `error`, it is unknown or too small. */
+interface Size {
+  node: string;
+  bytes: number;
+  pool: boolean;
+  error: string;
+}
+interface Measurement {
+  /** The IDs of the volumes, largest first. */
+  largest: string;
+  sizes: Record<string, Size[]>;
+}
+
+function totalSize(sizes: Size[]): string {
+  const total = sizes.reduce((sum, size) => sum + size.bytes, 0);
+  if (!sizes.some((size) => size.error)) return bytes(total);
+  return total ? `At least ${bytes(total)}` : "Unknown";
+}
+
+function SizeCell({ sizes }: { sizes?: Size[] }) {
+  if (!sizes) return NONE;
+  const details = sizes.filter((size) => sizes.length > 1 || size.pool || size.error);
   return (
-    <Page title="Volumes">
+    <>
+      <strong class="size">{totalSize(sizes)}</strong>
+      {details.map((size) => (
+        <div key={size.node} class={size.error ? "cell-note bad" : "cell-note"}>
+          {size.node && `${size.node}: `}
+          {size.error || bytes(size.bytes)}
+          {size.pool && " (pool)"}
+        </div>
+      ))}
+    </>
+  );
+}
+
+export function Volumes() {
+  const [round, setRound] = useState(0);
+  const { data, error } = useFirstMessage<Measurement>(round ? "volume_sizes" : null, { round });
+  const isMeasuring = round > 0 && !data && !error;
+  const sizeColumns: Column<Volume>[] = data
+    ? [{ title: "Size", cell: (row) => <SizeCell sizes={data.sizes[row.id]} /> }]
+    : [];
+  return (
+    <Page
+      title="Volumes"
+      actions={
+        <button type="button" disabled={isMeasuring} onClick={() => setRound(round + 1)}>
+          {isMeasuring ? "Measuring…" : "Measure sizes"}
+        </button>
+      }
+    >
+      {error && <ErrorNotice error={error} />}
       <PagedTable<Volume>
         view="volumes"
+        params={{ largest: data?.largest ?? "" }}
         label="Volumes"
         columns={[
           {
             title: "Name",
             cell: (row) => (
-              <div class="row">
+              <div class="row wrap">
                 {NAME.cell(row)}
                 {row.removing && <Badge tone="warn">removing</Badge>}
               </div>
             ),
           },
+          ...sizeColumns,
           STACK,
           { title: "Scope", cell: (row) => SCOPES[row.scope] ?? row.scope, optional: true },
           { title: "Driver", cell: (row) => row.driver, optional: true },

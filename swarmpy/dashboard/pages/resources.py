@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Iterable
+from collections.abc import AsyncGenerator, Callable, Iterable
 from typing import Any
 
 from swarmpy.core.model.volumes import (
@@ -16,14 +16,18 @@ from swarmpy.core.model.volumes import (
 from swarmpy.core.status.backup import volume_backup_problems
 from swarmpy.core.status.problem import Problem
 from swarmpy.core.status.standby import standby_problems
+from swarmpy.core.storage.volumes.sizes import total_bytes
 from swarmpy.dashboard.cache import SwarmState
-from swarmpy.dashboard.views import Json, View, ViewContext, paged
+from swarmpy.dashboard.views import Json, Stream, View, ViewContext, paged
 from swarmpy.pb.control_pb2 import RouteSummary
 from swarmpy.pb.http_pb2 import PATH_MATCH_REGEX, HttpMatch
 from swarmpy.pb.monitoring_pb2 import SEVERITY_CRITICAL
 from swarmpy.pb.objects_pb2 import Network, Route, Service, Volume
+from swarmpy.pb.volume_sizes_pb2 import VolumeSize
 
 USERS_MAX = 20
+RANKED_VOLUMES_MAX = 1000
+"""Their IDs must fit into one request of the browser."""
 ROUTES_REFRESH_S = 5.0
 VOLUMES_REFRESH_S = 30.0
 """A backup becomes overdue without any change to its row."""
@@ -104,12 +108,33 @@ async def volumes(ctx: ViewContext) -> Json:
             "standby": _standby(volume, state, now_ms),
         }
 
+    # The browser holds the result of a measurement, and passes on its order.
+    ranks = {key: rank for rank, key in enumerate(ctx.params.text("largest", "").split())}
     return await paged(
         ctx,
-        _by_name(ctx, "volumes"),
+        sorted(_by_name(ctx, "volumes"), key=lambda row: ranks.get(row.id, len(ranks))),
         row_of,
         lambda row: " ".join([row.spec.name, *map(state.hostname, row.node_ids)]),
     )
+
+
+async def volume_sizes(ctx: ViewContext) -> AsyncGenerator[Json, None]:
+    """Measure once. A view would do so again with every change."""
+    measured = await ctx.client.volumes(host_paths=True, measure=True)
+    measured.sort(key=lambda summary: total_bytes(summary.sizes), reverse=True)
+    yield {
+        "largest": " ".join(summary.volume.id for summary in measured[:RANKED_VOLUMES_MAX]),
+        "sizes": {summary.volume.id: list(map(_size, summary.sizes)) for summary in measured},
+    }
+
+
+def _size(size: VolumeSize) -> Json:
+    return {
+        "node": size.hostname,
+        "bytes": size.size_bytes,
+        "pool": size.is_pool,
+        "error": size.error,
+    }
 
 
 async def networks(ctx: ViewContext) -> Json:
@@ -187,7 +212,8 @@ def _matches(route: Route) -> list[str]:
     ]
 
 
-VIEWS = {
+VIEWS: dict[str, View | Stream] = {
+    "volume_sizes": Stream(volume_sizes),
     "volumes": View(
         volumes, ("volumes", "services", "nodes", "stacks"), refresh_s=VOLUMES_REFRESH_S
     ),

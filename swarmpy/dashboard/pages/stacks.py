@@ -91,6 +91,21 @@ async def stacks(ctx: ViewContext) -> Json:
     )
 
 
+async def last_deployments(ctx: ViewContext) -> Json:
+    """Return the newest revision by stack ID. Revisions are not watched, so the leader is asked."""
+    deployments = {}
+    for summary in await ctx.client.stacks():
+        if summary.HasField("last_deployment"):
+            last = summary.last_deployment
+            deployments[summary.stack.id] = {
+                "at_ms": last.at_ms,
+                "commit": last.commit,
+                "by": last.deployer,
+                "failed": last.has_failed,
+            }
+    return {"deployments": deployments}
+
+
 async def stack(ctx: ViewContext) -> Json:
     found = ctx.state.stack(ctx.params.text("id"))
     services = [item for item in await with_statuses(ctx) if item[0].stack_id == found.id]
@@ -266,6 +281,9 @@ async def remove(client: Client, params: Params) -> Json:
 
 VIEWS = {
     "stacks": View(stacks, TABLES, STATUS_REFRESH_S),
+    "last_deployments": View(
+        last_deployments, ("stacks", "services"), STATUS_REFRESH_S, throttle_s=2
+    ),
     "stack": View(stack, (*TABLES, *OBJECT_TABLES.values()), STATUS_REFRESH_S),
     "stack_history": View(history, ("stacks", "services"), STATUS_REFRESH_S, throttle_s=1),
     "failed_deployment": View(

@@ -22,7 +22,8 @@ from tests.e2e.paths import REPO_ROOT
 
 AXE = REPO_ROOT / "frontend/node_modules/axe-core/axe.min.js"
 TIMEOUT_MS = 60_000
-DESKTOP, PHONE = {"width": 1360, "height": 860}, {"width": 390, "height": 800}
+DESKTOP, PHONE = {"width": 1360, "height": 860}, {"width": 360, "height": 800}
+WIDE_TABLES = "all => all.filter(t => t.scrollWidth > t.clientWidth).map(t => t.ariaLabel)"
 LOOKS = {"light": ("light", DESKTOP), "dark": ("dark", DESKTOP), "phone": ("light", PHONE)}
 
 
@@ -94,6 +95,8 @@ def go(page: Page, route: str) -> None:
 def check_page(page: Page, name: str) -> None:
     """Assert that the page fits and has no axe violation in both themes and on a phone.
 
+    On the phone, each table must fit too.
+
     axe is slow, so it checks one look, chosen by `name`, unless SWARMPY_TEST_ALL_LOOKS is set.
     If SWARMPY_TEST_SCREENSHOTS names a directory, save a screenshot of each there.
     """
@@ -116,4 +119,7 @@ def check_page(page: Page, name: str) -> None:
             assert violations == [], f"{name}, {look}: {violations}"
         width = page.evaluate("document.documentElement.scrollWidth")
         assert width <= viewport["width"], f"{name}, {look}: the page scrolls sideways"
+        if viewport is PHONE:
+            wide = page.locator("section.scroll").evaluate_all(WIDE_TABLES)
+            assert wide == [], f"{name}, {look}: these tables scroll sideways: {wide}"
     page.set_viewport_size(DESKTOP)

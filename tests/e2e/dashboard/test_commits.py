@@ -1,5 +1,6 @@
 """A stack that follows a repository, in Chromium against a real swarm."""
 
+import re
 import shutil
 
 import pytest
@@ -53,6 +54,12 @@ def test_the_page_of_a_followed_stack_shows_what_needs_attention(browser, tmp_pa
             page.get_by_role("button", name="Approve").click()
             confirm(page, "Approve")
             expect(live).to_contain_text("Release 2")
+            commit = swarm.must("stack", "history", "shop", "--format", "{{.Commit}}").split()[-1]
+            go(page, "stacks")
+            deployed = re.compile(rf"ago\s*{commit}\s*by ")
+            expect(page.get_by_role("row", name="shop")).to_contain_text(deployed)
+            check_page(page, "stacks-with-commit")
+            go(page, "stacks/shop?tab=commits")
 
             page.get_by_role("button", name="Stop").click()
             confirm(page, "Stop")

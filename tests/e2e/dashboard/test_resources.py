@@ -13,6 +13,7 @@ from playwright.sync_api import Browser, Page, expect
 
 from swarmpy import SyncClient
 from swarmpy.pb.audit_pb2 import AUDIT_OUTCOME_DENIED, AuditQuery
+from swarmpy.pb.specs_pb2 import VolumeSpec
 from tests.e2e.cluster import until
 from tests.e2e.dashboard.accounts import create_accounts
 from tests.e2e.dashboard.driver import check_page, go, open_tab, wait_for_addresses
@@ -300,6 +301,25 @@ def test_lists_of_cron_jobs_volumes_networks_routes_configs_and_secrets(page) ->
     page.get_by_role("link", name="shop_page").click()
     expect(page.locator("pre")).to_contain_text(MARKUP)
     check_page(page, "config")
+
+
+def test_volumes_are_measured_on_request(page, client) -> None:
+    run_in(client, task_of(client, "shop_worker"), "head -c 3145728 /dev/urandom >/data/large")
+    remote = client.create_volume(VolumeSpec(name="a" * 63, driver="rclone"))
+    go(page, "volumes")
+    row = page.get_by_role("row", name="shop_data")
+    expect(row).to_be_visible()
+    expect(page.get_by_role("columnheader", name="Size")).to_have_count(0)
+    page.get_by_role("button", name="Measure sizes").click()
+    largest, other = (page.locator("tbody tr").nth(index) for index in range(2))
+    expect(largest).to_contain_text(re.compile("shop_data.*3 MiB"))
+    expect(other).to_contain_text(re.compile("Unknown.*volume driver"))
+    check_page(page, "volume-sizes")
+    client.remove_volume(remote.id)
+
+    run_in(client, task_of(client, "shop_worker"), "rm /data/large")
+    page.get_by_role("button", name="Measure sizes").click()
+    expect(row.locator(".size")).to_have_text(re.compile(r"^\d+ (B|KiB)$"))
 
 
 def test_a_stack_has_logs_and_a_service_its_configuration(page, client) -> None:
