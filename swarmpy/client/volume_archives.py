@@ -15,7 +15,6 @@ from pathlib import Path
 from typing import BinaryIO, TypeAlias, TypeVar
 
 from swarmpy.client.calls import Calls
-from swarmpy.core.storage.backups.files import normalized_path
 from swarmpy.errors import InvalidInput, StorageCorrupt, StorageFull, SwarmPyError, Unavailable
 from swarmpy.pb.backup_files_pb2 import VolumeFile, VolumeFileQuery
 from swarmpy.pb.backups_pb2 import BackupOutputChunk, DownloadBackupOutputRequest, VolumeSnapshot
@@ -341,6 +340,8 @@ class _Upload:
 
 
 def _backup_path(path: str | bytes) -> bytes:
+    from swarmpy.core.storage.backups.files import normalized_path  # noqa: PLC0415
+
     return normalized_path(os.fsencode(path))
 
 

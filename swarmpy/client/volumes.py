@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from swarmpy.client.calls import Calls
-from swarmpy.core.storage.volumes.sizes import MEASURE_TIMEOUT_S
 from swarmpy.pb.control_pb2 import (
     CreateVolumeRequest,
     GetVolumeRequest,
@@ -34,6 +33,8 @@ class VolumeCalls(Calls):
         nodes count the files, which can take 45 s, and each summary has `sizes`. `node` then also
         selects the standby copies and former copies on that node, and no other node measures.
         """
+        from swarmpy.core.storage.volumes.sizes import MEASURE_TIMEOUT_S  # noqa: PLC0415
+
         request = ListVolumesRequest(node=node, stack=stack, host_paths=host_paths, measure=measure)
         extra_s = MEASURE_TIMEOUT_S if measure else 0
         response = await self._connection.read(lambda c: c.ListVolumes, request, extra_s=extra_s)

@@ -32,6 +32,7 @@ from swarmpy.manager.api.workloads.rollouts import Rollouts
 from swarmpy.manager.api.workloads.services import Services
 from swarmpy.manager.api.workloads.stop import Stops
 from swarmpy.manager.api.workloads.tasks import Explain, Tasks, Usage
+from swarmpy.manager.auth.visibility import visible_volumes
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.effects.api import Effects
 from swarmpy.manager.git.lazy import GitSources
@@ -58,7 +59,7 @@ def control_handlers(
         Effects(ctx),
         *(handler(ctx) for handler in (Configs, Secrets, Registries, Networks, LoadBalancers)),
         *(handler(ctx) for handler in (Images, FileLabels)),
-        Volumes(ctx, lambda: leader_state().storage),
+        Volumes(ctx, lambda: leader_state().storage, visible_volumes),
         *(handler(ctx) for handler in (Objects, KubernetesObjects, Accounts)),
         *(handler(ctx) for handler in (Explain, Rebalance, Watch, Events)),
         *(handler(ctx, leader_state) for handler in (Nodes, Logs, Exec, Usage, Routes)),

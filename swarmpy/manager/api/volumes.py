@@ -40,7 +40,6 @@ from swarmpy.core.storage.volumes.sizes import holder_ids
 from swarmpy.core.validation.volumes import validate_volume
 from swarmpy.errors import AlreadyExists, InUse, WrongState
 from swarmpy.manager.api.lookup import assign_namespace, find_node
-from swarmpy.manager.auth.admission import CALLER
 from swarmpy.manager.brokers.storage import StorageBroker
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.apply_actions import apply_actions
@@ -81,11 +80,18 @@ _WAITING = (TASK_STATE_NEW, TASK_STATE_PENDING)
 
 class Volumes:
     def __init__(
-        self, ctx: ManagerContext, broker: Callable[[], StorageBroker] | None = None
+        self,
+        ctx: ManagerContext,
+        broker: Callable[[], StorageBroker] | None = None,
+        visible: Callable[[View, list[Volume]], list[Volume]] | None = None,
     ) -> None:
-        """Without the leader's `broker`, only the copies that nodes have reported are known."""
+        """Without the leader's `broker`, only the copies that nodes have reported are known.
+
+        A measurement needs `broker`, and `visible`, which selects the volumes that the caller sees.
+        """
         self._ctx = ctx
         self._broker = broker
+        self._visible = visible
 
     async def create_volume(self, request: CreateVolumeRequest) -> Volume:
         validate_volume(request.spec)
@@ -127,12 +133,9 @@ class Volumes:
 
     async def _measured(self, view: View, rows: list[Volume], node_id: str) -> ListVolumesResponse:
         """Return the volumes with their sizes. No node works for one that the caller cannot see."""
-        from swarmpy.manager.auth.visibility import Visibility  # noqa: PLC0415  it imports this module
-
         assert self._broker is not None, "the leader serves this call"
-        if (call := CALLER.get()) is not None:
-            visibility = Visibility(view, call.authorize(view))
-            rows = [row for row in rows if visibility.shows("volumes", row)]
+        assert self._visible is not None
+        rows = self._visible(view, rows)
         if node_id:
             rows = [row for row in rows if node_id in holder_ids(row)]
         summaries = [_summary(view, row) for row in rows]

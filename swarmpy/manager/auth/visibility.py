@@ -11,6 +11,7 @@ from swarmpy.core.auth.resources import RESOURCES, object_permission
 from swarmpy.core.model.kubernetes.kubernetes_events import is_event
 from swarmpy.core.model.kubernetes.kubernetes_object import TEMPLATE_ANNOTATION, is_secret
 from swarmpy.core.model.labels import labels_of
+from swarmpy.manager.auth.admission import CALLER
 from swarmpy.manager.auth.rbac import namespace_of, permission_for, resource_in
 from swarmpy.manager.auth.rules import is_shared_network
 from swarmpy.pb.access_pb2 import AccessQuestion
@@ -27,7 +28,14 @@ from swarmpy.pb.control_pb2 import (
 )
 from swarmpy.pb.http_pb2 import RouteSpec
 from swarmpy.pb.images_pb2 import ListPushedImagesResponse
-from swarmpy.pb.objects_pb2 import KubernetesObject, Network, Node, NodeDescription, NodeStatus
+from swarmpy.pb.objects_pb2 import (
+    KubernetesObject,
+    Network,
+    Node,
+    NodeDescription,
+    NodeStatus,
+    Volume,
+)
 from swarmpy.pb.specs_pb2 import NodeSpec
 from swarmpy.store.tables import BY_FIELD
 from swarmpy.store.view import View
@@ -144,6 +152,15 @@ class Visibility:
             for reference in (network.id, network.spec.name)
             for service in self.view.services.by("network", reference)
         )
+
+
+def visible_volumes(view: View, volumes: list[Volume]) -> list[Volume]:
+    """Return the volumes that the caller of the current request may read."""
+    call = CALLER.get()
+    if call is None:
+        return volumes
+    visibility = Visibility(view, call.authorize(view))
+    return [row for row in volumes if visibility.shows("volumes", row)]
 
 
 def _may_read_object(
