@@ -7,6 +7,7 @@ from collections import abc as _abc
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
 from google.protobuf.internal import containers as _containers
+from swarmpy.pb import access_log_pb2 as _access_log_pb2
 from swarmpy.pb import http_pb2 as _http_pb2
 from swarmpy.pb import metric_history_pb2 as _metric_history_pb2
 from swarmpy.pb import objects_pb2 as _objects_pb2
@@ -247,6 +248,7 @@ class AgentMessage(_message.Message):
     DISK_FIELD_NUMBER: _builtins.int
     LOG_OWNERS_FIELD_NUMBER: _builtins.int
     INGRESS_FIELD_NUMBER: _builtins.int
+    ACCESS_LOG_FIELD_NUMBER: _builtins.int
     ROUTES_INDEX_FIELD_NUMBER: _builtins.int
     ENGINE_FIELD_NUMBER: _builtins.int
     VOLUME_INVENTORY_FIELD_NUMBER: _builtins.int
@@ -281,6 +283,8 @@ class AgentMessage(_message.Message):
     @_builtins.property
     def ingress(self) -> Global___IngressAnswer: ...
     @_builtins.property
+    def access_log(self) -> Global___AccessLogAnswer: ...
+    @_builtins.property
     def engine(self) -> Global___EngineReport: ...
     @_builtins.property
     def volume_inventory(self) -> Global___VolumeInventory: ...
@@ -304,17 +308,18 @@ class AgentMessage(_message.Message):
         disk: Global___DiskReport | None = ...,
         log_owners: _retained_logs_pb2.LogOwners | None = ...,
         ingress: Global___IngressAnswer | None = ...,
+        access_log: Global___AccessLogAnswer | None = ...,
         routes_index: _builtins.int = ...,
         engine: Global___EngineReport | None = ...,
         volume_inventory: Global___VolumeInventory | None = ...,
         storage: _storage_pb2.StorageReport | None = ...,
         draining: _abc.Iterable[_http_pb2.TaskTraffic] | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["closed_ports", b"closed_ports", "description", b"description", "disk", b"disk", "engine", b"engine", "heartbeat", b"heartbeat", "hello", b"hello", "ingress", b"ingress", "log_owners", b"log_owners", "message", b"message", "probes", b"probes", "routes_index", b"routes_index", "statuses", b"statuses", "storage", b"storage", "usage", b"usage", "volume_inventory", b"volume_inventory", "volumes_removed", b"volumes_removed"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["access_log", b"access_log", "closed_ports", b"closed_ports", "description", b"description", "disk", b"disk", "engine", b"engine", "heartbeat", b"heartbeat", "hello", b"hello", "ingress", b"ingress", "log_owners", b"log_owners", "message", b"message", "probes", b"probes", "routes_index", b"routes_index", "statuses", b"statuses", "storage", b"storage", "usage", b"usage", "volume_inventory", b"volume_inventory", "volumes_removed", b"volumes_removed"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["closed_ports", b"closed_ports", "description", b"description", "disk", b"disk", "draining", b"draining", "engine", b"engine", "heartbeat", b"heartbeat", "hello", b"hello", "ingress", b"ingress", "log_owners", b"log_owners", "message", b"message", "probes", b"probes", "routes_index", b"routes_index", "statuses", b"statuses", "storage", b"storage", "usage", b"usage", "volume_inventory", b"volume_inventory", "volumes_removed", b"volumes_removed"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["access_log", b"access_log", "closed_ports", b"closed_ports", "description", b"description", "disk", b"disk", "draining", b"draining", "engine", b"engine", "heartbeat", b"heartbeat", "hello", b"hello", "ingress", b"ingress", "log_owners", b"log_owners", "message", b"message", "probes", b"probes", "routes_index", b"routes_index", "statuses", b"statuses", "storage", b"storage", "usage", b"usage", "volume_inventory", b"volume_inventory", "volumes_removed", b"volumes_removed"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_message: _TypeAlias = _typing.Literal["hello", "statuses", "heartbeat", "description", "closed_ports", "probes", "usage", "volumes_removed", "disk", "log_owners", "ingress", "routes_index", "engine", "volume_inventory", "storage"]  # noqa: Y015
+    _WhichOneofReturnType_message: _TypeAlias = _typing.Literal["hello", "statuses", "heartbeat", "description", "closed_ports", "probes", "usage", "volumes_removed", "disk", "log_owners", "ingress", "access_log", "routes_index", "engine", "volume_inventory", "storage"]  # noqa: Y015
     _WhichOneofArgType_message: _TypeAlias = _typing.Literal["message", b"message"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_message) -> _WhichOneofReturnType_message | None: ...
 
@@ -618,6 +623,7 @@ class ManagerMessage(_message.Message):
     PROBE_FIELD_NUMBER: _builtins.int
     USAGE_FIELD_NUMBER: _builtins.int
     INGRESS_FIELD_NUMBER: _builtins.int
+    ACCESS_LOG_FIELD_NUMBER: _builtins.int
     LEFT_FIELD_NUMBER: _builtins.int
     STORAGE_FIELD_NUMBER: _builtins.int
     TRANSFER_FIELD_NUMBER: _builtins.int
@@ -660,6 +666,8 @@ class ManagerMessage(_message.Message):
     @_builtins.property
     def ingress(self) -> Global___IngressQuestion: ...
     @_builtins.property
+    def access_log(self) -> Global___AccessLogQuestion: ...
+    @_builtins.property
     def left(self) -> Global___LeftTasks: ...
     @_builtins.property
     def storage(self) -> _storage_pb2.StorageRequest: ...
@@ -685,17 +693,18 @@ class ManagerMessage(_message.Message):
         probe: Global___ProbeRequest | None = ...,
         usage: Global___UsageRequest | None = ...,
         ingress: Global___IngressQuestion | None = ...,
+        access_log: Global___AccessLogQuestion | None = ...,
         left: Global___LeftTasks | None = ...,
         storage: _storage_pb2.StorageRequest | None = ...,
         transfer: _transfer_pb2.TransferRequest | None = ...,
         sync_leases: _builtins.bool = ...,
         ca: Global___CaUpdate | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["acknowledged", b"acknowledged", "assignments", b"assignments", "ca", b"ca", "diff", b"diff", "exec", b"exec", "gossip", b"gossip", "ingress", b"ingress", "left", b"left", "logs", b"logs", "managers", b"managers", "message", b"message", "probe", b"probe", "removed_log_owners", b"removed_log_owners", "role", b"role", "storage", b"storage", "sync_leases", b"sync_leases", "transfer", b"transfer", "usage", b"usage", "welcome", b"welcome"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["access_log", b"access_log", "acknowledged", b"acknowledged", "assignments", b"assignments", "ca", b"ca", "diff", b"diff", "exec", b"exec", "gossip", b"gossip", "ingress", b"ingress", "left", b"left", "logs", b"logs", "managers", b"managers", "message", b"message", "probe", b"probe", "removed_log_owners", b"removed_log_owners", "role", b"role", "storage", b"storage", "sync_leases", b"sync_leases", "transfer", b"transfer", "usage", b"usage", "welcome", b"welcome"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["acknowledged", b"acknowledged", "assignments", b"assignments", "ca", b"ca", "diff", b"diff", "exec", b"exec", "gossip", b"gossip", "ingress", b"ingress", "left", b"left", "logs", b"logs", "managers", b"managers", "message", b"message", "probe", b"probe", "removed_log_owners", b"removed_log_owners", "role", b"role", "storage", b"storage", "sync_leases", b"sync_leases", "transfer", b"transfer", "usage", b"usage", "welcome", b"welcome"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["access_log", b"access_log", "acknowledged", b"acknowledged", "assignments", b"assignments", "ca", b"ca", "diff", b"diff", "exec", b"exec", "gossip", b"gossip", "ingress", b"ingress", "left", b"left", "logs", b"logs", "managers", b"managers", "message", b"message", "probe", b"probe", "removed_log_owners", b"removed_log_owners", "role", b"role", "storage", b"storage", "sync_leases", b"sync_leases", "transfer", b"transfer", "usage", b"usage", "welcome", b"welcome"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_message: _TypeAlias = _typing.Literal["welcome", "assignments", "diff", "acknowledged", "managers", "logs", "removed_log_owners", "exec", "role", "gossip", "probe", "usage", "ingress", "left", "storage", "transfer", "sync_leases", "ca"]  # noqa: Y015
+    _WhichOneofReturnType_message: _TypeAlias = _typing.Literal["welcome", "assignments", "diff", "acknowledged", "managers", "logs", "removed_log_owners", "exec", "role", "gossip", "probe", "usage", "ingress", "access_log", "left", "storage", "transfer", "sync_leases", "ca"]  # noqa: Y015
     _WhichOneofArgType_message: _TypeAlias = _typing.Literal["message", b"message"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_message) -> _WhichOneofReturnType_message | None: ...
 
@@ -2670,6 +2679,52 @@ class VolumesRemoved(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___VolumesRemoved: _TypeAlias = VolumesRemoved  # noqa: Y015
+
+@_typing.final
+class AccessLogQuestion(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ID_FIELD_NUMBER: _builtins.int
+    REQUEST_FIELD_NUMBER: _builtins.int
+    id: _builtins.str
+    @_builtins.property
+    def request(self) -> _access_log_pb2.NodeAccessLogRequest: ...
+    def __init__(
+        self,
+        *,
+        id: _builtins.str = ...,
+        request: _access_log_pb2.NodeAccessLogRequest | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["request", b"request"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["id", b"id", "request", b"request"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___AccessLogQuestion: _TypeAlias = AccessLogQuestion  # noqa: Y015
+
+@_typing.final
+class AccessLogAnswer(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    QUESTION_ID_FIELD_NUMBER: _builtins.int
+    LOG_FIELD_NUMBER: _builtins.int
+    question_id: _builtins.str
+    @_builtins.property
+    def log(self) -> _access_log_pb2.NodeAccessLog: ...
+    def __init__(
+        self,
+        *,
+        question_id: _builtins.str = ...,
+        log: _access_log_pb2.NodeAccessLog | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["log", b"log"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["log", b"log", "question_id", b"question_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___AccessLogAnswer: _TypeAlias = AccessLogAnswer  # noqa: Y015
 
 @_typing.final
 class IngressQuestion(_message.Message):
