@@ -185,11 +185,11 @@ BAD = {
     "command-not-found": Bad({"command": ["/bin/serve"]}, 4, "/bin/serve", base=VOLUME),
     "wrong-port": Bad({"listen": 9000}, 4, "9000"),
     "does-not-fit": Bad({"mem_reservation": "640g"}, 3, "memory", keeps_task=True),
-    "missing-bind-source": Bad(
+    "misspelled-bind-source": Bad(
         {"volumes": ["data:/data", "./confg.yml:/conf.yml:ro"]},
         2,
         "confg",
-        base=VOLUME,
+        base={"volumes": ["data:/data", "./compose.yaml:/conf.yml:ro"]},
         outcomes=("succeeded",),
         keeps_task=True,
     ),
