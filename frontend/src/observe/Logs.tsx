@@ -3,13 +3,13 @@ import { ArrowDownToLine } from "lucide";
 import type { ComponentChildren } from "preact";
 import { useEffect, useLayoutEffect, useMemo, useRef, useState } from "preact/hooks";
 import { Card, Empty, ErrorNotice, Icon, Loaded, SearchBox } from "../components/basics";
+import { TimeRange, useTimeRange } from "../components/TimeRange";
 import { count, plural } from "../format";
 import { type ApiError, type Params, useStream, useView } from "../live";
 import { useQuery } from "../router";
 import { parseAnsi, type Span, type Style } from "./ansi";
 import { ContainerSelect, type TaskChoices } from "./choices";
 import { useFillWindow } from "./fill";
-import { LogRange, useLogRange } from "./LogRange";
 
 const LINES_MAX = 5000;
 /** An estimate that sizes the backlog of a stack. The true number would restart the stream. */
@@ -62,7 +62,7 @@ interface StackSources {
 export function StackLogs({ id }: { id: string }) {
   const view = useView<StackSources>("stack_log_sources", { id });
   const [service, setService] = useQuery("service");
-  const { isSet: hasRange } = useLogRange();
+  const { isSet: hasRange } = useTimeRange();
   // The names of deleted tasks are kept, because their lines are.
   const names = useRef(new Map<string, string>()).current;
   if (!view.data) return <Loaded view={view}>{() => null}</Loaded>;
@@ -72,7 +72,7 @@ export function StackLogs({ id }: { id: string }) {
     return (
       <Card flush>
         <div class="toolbar">
-          <LogRange />
+          <TimeRange />
         </div>
         <Empty>The stack has no services. Select a time to read the logs of earlier ones.</Empty>
       </Card>
@@ -218,7 +218,7 @@ interface LogCardProps {
 function LogCard({ params, containers, names, prefix = "", children }: LogCardProps) {
   const [container, setContainer] = useQuery("container");
   const [search, setSearch] = useQuery("find");
-  const { since, until, isSet: hasRange } = useLogRange();
+  const { since, until, isSet: hasRange } = useTimeRange();
   const find = useSettled(search, SEARCH_DELAY_MS);
   const request = { ...params, container, since, until, find };
   const log = useLog(request);
@@ -256,7 +256,7 @@ function LogCard({ params, containers, names, prefix = "", children }: LogCardPr
         <SearchBox label="Search logs" value={search} onChange={setSearch} />
         {children}
         <ContainerSelect names={containers} value={container} onChange={setContainer} all />
-        <LogRange />
+        <TimeRange />
         <span class="pager">
           {plural(lines.length, wanted ? "matching line" : "line")}
           <button

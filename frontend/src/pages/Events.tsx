@@ -1,7 +1,8 @@
 import { Badge, Page, Time, type Tone } from "../components/basics";
 import { type Column, PagedTable, Toggle } from "../components/Table";
+import { TimeRange, useTimeRange } from "../components/TimeRange";
 import { count, words } from "../format";
-import { href, useQuery, useRoute } from "../router";
+import { href, useQuery } from "../router";
 
 export interface SwarmEvent {
   id: string;
@@ -59,39 +60,11 @@ const COLUMNS: Column<SwarmEvent>[] = [
   { title: "Time", cell: (event) => <Time ms={event.at_ms} /> },
 ];
 
-/** The latest time that a `Date` can hold. */
-const TIME_MAX_MS = 8.64e15;
-
-/** Returns a URL parameter in Unix milliseconds, or 0 if it is absent or invalid. */
-export function useTimeQuery(name: string): number {
-  const ms = Number(useQuery(name)[0]);
-  return Number.isInteger(ms) && ms > 0 && ms <= TIME_MAX_MS ? ms : 0;
-}
-
-/** Names the selected time range, with a link that clears it. */
-export function TimeRange({ since, until }: { since: number; until: number }) {
-  const { path, query } = useRoute();
-  if (!since && !until) return null;
-  const format = (ms: number) => new Date(ms).toLocaleString();
-  return (
-    <>
-      <span>
-        {since ? `From ${format(since)}` : "From the beginning"}
-        {until ? ` until ${format(until)}` : " until now"}
-      </span>
-      <a class="button" href={href(path, { ...Object.fromEntries(query), since: "", until: "" })}>
-        Show all times
-      </a>
-    </>
-  );
-}
-
 /** `object` is an ID or a name. A stack includes its objects, and a service its tasks. */
 export function EventTable({ object = "" }: { object?: string }) {
   const [warnings] = useQuery("warnings");
   const [ungrouped] = useQuery("ungrouped");
-  const since = useTimeQuery("since");
-  const until = useTimeQuery("until");
+  const { since, until } = useTimeRange();
   return (
     <PagedTable
       label="Events"
@@ -102,7 +75,7 @@ export function EventTable({ object = "" }: { object?: string }) {
         <>
           <Toggle name="warnings" label="Warnings only" />
           <Toggle name="ungrouped" label="List repeats" />
-          <TimeRange since={since} until={until} />
+          <TimeRange />
         </>
       }
     />

@@ -2,10 +2,10 @@
 import { Badge, Card, Empty, Loaded, Notice, Page, Time, type Tone } from "../components/basics";
 import { type Column, PagedTable, Table } from "../components/Table";
 import { Tabs } from "../components/Tabs";
+import { TimeRange, useTimeRange } from "../components/TimeRange";
 import { capitalize } from "../format";
 import { useView } from "../live";
 import { TaskLogs } from "../observe/Logs";
-import { TimeRange, useTimeQuery } from "../pages/Events";
 import type { PageProps } from "../pages/types";
 import { href, useQuery } from "../router";
 
@@ -178,8 +178,7 @@ function ObjectTabs({ object }: { object: Details }) {
       </pre>
     </Card>
   );
-  const since = useTimeQuery("since");
-  const until = useTimeQuery("until");
+  const { since, until } = useTimeRange();
   const inRange = object.events.filter((event) => {
     const ms = Date.parse(event.lastTimestamp) || 0;
     return since <= ms && (!until || ms <= until);
@@ -188,7 +187,7 @@ function ObjectTabs({ object }: { object: Details }) {
     <Card flush>
       {(since > 0 || until > 0) && (
         <div class="toolbar">
-          <TimeRange since={since} until={until} />
+          <TimeRange />
         </div>
       )}
       <Table

@@ -276,10 +276,10 @@ def test_every_list_is_accessible(page: Page) -> None:
 def test_the_events_of_a_stack_are_limited_to_the_time_in_the_url(page: Page) -> None:
     deployments = page.get_by_role("row").filter(has_text="revision 1 by")
     go(page, "stacks/shop?tab=events&since=1000&until=2000")
-    expect(page.get_by_text(re.compile("From .* until"))).to_be_visible()
+    expect(page.get_by_label("From")).not_to_have_value("")
     check_page(page, "stack-events-range")
     expect(deployments).to_have_count(0)
-    page.get_by_role("link", name="Show all times").click()
+    page.get_by_role("button", name="Clear range").click()
     expect(deployments).to_have_count(1)
     check_page(page, "stack-events")
 

@@ -1,8 +1,8 @@
-// The time range of a log, which the URL has as `since` and `until` in Unix milliseconds.
+// The time range of logs or events, which the URL has as `since` and `until` in Unix milliseconds.
 import { useQuery } from "../router";
 
 /** Returns the range, in which 0 means no limit. */
-export function useLogRange() {
+export function useTimeRange() {
   const since = parseTime(useQuery("since")[0]);
   const until = parseTime(useQuery("until")[0]);
   return { since, until, isSet: since > 0 || until > 0 };
@@ -15,8 +15,8 @@ function parseTime(text: string): number {
   return ms > 0 && ms < YEAR_10000_MS ? ms : 0;
 }
 
-export function LogRange() {
-  const { since, until, isSet } = useLogRange();
+export function TimeRange() {
+  const { since, until, isSet } = useTimeRange();
   const setSince = useQuery("since")[1];
   const setUntil = useQuery("until")[1];
   function clear() {
@@ -43,7 +43,7 @@ function TimeInput(props: { label: string; ms: number; onChange: (ms: string) =>
     if (!value || ms > 0) props.onChange(value && String(ms));
   }
   return (
-    <label class="log-time">
+    <label class="time-input">
       {props.label}
       <input
         type="datetime-local"
