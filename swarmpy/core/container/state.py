@@ -81,7 +81,7 @@ class Container:
     health_schedule: Schedule | None = field(default=None, compare=False)
     has_check_error: bool = False
     """A disk or engine fault kept its latest health checks from running: its health is unknown."""
-    check_obstacle: CheckObstacle = CHECK_OBSTACLE_UNSPECIFIED
+    check_obstacle: CheckObstacle.ValueType = CHECK_OBSTACLE_UNSPECIFIED
     """Why its latest health check has given no result of its own."""
 
     @property

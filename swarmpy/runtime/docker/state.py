@@ -201,7 +201,7 @@ def _has_timed_out(result: dict[str, Any]) -> bool:
     return result.get("ExitCode") == -1 and output.startswith(CHECK_TIMED_OUT)
 
 
-def _check_obstacle(state: dict[str, Any]) -> health_pb2.CheckObstacle:
+def _check_obstacle(state: dict[str, Any]) -> health_pb2.CheckObstacle.ValueType:
     latest = ((state.get("Health") or {}).get("Log") or [{}])[-1]
     if _has_timed_out(latest):
         return health_pb2.CHECK_OBSTACLE_TIMED_OUT
