@@ -8,7 +8,7 @@ from swarmpy.core.cluster.capabilities import RELEASE_0_6
 from swarmpy.core.network.attachments import choose_address
 from swarmpy.core.network.overlay import gateway_cidr_of, gateway_of
 from swarmpy.dataplane.overlay.lan import is_swarm_bridge
-from swarmpy.errors import InvalidInput, WrongState
+from swarmpy.errors import InvalidInput, StateConflict, WrongState
 from swarmpy.manager.api.networks import Networks
 from swarmpy.manager.api.stack.stacks import Stacks
 from swarmpy.manifest.load import load_stack
@@ -86,7 +86,10 @@ async def test_a_new_network_gets_the_gateway_that_the_plan_names(swarm):
 @pytest.mark.parametrize("dry_run", [True, False])
 async def test_an_existing_network_keeps_the_default_gateway(swarm, dry_run):
     await swarm.deploy(WITHOUT_REQUEST)
-    response = await swarm.deploy(FILE, dry_run=dry_run)
+    try:
+        response = await swarm.deploy(FILE, dry_run=dry_run)
+    except StateConflict as error:
+        raise AssertionError("the deployment tried to move the gateway") from error
     assert actions(response) == {"unchanged"}
     assert swarm.addresses() == UNMOVED
     [warning] = findings(response, "StaticAddressDropped")
