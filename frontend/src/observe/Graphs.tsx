@@ -236,17 +236,18 @@ function Selection(props: {
 }) {
   const { path } = useRoute();
   const [since, until] = periodAround(props.at_ms, props.history);
-  const link = (tab: string) => href(path, { tab, since: String(since), until: String(until) });
+  const range = { since: String(since), until: String(until) };
   return (
     <section class="card selection" aria-label="Selected time">
       <strong>{timeText(props.at_ms)}</strong>
       <div class="links">
         {props.hasLogs && (
-          <a class="button primary" href={link("logs")}>
+          <a class="button primary" href={href(path, { tab: "logs", ...range })}>
             Open logs
           </a>
         )}
-        <a class="button" href={link("events")}>
+        {/* A group shows only its newest message, which may not be that of the selected crash. */}
+        <a class="button" href={href(path, { tab: "events", ungrouped: "1", ...range })}>
           Open events
         </a>
         <button type="button" class="ghost" onClick={props.onClear}>

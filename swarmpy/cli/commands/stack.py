@@ -334,7 +334,7 @@ def rollback(  # noqa: PLR0913  one for each flag
         guard.confirm(guard.effects(roll_back))
         with FindingPrinter(verbose=verbose) as printer:
             response = roll_back(
-                reason=reason or f"back to {number}",
+                reason=reason or f"back to stack revision {number}",
                 take_over=take_over,
                 fail_on=fail_on,
                 on_finding=printer,

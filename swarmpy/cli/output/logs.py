@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from itertools import groupby
-from typing import Annotated, Any, TextIO, TypeAlias
+from typing import Annotated, Any, Final, TextIO, TypeAlias
 
 import typer
 
@@ -18,10 +18,12 @@ from swarmpy.cli.output.messages import write_verbatim
 from swarmpy.cli.task_lookup import tasks_and_nodes
 from swarmpy.core.model.events import task_name
 from swarmpy.core.model.task import has_node
-from swarmpy.errors import NoLeader, SwarmPyError, WrongState
+from swarmpy.errors import NoLeader, NotFound, SwarmPyError, WrongState
 from swarmpy.pb.control_pb2 import LogsResponse
 from swarmpy.pb.dispatcher_pb2 import LogLine, LogOptions
 from swarmpy.pb.objects_pb2 import CronJob, Service, Task
+
+_REMOVED_HINT: Final = "if it was removed, see: swarmpy stack logs --since 14d STACK"
 
 LogSource: TypeAlias = Service | Task | CronJob
 
@@ -113,6 +115,9 @@ def print_logs_of(target: str, find: Callable[[SyncClient], LogSource], flags: L
             source = find(client)
         except (NoLeader, WrongState) as error:  # a worker refuses with WrongState
             print_local_logs(client, target, flags, error)
+        except NotFound as error:
+            error.remedy = "; ".join(filter(None, (error.remedy, _REMOVED_HINT)))
+            raise
         else:
             print_logs(client, source, flags)
 

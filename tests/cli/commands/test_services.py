@@ -397,3 +397,10 @@ def test_budgets_are_counts_or_percentages(run: Run, swarm: ServedSwarm) -> None
     wrong = run("service", "create", "demo:1", "--update-max-surge", "some")
     assert wrong.exit_code == 2
     assert "invalid task count 'some': expected a value such as 3 or 25%" in wrong.output
+
+
+@pytest.mark.parametrize("kind", ["service", "task"])
+def test_the_logs_of_an_unknown_name_point_to_the_retained_logs(run: Run, kind: str) -> None:
+    result = run(kind, "logs", "shop_tick-29985660")
+    assert result.exit_code == 1
+    assert "swarmpy stack logs --since" in result.stderr

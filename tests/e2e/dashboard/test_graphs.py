@@ -70,7 +70,7 @@ def test_a_mark_selects_its_time(page: Page) -> None:
     page.locator("button.mark.rollback").click()
     page.get_by_role("link", name="Open events").click()
     opened = query(page.url)
-    assert opened["tab"] == "events"
+    assert (opened["tab"], opened["ungrouped"]) == ("events", "1")
     assert 0 < int(opened["until"]) - int(opened["since"]) < HOUR_MS
 
 

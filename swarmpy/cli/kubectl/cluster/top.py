@@ -90,7 +90,7 @@ def pods(
     write_lines(align_rows([headers, *rows])[0])
 
 
-@app.command("service")
+@app.command("service", cls=Verb)
 def service(
     names: Annotated[list[str], typer.Argument(metavar="SERVICE...", show_default=False)],
     since: SinceOption = "",
