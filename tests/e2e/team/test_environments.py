@@ -21,7 +21,7 @@ FILES = {
     name: text.replace("postgres:17", "swarmpy/hello:1")
     for name, text in re.findall(r"```yaml\n# (\S+)\n(.*?)```", GUIDE, re.DOTALL)
 }
-INVITATIONS, VARIABLES, (STAGING, PRODUCTION), _COPY_OF_DATA = (
+(*INVITATIONS, ROLE_BINDING), VARIABLES, (STAGING, PRODUCTION), _COPY_OF_DATA = (
     block.splitlines() for block in re.findall(r"```sh\n(.*?)```", GUIDE, re.DOTALL)
 )
 URL = "https://git.example.com/shop.git"
@@ -92,6 +92,7 @@ def test_production_keeps_serving_through_each_mistake(swarm, tmp_path):
     for command in INVITATIONS:
         invitation = swarm.must(*command.split()[1:], "--quiet").strip()
         (alice if "alice" in command else bob).run(f"swarmpy user accept {invitation}")
+    swarm.must(*ROLE_BINDING.split()[1:])
     released = commit(alice.project, version("released"))
     for command in (*VARIABLES, STAGING):
         assert "context: " in alice.run(command)
