@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
+from copy import deepcopy
 from functools import partial
 from itertools import groupby, repeat
 from operator import attrgetter
@@ -51,7 +52,8 @@ def prepare_changes(view: View, transaction: Transaction) -> list[TableChanges] 
 
 def _grouped(transaction: Transaction) -> Iterator[tuple[str, list[Any], bool]]:
     for name, rows in rows_in(transaction.changes):
-        yield name, rows, False
+        # A row keeps the memory of its whole parsed transaction, and an event outlives the others.
+        yield name, list(map(deepcopy, rows)) if name == "events" else rows, False
     for name, removed in groupby(transaction.changes.removed[:], attrgetter("table")):
         yield name, list(removed), True
 

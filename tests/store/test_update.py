@@ -1,8 +1,10 @@
 from collections.abc import Awaitable, Callable
 
+import psutil
 import pytest
 
 from swarmpy.errors import Conflict, NotFound
+from swarmpy.pb.objects_pb2 import Config, Event
 from swarmpy.pb.transaction_pb2 import Transaction as TransactionEntry
 from swarmpy.store.store import DEDUPLICATION_WINDOW, Store
 from swarmpy.store.transaction import Transaction
@@ -221,3 +223,17 @@ async def test_the_deduplication_window_is_bounded(store: Store, consensus: Lone
     for number in range(DEDUPLICATION_WINDOW + 10):
         store.apply(number + 1, TransactionEntry(id=str(number)).SerializeToString())
     assert len(store._recent) == DEDUPLICATION_WINDOW
+
+
+async def test_an_event_does_not_keep_its_transaction_in_memory(store, consensus) -> None:
+    process, rounds, size_bytes = psutil.Process(), 200, 500_000
+    before_bytes = process.memory_info().rss
+    for number in range(rounds):
+        async with store.update() as tx:
+            tx.configs.create(Config(id="c", spec={"name": "c", "data": b"x" * size_bytes}))
+            tx.events.create(Event(id=f"e{number}"))
+        async with store.update() as tx:
+            tx.configs.delete("c")
+        consensus.entries[-2] = b""
+    assert len(store.view.events) == rounds
+    assert process.memory_info().rss - before_bytes < rounds * size_bytes / 2
