@@ -228,7 +228,8 @@ def test_without_a_quorum_tokens_log_in_and_a_log_resumes_afterwards(
             swarm.start(2)
             assert any(message.get("restart") for message in messages)
             lines = next(message["data"]["lines"] for message in messages if "data" in message)
-            assert "started" in lines[0]
+            *_, text, _task_name = lines[0]
+            assert text == "started"
     finally:
         swarm.until_ready(1, managers=2, nodes=3)
 
