@@ -37,4 +37,5 @@ if __name__ == "__main__":
         writer.commit()
         writer.close()
     directory.finish(SUBJECT)
+    LayerDirectory(GOLDEN / "unexported").record_unexported(SUBJECT)
     (GOLDEN / "rows-format-1.pb").write_bytes(Changes(pushed_image=[ROW]).SerializeToString())

@@ -39,6 +39,11 @@ def test_format_1_is_readable(directory):
     assert engine_reference(SUBJECT) == f"swarmpy.invalid/shop-8d9001d32c6a:{IMAGE.content_id[7:]}"
 
 
+def test_the_marker_of_an_unexported_image_in_format_1_is_readable(directory):
+    assert LayerDirectory(GOLDEN / "unexported").is_unexported(SUBJECT)
+    assert not directory.is_unexported(SUBJECT)
+
+
 @given(st.lists(st.binary(max_size=50), min_size=1, max_size=3), st.integers(1, 40), st.booleans())
 def test_the_digest_does_not_depend_on_compression_or_chunking(members, step, is_compressed):
     members = [b"tar" + member for member in members]
