@@ -92,7 +92,7 @@ class ServiceProgress:
     completed: int = 0
     """Number of replicas that have exited with code 0 and are not restarted."""
     phase: str = ""
-    """What the update waits for: a canary, the image's pull, or a possible migration."""
+    """What the update waits for: a canary, a node, the image's pull, or a possible migration."""
     canary: CanaryStatus | None = None
     """The canary of the awaited update, also after it has ended."""
     waiting_for: tuple[str, ...] = ()

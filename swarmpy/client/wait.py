@@ -631,4 +631,6 @@ def _first_pending_task(lagging: ServiceProgress) -> str:
         if not task.served:
             state = TaskState.Name(task.state).removeprefix("TASK_STATE_").lower()
             return f"; {task.name} is {state}" + (f": {task.reason}" if task.reason else "")
+    if lagging.phase:
+        return f"; {lagging.name}: {lagging.phase}"
     return f"; {lagging.name} has not converged yet"

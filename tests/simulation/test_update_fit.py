@@ -1,8 +1,11 @@
 """An update stops a task only if its successor has a node, its bind sources and its devices."""
 
+from dataclasses import replace
+
 import pytest
 
 from swarmpy.core.model.task import is_serving
+from swarmpy.errors import TimedOut
 from swarmpy.pb import control_pb2 as api
 from swarmpy.pb.objects_pb2 import ROLLOUT_STATE_COMPLETED as COMPLETED
 from swarmpy.pb.objects_pb2 import ROLLOUT_STATE_PAUSED as PAUSED
@@ -19,6 +22,7 @@ from swarmpy.pb.types_pb2 import (
 from swarmpy.testing.builders import service_spec, task_spec
 from swarmpy.testing.simulation import Swarm
 from swarmpy.testing.virtual_loop import run
+from tests.simulation.test_health import Scene
 
 pytestmark = pytest.mark.slow
 
@@ -281,5 +285,19 @@ def test_a_node_that_cannot_start_tasks_gets_none_and_keeps_those_that_work(is_p
         faults.clear()
         await site.completes()
         assert site.serving().keys().isdisjoint(working)
+
+    simulate(scenario)
+
+
+def test_a_deployment_that_times_out_names_the_full_disk():
+    async def scenario(site):
+        client = Scene(site.swarm).client
+        await site.deploy(app(1, on="m1"))
+        runtime = site.swarm.hosts["m1"].runtime
+        runtime.space = replace(runtime.space, free_bytes=1000)
+        await site.swarm.run_for(120)
+        response = await site.deploy(app(2, on="m1"), wait_s=0)
+        with pytest.raises(TimedOut, match="free up disk space on m1"):
+            await client.wait_done(response, timeout_s=30)
 
     simulate(scenario)
