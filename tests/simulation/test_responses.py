@@ -128,6 +128,10 @@ async def test_a_version_that_changed_its_data_keeps_running_and_can_recover(sit
     site.swarm.hosts["m1"].runtime.files_at(task_id, "/data")["db"] = b"converted"
     await site.send(90)
     assert site.state() == ("failed", "web:2")
+    health = await site.swarm.client().GetHealth(GetHealthRequest(), timeout=15)
+    [paused] = (one.cause for one in health.problems if one.reason == "RolloutPaused")
+    assert "[StaysDown]" in paused
+    assert "stays down" not in paused
     site.status = 200
     await site.send(60)
     assert (site.state(), problems(site.swarm)) == (("succeeded", "web:2"), [])

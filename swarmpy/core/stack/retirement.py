@@ -349,7 +349,8 @@ def _describe_failure(name: str, stack: str, state: Retirement) -> str:
     cause = f"the deployment that removes {name} has failed"
     if state.HasField("data_changes"):
         files = describe_changes(state.data_changes)
-        finding = STAYS_DOWN(name, changes=files, command=f"swarmpy stack rollback {stack}")
+        command = f"swarmpy stack rollback {stack}"
+        finding = STAYS_DOWN(name, state_text="stays down", changes=files, command=command)
         return f"{cause}; {sentence(finding)} [{finding.code}]"
     return (
         f"{cause}; it stays stopped for its successor" if state.stopped else f"{cause}, so it stays"

@@ -126,7 +126,7 @@ def _previous_serves(replicas: Replicas) -> bool:
 
 
 def _keeps_failing(replicas: Replicas) -> bool:
-    """Return whether a service is down, or up only between two crashes."""
+    """Return whether a service is down, is up only between two crashes, or answers with errors."""
     has_crashes = all(task.previous.failures > 1 for task in replicas.tasks if is_serving(task))
     return not replicas.ready or replicas.service.rollout.has_crash_loop or has_crashes
 
@@ -161,8 +161,13 @@ def stays_down(replicas: Replicas) -> Finding | None:
     is_replaced = service.retirement.HasField("data_changes")
     if not is_replaced and (_previous_serves(replicas) or not _keeps_failing(replicas)):
         return None
-    command = replicas.rollback_command
-    return STAYS_DOWN(service.spec.name, changes=describe_changes(changes), command=command)
+    is_running = replicas.ready and not any(replica.crashes() for replica in replicas.slots)
+    return STAYS_DOWN(
+        service.spec.name,
+        state_text="is not rolled back" if is_running else "stays down",
+        changes=describe_changes(changes),
+        command=replicas.rollback_command,
+    )
 
 
 def keeps_running(replicas: Replicas) -> Finding | None:

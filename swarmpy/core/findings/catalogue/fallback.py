@@ -4,8 +4,11 @@ from swarmpy.core.findings.finding import risk, warning
 
 STAYS_DOWN = warning(
     "StaysDown",
-    "{object} stays down, because the failed version may have converted its data: {changes}",
+    "{object} {state_text}, because the failed version may have converted its data: {changes}",
     "if the previous version can use that data, run: {command}",
+    meaning="The failed version may have converted its data, so the previous one does not start. "
+    "The service stays down, or keeps answering with errors. If the previous version can use that "
+    "data, run the rollback that the message names.",
 )
 KEEPS_RUNNING = warning(
     "KeepsRunning",

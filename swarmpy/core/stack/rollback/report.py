@@ -178,7 +178,8 @@ class _Reporter:
         if failure.cause == "Terminated" and is_new and (changes := blocking_changes(replicas)):
             # `aftermath` has no finding while a task is up between its first two crashes.
             files, command = describe_changes(changes), replicas.rollback_command
-            return STAYS_DOWN(service.spec.name, changes=files, command=command)
+            name = service.spec.name
+            return STAYS_DOWN(name, state_text="stays down", changes=files, command=command)
         text = failure.text
         if service.proven_version and (obstacle := self._obstacle(service.spec.name)):
             text += f"; it was not rolled back: {obstacle}"
