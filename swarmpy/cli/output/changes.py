@@ -48,7 +48,8 @@ def _show_summary(changes: Iterable[StackChange]) -> None:
     groups: dict[tuple[str, str, str], list[str]] = {}
     for change in changes:
         if change.action != "unchanged":
-            key = (change.action, change.kind, _workload_reasons(change))
+            action = "removing" if change.deferred else change.action
+            key = (action, change.kind, _workload_reasons(change))
             groups.setdefault(key, []).append(change.name)
     for (action, kind, why), names in groups.items():
         line = f"{action} {kind} {', '.join(names)}"

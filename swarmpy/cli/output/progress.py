@@ -294,7 +294,10 @@ def _line(service: ServiceProgress) -> str:
     if service.blocked:
         return f"{_counts(service)}, {service.blocked}"
     if (task := _first_unconverged(service)) is not None:
-        line = f"{_counts(service)}, {task.name} {_state(task.state)}: {task.reason}"
+        reason = f": {task.reason}"
+        if task.reason.startswith(BEFORE):
+            reason = f" (last failure: {task.reason.removeprefix(BEFORE)})"
+        line = f"{_counts(service)}, {task.name} {_state(task.state)}{reason}"
         return f"{line}; {service.phase}" if service.phase else line
     return f"{_counts(service)}, {service.phase}" if service.phase else _counts(service)
 

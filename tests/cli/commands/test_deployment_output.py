@@ -61,6 +61,15 @@ def test_a_terminal_keeps_the_changes_the_result_and_the_url(deploy, monkeypatch
     ]
 
 
+def test_a_service_that_stays_until_the_deployment_succeeds_is_not_called_removed(
+    deploy, run, tmp_path
+):
+    assert run(*deploy).exit_code == 0
+    (tmp_path / "c.yaml").write_text(COMPOSE.replace("db: {image: db}", "cache: {image: cache}"))
+    rows = run_on_screen(*deploy, "--prune", "--detach")[1].rows
+    assert "removing service shop_db" in rows
+
+
 @pytest.mark.long
 def test_a_rollback_and_new_variables_end_with_the_url(deploy, run):
     assert run(*deploy).exit_code == run("stack", "env", "set", "shop", "A=2").exit_code == 0

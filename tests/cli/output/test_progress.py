@@ -52,6 +52,11 @@ def test_a_repeated_failure_is_printed_once(capsys: pytest.CaptureFixture[str]) 
     ]
 
 
+def test_a_predecessors_failure_is_not_shown_as_the_tasks_own(capsys):
+    _print_lines(iter([progress_with(TASK_STATE_STARTING, BEFORE + EXIT)]))
+    assert capsys.readouterr().out == f"web: 0/1 running, web.1 starting (last failure: {EXIT})\n"
+
+
 def test_the_warnings_of_tasks_are_printed_unless_the_leader_gave_them(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
