@@ -326,3 +326,21 @@ def test_a_worker_starts_only_what_its_leader_still_assigns():
             assert (len(scene.running()), site.runs) == (1, 1)
 
     run(main, 1)
+
+
+def test_a_worker_does_not_start_what_was_stopped_while_it_was_down():
+    async def main(_rng):
+        async with Swarm(1, managers=1, workers=2) as swarm:
+            scene = Scene(swarm)
+            deploy = {"placement": {"constraints": ["node.role == worker"]}}
+            await scene.deploy(db={"image": "db", "restart": "always", "deploy": deploy, **DATA})
+            [database] = scene.running("db")
+            [name] = (x for x, ids in swarm.running_on().items() if database.task.id in ids)
+            await swarm.crash(name)
+            await swarm.run_for(60)
+            await scene.client.stop_services(stack="shop")
+            swarm.restart(name)
+            await swarm.run_for(60)
+            assert (scene.running("db"), database.runs) == ([], 1)
+
+    run(main, 1)
