@@ -66,8 +66,8 @@ def deploy_writer(swarm, name):
     swarm.swarmpy(1, "stack", "deploy", "-c", str(file), name)
 
 
-def starts(swarm, name):
-    [file] = swarm.root.glob(f"n*/runtime/volumes/{name}*/**/starts")
+def starts(swarm, name, node="n*"):
+    [file] = swarm.root.glob(f"{node}/runtime/volumes/{name}*/**/starts")
     return len(file.read_text().splitlines())
 
 
@@ -149,7 +149,8 @@ def test_an_outdated_backup_loses_no_data_and_starts_no_task_on_an_old_copy(swar
     assert not swarm.task_pids(1)
     swarm.swarmpy(1, "volume", "reattach", "moved_data", "n2")
     deploy_writer(swarm, "later")
-    until(lambda: (starts(swarm, "moved"), starts(swarm, "later")) == (3, 2), 60, "all data")
+    # n1 still has the old copy if it stopped before it had removed it.
+    until(lambda: (starts(swarm, "moved", "n2"), starts(swarm, "later")) == (3, 2), 60, "all data")
 
 
 @pytest.mark.parametrize("managers", [2, 3])
