@@ -81,6 +81,7 @@ class SessionState:
 
     def __init__(self) -> None:
         self._current: Attempt | None = None
+        self._had_session = False
         self.refusal: SwarmPyError | None = None
         """The last error with which a manager refused a session, since one was accepted."""
         self.failures: dict[str, SwarmPyError] = {}
@@ -111,6 +112,11 @@ class SessionState:
         return self._current is not None and self._current.was_accepted
 
     @property
+    def has_connected(self) -> bool:
+        """Whether a leader has accepted a session since the daemon started, however briefly."""
+        return self._had_session or self.is_connected
+
+    @property
     def has_no_leader(self) -> bool:
         """Whether managers respond, but none of them knows a leader."""
         responses = [error for error in self.failures.values() if isinstance(error, NotLeader)]
@@ -133,6 +139,7 @@ class SessionState:
                 self.failures[address] = error
             raise
         finally:
+            self._had_session |= attempt.was_accepted
             self._current = None
 
 

@@ -379,7 +379,7 @@ class Node:
         """
         settings, session = self._settings, agent.session_state
         has_moved = settings.address_change_pending and not self._is_manager()
-        while not session.is_connected and (has_moved or not is_on_host(settings.bind_address)):
+        while not session.has_connected and (has_moved or not is_on_host(settings.bind_address)):
             await self._clock.sleep(ADDRESS_WAIT_S)
         await self._traffic.attached.wait()
         if not (self._is_manager() or self._traffic.is_taking_over):
@@ -391,7 +391,7 @@ class Node:
         async with TaskGroup() as group:
             running = group.create_task(gossip.run())
             while settings.address_change_pending and not session.is_duplicate:
-                if session.is_connected:
+                if session.has_connected:
                     addresses.change_applied()
                     break
                 await self._clock.sleep(LISTENING_POLL_S)

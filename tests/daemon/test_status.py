@@ -65,6 +65,15 @@ async def test_a_missing_leader_is_distinguished_from_an_unreachable_one(error, 
     assert await reasons(watched(session)[0]) == [reason]
 
 
+def test_a_session_that_has_ended_still_admits_a_moved_node_to_gossip():
+    session = SessionState()
+    ended(session, Unavailable("connection refused"))
+    assert not session.has_connected
+    ended(session, Unavailable("the manager stops"), accepted=True)
+    ended(session, Unavailable("connection refused"))
+    assert (session.has_connected, session.is_connected) == (True, False)
+
+
 async def test_a_local_cause_replaces_the_hint_at_the_network():
     status, _ = watched(SessionState(), condition(Reason.ADDRESS_CHANGED, "gone"))
     assert await reasons(status) == ["AddressChanged"]
