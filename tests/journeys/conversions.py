@@ -24,7 +24,8 @@ def migrate_and_crash(site: SwarmSite) -> None:
     site.edit("app/web.py", CREATE, MIGRATE)
     file = str(site.project / "compose.yaml")
     output = site.swarmpy("stack", "deploy", "-c", file, "shop", code=4).stderr
-    found = re.search(r"shop_web stays down.*/notes/notes\.db.*run: swarmpy ([\w ]+)", output)
+    assert re.search(r"shop_web stays down.*/notes/notes\.db", output), output
+    found = re.search(r"next step: .*run: swarmpy ([\w ]+)", output)
     assert found, output
     time.sleep(15)
     assert not site.client.sample().serves
