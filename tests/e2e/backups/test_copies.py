@@ -25,7 +25,8 @@ services:
       exec /bin/busybox httpd -f -p 8000 -h /site"]
     stop_grace_period: 1s
     deploy: {replicas: 3}
-    x-swarmpy: {ingress: {port: 8000}}
+    # The default balancing avoids a task after one slow response, and the tests expect all tasks.
+    x-swarmpy: {ingress: {port: 8000, balance: round-robin}}
 """
 
 
