@@ -166,6 +166,12 @@ class Site:
 
         until(is_replaced, WAIT_S, f"{name} has a new container")
 
+    def until_reused(self, name, old):
+        """Wait until a service has one container, and check that it is among `old`."""
+        until(lambda: self.containers(name), WAIT_S, f"{name} runs again")
+        [container] = self.containers(name)
+        assert container in old, name
+
     def shell(self, name, script):
         """Run a script in a service's task, and return the words that it prints."""
         return self._run(("service", "exec", name, "--", "sh", "-c", script), 0).stdout.split()

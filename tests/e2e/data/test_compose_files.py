@@ -376,7 +376,7 @@ def test_host_paths_wait_for_a_stopped_engine_and_an_anonymous_volume_is_reporte
     finally:
         host.start_engine()
     for waiting in ("left_path", "left_option"):
-        site.until_replaced(waiting, containers)
+        site.until_reused(waiting, containers)
         until(lambda one=waiting: site.cluster.running_on(first, one), WAIT_S, "it is reported")
         assert site.shell(waiting, READ) == ["started"] * 2
     assert stays(host, engine_name)

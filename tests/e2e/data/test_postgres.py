@@ -74,7 +74,8 @@ def power_the_node_off_and_on(site, databases):
     _, home, other = site.hosts
     anonymous = [one for one in databases if one.stack in ANONYMOUS]
     waiting = [one for one in databases if one not in anonymous]
-    with restarting_in_place(site, databases, "after an outage"):
+    before = {one: site.containers(one.service) for one in waiting}
+    with restarting_in_place(site, anonymous, "after an outage"):
         home.power_off()
         try:
             until(
@@ -89,6 +90,8 @@ def power_the_node_off_and_on(site, databases):
         finally:
             site.boot(home)
         site.until_ready()
+        for one, old in before.items():
+            site.until_reused(one.service, old)
         check_rows(waiting, "after the node has returned")
 
         remedies = re.findall(r"scale (\S+) to 0 and run: swarmpy ([^;]+);", site.status())
