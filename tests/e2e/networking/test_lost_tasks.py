@@ -95,7 +95,7 @@ def test_an_outage_resets_only_the_connections_of_replaced_tasks(make_hosts, tmp
         until(lambda: cluster.all_ready(host), WAIT_S, "the node has returned")
         assert all(map(answers, db.values()))
 
-        # After a power cut, the task with the volume is replaced on its own node.
+        # After a power cut, the task with the volume starts again on its own node.
         until(lambda: lost.power_off() or not lost.pids(), WAIT_S, "the host is off")
         lost.reset_kernel_state()
         lost.start_engine()

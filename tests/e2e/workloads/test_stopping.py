@@ -66,18 +66,22 @@ def test_an_engine_restart_is_not_a_completion(cluster, tmp_path):
     def summary():
         return [sorted(tasks.values()) for tasks in states()]
 
+    def running_workers():
+        return host.docker("ps", "-q", "--filter", "name=s_worker").split()
+
     until(lambda: summary() == [["running"], ["running"], ["complete"]], TIMEOUT_S, "they run")
+    [container] = running_workers()
     worker, job, done = states()
     host.stop_engine()
     host.start_engine(TIMEOUT_S, live_restore=False)
 
-    def are_replaced():
-        return all(
-            any(state == "running" and task_id not in old for task_id, state in now.items())
-            for old, now in zip((worker, job), states(), strict=False)
-        )
+    def is_job_replaced():
+        now = states()[1]
+        return any(state == "running" and task_id not in job for task_id, state in now.items())
 
-    until(are_replaced, TIMEOUT_S, "the service and the job run again")
+    until(is_job_replaced, TIMEOUT_S, "the job runs again")
+    until(lambda: running_workers() == [container], TIMEOUT_S, "the service runs again")
+    until(lambda: states()[0] == worker, TIMEOUT_S, "the service has kept its task")
     assert states()[2] == done
 
 
