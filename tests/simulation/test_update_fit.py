@@ -289,7 +289,7 @@ def test_a_node_that_cannot_start_tasks_gets_none_and_keeps_those_that_work(is_p
     simulate(scenario)
 
 
-def test_a_deployment_that_times_out_names_the_full_disk():
+def test_the_progress_and_the_timeout_of_a_deployment_name_the_full_disk():
     async def scenario(site):
         client = Scene(site.swarm).client
         await site.deploy(app(1, on="m1"))
@@ -297,7 +297,14 @@ def test_a_deployment_that_times_out_names_the_full_disk():
         runtime.space = replace(runtime.space, free_bytes=1000)
         await site.swarm.run_for(120)
         response = await site.deploy(app(2, on="m1"), wait_s=0)
+        phases = []
+
+        async def follow():
+            async for progress in client.wait(response, timeout_s=30):
+                phases.extend(service.phase for service in progress.services)
+
         with pytest.raises(TimedOut, match="free up disk space on m1"):
-            await client.wait_done(response, timeout_s=30)
+            await follow()
+        assert "free up disk space on m1" in phases[-1]
 
     simulate(scenario)
