@@ -125,10 +125,15 @@ def _previous_serves(replicas: Replicas) -> bool:
     return any(is_serving(task) for task in replicas.tasks if task.spec_version <= proven_version)
 
 
-def _keeps_failing(replicas: Replicas) -> bool:
-    """Return whether a service is down, is up only between two crashes, or answers with errors."""
+def _is_mostly_down(replicas: Replicas) -> bool:
+    """Return whether a service is down, or is up only between two crashes."""
     has_crashes = all(task.previous.failures > 1 for task in replicas.tasks if is_serving(task))
-    return not replicas.ready or replicas.service.rollout.has_crash_loop or has_crashes
+    return not replicas.ready or has_crashes
+
+
+def _keeps_failing(replicas: Replicas) -> bool:
+    """Return whether a service is mostly down, or has failed its probation."""
+    return _is_mostly_down(replicas) or replicas.service.rollout.has_crash_loop
 
 
 def is_undecided(replicas: Replicas) -> bool:
@@ -161,10 +166,9 @@ def stays_down(replicas: Replicas) -> Finding | None:
     is_replaced = service.retirement.HasField("data_changes")
     if not is_replaced and (_previous_serves(replicas) or not _keeps_failing(replicas)):
         return None
-    is_running = replicas.ready and not any(replica.crashes() for replica in replicas.slots)
     return STAYS_DOWN(
         service.spec.name,
-        state_text="is not rolled back" if is_running else "stays down",
+        state_text="stays down" if _is_mostly_down(replicas) else "is not rolled back",
         changes=describe_changes(changes),
         command=replicas.rollback_command,
     )
