@@ -108,6 +108,20 @@ async def test_the_previous_version_returns_each_time(site, options, reason):
         assert (site.state(), problems(site.swarm)) == (("failed", "web:1"), [reason])
 
 
+@pytest.mark.parametrize(
+    ("first_status", "expected"), [(500, ("failed", "web:1")), (200, ("succeeded", "web:2"))]
+)
+@simulated
+async def test_a_crash_excuses_errors_only_if_the_version_had_worked(site, first_status, expected):
+    await site.release(app(1))
+    site.status = first_status
+    await site.release(app(2))
+    site.swarm.hosts["m1"].runtime.kill(site.task_id("web"))
+    site.status = 500
+    await site.send(100)
+    assert site.state() == expected
+
+
 @pytest.mark.parametrize("is_declared", [True, False])
 @simulated
 async def test_a_service_behind_an_unchanged_proxy_fails(site, is_declared):
@@ -120,10 +134,14 @@ async def test_a_service_behind_an_unchanged_proxy_fails(site, is_declared):
     assert serving(site.swarm, "worker") == ["worker:2" if is_declared else "worker:1"]
 
 
+@pytest.mark.parametrize("has_crashed", [False, True])
 @simulated
-async def test_a_version_that_changed_its_data_keeps_running_and_can_recover(site):
+async def test_a_version_that_changed_its_data_keeps_running_and_can_recover(site, has_crashed):
     await site.release(app(1, data=True))
-    await site.release(app(2, data=True))
+    await site.release(app(2, data=True), wait_s=10)
+    if has_crashed:
+        site.swarm.hosts["m1"].runtime.kill(site.task_id("web"))
+    await site.send(10)
     task_id = site.task_id("web")
     site.swarm.hosts["m1"].runtime.files_at(task_id, "/data")["db"] = b"converted"
     await site.send(90)

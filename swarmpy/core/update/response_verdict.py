@@ -113,7 +113,7 @@ def _required_calm_ms(other: Replicas, started_ms: int, now_ms: int) -> int:
 def _replacement(
     replicas: Replicas, revision: Revision, windows: Sequence[Window]
 ) -> Replacement | None:
-    """Return None unless every task from before a revision is gone, and none has failed since."""
+    """Return None unless every task from before a revision is gone, and a new one is serving."""
     service, started_ms = replicas.service, start_of(revision)
     if service.rollout.state not in {ROLLOUT_STATE_COMPLETED, ROLLOUT_STATE_NONE}:
         return None
@@ -122,7 +122,7 @@ def _replacement(
     outdated = [task for task in tasks if task.spec_version < service.spec_version]
     new = [x for x in tasks if x.spec_version >= version and x.created_at_ms >= started_ms]
     ready_ms = [readiness_since_ms(task) for task in new if is_serving(task)]
-    if not ready_ms or any(map(is_live, outdated)) or any(map(has_failed, new)):
+    if not ready_ms or any(map(is_live, outdated)):
         return None
     old = [x for x in outdated if x.spec_version < version and since_ms(x) >= started_ms]
     first_ms = min([*ready_ms, *(x.status.started_at_ms for x in new if not is_live(x))])
@@ -132,9 +132,10 @@ def _replacement(
         ended_ms = [first_ms]
     else:
         ended_ms = [service.rollout.completed_at_ms]
-    # After a restart or a later update, only the responses of the current tasks are evidence.
     replaced_ms = max(first_ms, *ended_ms)
-    settled_ms = max(replaced_ms, min(ready_ms), *map(since_ms, outdated))
+    # After a crash, a restart or a later update, only the later responses are evidence.
+    interruptions_ms = map(since_ms, [*outdated, *filter(has_failed, new)])
+    settled_ms = max(replaced_ms, min(ready_ms), *interruptions_ms)
     between = (one for one in windows if replaced_ms <= one.start_ms < settled_ms)
     if sum(one.successes for one in between) >= FEW_RESPONSES:
         return None
