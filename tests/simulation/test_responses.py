@@ -122,6 +122,17 @@ async def test_a_crash_excuses_errors_only_if_the_version_had_worked(site, first
     assert site.state() == expected
 
 
+@simulated
+async def test_the_errors_before_a_replica_crashed_are_no_evidence(site):
+    await site.release(app(1, replicas=2), wait_s=40)
+    await site.release(app(2, replicas=2), wait_s=45)
+    site.swarm.hosts["m1"].runtime.kill(site.task_id("web"))
+    await site.send(25)
+    assert site.state() == ("succeeded", "web:2", "web:2")
+    await site.send(45)
+    assert site.state() == ("failed", "web:1", "web:1")
+
+
 @pytest.mark.parametrize("is_declared", [True, False])
 @simulated
 async def test_a_service_behind_an_unchanged_proxy_fails(site, is_declared):
