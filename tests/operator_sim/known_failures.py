@@ -19,11 +19,20 @@ KNOWN_FAILURES: dict[str, str] = {
     "failed-rename-deployed-again": (
         "previous-version-down renamed writable-data repeated-while-down !automatic-rollback"
     ),
+    "held-request-keeps-its-prefix": "failed-requests 404 concurrent slow-start",
     "pause-in-traffic-delays-rollback": "previous-version-down|false-history errors paused-traffic",
+    "removed-service-stays-stopped": (
+        "previous-version-down|incomplete-rollback predecessor-stopped"
+    ),
+    "repeated-wrong-check-restarts-twice": (
+        "start-interrupted wrong-check repeated-dependency !data"
+    ),
     "restart-delays-error-responses": "silent-failure errors replaced-during-errors",
+    "rollback-restores-an-absent-source": "missing-data directory absent-again",
     "rollback-to-a-release-that-has-not-crashed-yet": (
         "rollback-to-bad-version|previous-version-down not-failed-yet"
     ),
+    "route-of-a-service-that-stays-down": "incomplete-rollback only-new-routes stays-down",
     "service-rollback-after-a-command": (
         "rollback-to-bad-version service updated|second-flaw-on-data"
     ),

@@ -209,6 +209,8 @@ def _not_inherited(history: History, uses: list[Use], losses: list[Loss]) -> Ite
         expected, found = _kept(earlier, at_s, losses), reader.found.get(earlier.file, 0)
         if found >= expected or _is_withdrawn(reader.task, earlier.task, reader.service):
             continue
+        if _follows_a_reader(reader, earlier, uses[:index]):
+            continue
         facts = _circumstances(history, earlier, at_s)
         faults = history.faults(earlier.task.started_s, at_s)
         codes = []
@@ -227,7 +229,7 @@ def _not_inherited(history: History, uses: list[Use], losses: list[Loss]) -> Ite
         is_updated |= not actions.isdisjoint(RESTARTS) or _starts_beside_other_version(
             history, reader
         )
-        is_updated |= has_new_ports
+        is_updated |= has_new_ports or _undoes_service_update(history, earlier, at_s)
         if is_updated and "start-first" in facts and not _continues_failure(reader, uses[:index]):
             codes.append("UpdateStartsEmpty")
         if reader.service.role == "cron" and any(_overlaps(one, uses) for one in (earlier, reader)):
@@ -241,6 +243,22 @@ def _not_inherited(history: History, uses: list[Use], losses: list[Loss]) -> Ite
                 codes.append("AnonymousVolume")
         message = f"{reader} found {found} of the {expected} records of {earlier}"
         yield _missing_data(history, earlier, reader, message, " ".join(codes))
+
+
+def _follows_a_reader(use: Use, writer: Use, earlier: list[Use]) -> bool:
+    """Return whether it inherits from a task that has already been judged for these records."""
+    last = earlier[-1]
+    has_taken_over = writer.task.ended_s < last.task.ended_s <= use.task.started_s
+    is_judged = has_taken_over and last.service.only_reads and writer.file not in last.found
+    return is_judged and last.task.node == use.task.node
+
+
+def _undoes_service_update(history: History, use: Use, at_s: float) -> bool:
+    """Return whether a rollback replaces a task only for what `service update` had changed."""
+    earlier = (one.step for one in history.between(0, use.task.started_s))
+    was_updated = any((x.action, x.name) == ("service-update", use.service.name) for x in earlier)
+    later = history.between(use.task.started_s, at_s)
+    return was_updated and any(one.step.action == "rollback" for one in later)
 
 
 def _is_withdrawn(new: Task, old: Task, service: Service) -> bool:
@@ -323,10 +341,20 @@ def _missing_data(
         facts = circumstances(*faults, *(actions & {"restore", "failover"}))
         return Violation(3, "recovery-loses-more", at_s, message, facts)
     facts = _circumstances(history, earlier, at_s) | circumstances(
-        "same-node" if earlier.task.node == reader.task.node else "other-node"
+        "same-node" if earlier.task.node == reader.task.node else "other-node",
+        absent_again=_restores_absent_source(history, reader),
     )
     excuse = Excuse(reader.names, codes, is_said_once="AnonymousVolume" in codes)
     return Violation(1, "missing-data", at_s, message, facts, excuse)
+
+
+def _restores_absent_source(history: History, reader: Use) -> bool:
+    """Return whether a failed deployment has restored a read-only mount that had no source."""
+    deployed = [one.command for one in history.between(0, reader.task.started_s) if one.file]
+    was_absent = any("[SourceAbsent]" in one.stderr for one in deployed[:-1])
+    return (
+        reader.mount.read_only and not reader.found and was_absent and deployed[-1].exit_code != 0
+    )
 
 
 def _circumstances(history: History, use: Use, at_s: float) -> frozenset[str]:
@@ -434,6 +462,8 @@ def _other_data(history: History, uses: list[Use]) -> Iterator[Violation]:
     last: dict[tuple, Use] = {}
     for use in uses:
         place = (use.task.stack, use.service.key, use.task.slot, use.mount.target)
+        if place in last and _is_predecessor_again(use, last[place], uses):
+            continue
         earlier, last[place] = last.get(place), use
         if earlier is None or earlier.data == use.data or not earlier.writes_s:
             continue
@@ -456,6 +486,15 @@ def _other_data(history: History, uses: list[Use]) -> Iterator[Violation]:
                     (*earlier.names, *use.names), OTHER_DATA + " RemovedWithData" * is_returning
                 ),
             )
+
+
+def _is_predecessor_again(use: Use, successor: Use, uses: list[Use]) -> bool:
+    """Return whether a renamed service, which has yet to stop, replaces one of its own tasks."""
+    own = (one.task for one in uses if one.task.service == use.task.service)
+    is_running = any(
+        one.started_s < successor.task.started_s and use.task.started_s < one.ended_s for one in own
+    )
+    return is_running and successor.task.service != use.task.service
 
 
 def _changed_at_s(history: History, earlier: Use, use: Use) -> float:

@@ -315,10 +315,10 @@ def _previous_version_down(
 ) -> Iterator[Violation]:
     removed = dict(_working_entries(history, period, period.before.file))
     for entry, service in (removed | dict(_working_entries(history, period, period.file))).items():
-        successor = period.file.serving(entry)
-        if (not successor or successor.replicas) and not is_serving(
-            history, entry, last.ended_s - 1
-        ):
+        successor, at_s = period.file.serving(entry), last.ended_s - 1
+        if has_data(flawed) and _has_working_replica(history, entry, at_s):
+            continue  # its data can keep another replica on the failed version
+        if (not successor or successor.replicas) and not is_serving(history, entry, at_s):
             requests = history.requests(entry, last.started_s, last.ended_s)
             yield Violation(
                 2,
@@ -331,6 +331,7 @@ def _previous_version_down(
                     flawed.role,
                     last.step.action,
                     entry_removed=successor is None,
+                    predecessor_stopped=has_stopped_predecessor(history, at_s),
                     not_failed_yet=_has_not_failed_yet(history, period, flawed),
                     paused_traffic=_has_paused_traffic(history, period, flawed),
                     repeated_while_down=_is_repeated_while_down(history, period, last),
@@ -342,6 +343,18 @@ def _previous_version_down(
                     is_outcome=True,
                 ),
             )
+
+
+def has_stopped_predecessor(history: History, at_s: float) -> bool:
+    """Return whether `stack stop` has stopped a service that only failed deployments remove."""
+    periods = [one for one in history.between(0, at_s) if one.step.stack == STACK]
+    good = [one for one in periods if one.file and one.command.exit_code == 0]
+    if not good or not (current := periods[-1].after.file):
+        return False
+    since = (one.step.action for one in periods if one.started_s > good[-1].started_s)
+    switches = [action for action in since if action in {"stack-stop", "stack-start"}]
+    removed = {one.name for one in good[-1].file.active} - {one.name for one in current.active}
+    return bool(removed) and switches[-1:] == ["stack-stop"]
 
 
 def _mixed_release(
@@ -500,12 +513,22 @@ def _working_entries(
 
 
 def is_serving(history: History, entry: str, at_s: float) -> bool:
+    return _answering_flaws(history, entry, at_s) == {""}
+
+
+def _has_working_replica(history: History, entry: str, at_s: float) -> bool:
+    return "" in _answering_flaws(history, entry, at_s)
+
+
+def _answering_flaws(history: History, entry: str, at_s: float) -> set[str]:
+    """Return the flaw, or "", of each task that answers. It is empty if a request has failed."""
     requests = history.requests(entry, at_s - STEADY_S, at_s)
-    if not requests or any(one.error or one.ended_s > at_s + 1 for one in requests):
-        return False
+    if any(one.error or one.ended_s > at_s + 1 for one in requests):
+        return set()
     tasks, state = [history.tasks[one.task_id] for one in requests], history.state_at(at_s)
-    is_flawed = (state.flaw(history.service_of(task)) for task in tasks)
-    return all(task.stack == STACK for task in tasks) and not any(is_flawed)
+    if any(task.stack != STACK for task in tasks):
+        return set()
+    return {state.flaw(history.service_of(task)) for task in tasks}
 
 
 def _circumstances(history: History, period: Period, *services: Service) -> frozenset[str]:

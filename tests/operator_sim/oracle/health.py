@@ -8,7 +8,7 @@ from __future__ import annotations
 import itertools
 import math
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from tests.operator_sim.observations import Fault, Task
 from tests.operator_sim.oracle.history import History, Period, problems_of, was_applied
@@ -129,7 +129,9 @@ def _stops(history: History, tasks: list[Checked]) -> Iterator[Violation]:
             continue
         if is_starting and not _may_be_rolled_back(history, one, tasks):
             promise = 1 if has_data(service) else 6
-            yield one.violation(promise, "start-interrupted", at_s, "was stopped before a pass")
+            found = one.violation(promise, "start-interrupted", at_s, "was stopped before a pass")
+            facts = circumstances(repeated_dependency=_is_repeated_dependency(history, one, tasks))
+            yield replace(found, circumstances=found.circumstances | facts)
         elif not is_starting and at_s < one.fails_s + _wait_s(service) - REACTION_S:
             yield one.violation(6, "replaced-early", at_s, "was stopped before its wait had ended")
         elif not is_starting and _is_replacing_another(history, one, tasks):
@@ -144,6 +146,14 @@ def _may_be_rolled_back(history: History, one: Checked, tasks: list[Checked]) ->
     successor = next(successors, one.service)
     is_earlier = successor.flaw == "wrong-check" and successor.version < one.service.version
     return is_earlier and not has_data(one.service)
+
+
+def _is_repeated_dependency(history: History, one: Checked, tasks: list[Checked]) -> bool:
+    """Return whether a deployment has restarted the same version, for which a service waits."""
+    earlier = (other for other in tasks if other.task.started_s < one.task.started_s)
+    file = history.state_at(one.task.started_s).file
+    is_awaited = any(service.awaits == one.service.key for service in file.active)
+    return is_awaited and any(other.service == one.service for other in earlier)
 
 
 def _wait_s(service: Service) -> int:

@@ -6,7 +6,11 @@ import re
 from collections.abc import Iterator
 
 from tests.operator_sim.observations import StepResult, rollback_summary
-from tests.operator_sim.oracle.deployments import KEEPING_FLAWS, has_second_flaw_on_data
+from tests.operator_sim.oracle.deployments import (
+    KEEPING_FLAWS,
+    has_second_flaw_on_data,
+    has_stopped_predecessor,
+)
 from tests.operator_sim.oracle.history import History, Period, was_applied
 from tests.operator_sim.oracle.violation import Violation, circumstances, mentions
 from tests.operator_sim.scenario import STACK, File
@@ -16,6 +20,10 @@ WITH_REASON = re.compile(r"(\w+) \(")
 """A service that keeps its new spec for a reason, although an old task may still serve."""
 PLANNED = re.compile(r"^([-+~]) (.+) (\S+)((?:\n .*)*)", re.MULTILINE)
 """The sign, kind and name of a change, and the lines with its fields."""
+NEW_DIRECTORY = re.compile(
+    r'\s*\S+\[swarmpy\.absent-sources\]: \["(\S+)"\] -> nothing(\s*\S+\.mounts\[\1\]\..*)+'
+)
+"""The failed release has created a directory that was absent. A rollback deletes no data."""
 
 
 def violations(history: History) -> Iterator[Violation]:
@@ -31,6 +39,9 @@ def violations(history: History) -> Iterator[Violation]:
             facts = circumstances(
                 *(one.step.action for one in since),
                 only_new_services=all(one.startswith("- service ") for one in changes),
+                only_new_routes=all(one.startswith("- route ") for one in changes),
+                predecessor_stopped=has_stopped_predecessor(history, plan.started_s),
+                stays_down=any("[StaysDown]" in one.command.stderr for one in since),
                 second_flaw_on_data=has_second_flaw_on_data(since),
             )
             yield Violation(2, "incomplete-rollback", plan.started_s, message, facts)
@@ -84,6 +95,8 @@ def unexplained_changes(plan: StepResult, since: list[Period]) -> list[str]:
             continue  # replica counts stay, and so does an update of the restored version
         if fields.strip() == "state: stopped -> started" and since[-1].after.stopped:
             continue  # a commit does not start what a user has stopped
+        if NEW_DIRECTORY.fullmatch(fields):
+            continue
         unexplained.append(f"{sign} {kind} {name}")
     return unexplained
 

@@ -96,7 +96,10 @@ def _failing_requests(history: History, status: Command) -> Iterator[Violation]:
                 causes.append((f"{STACK}_{service.name}", {"Unhealthy"}))
             causes += _causes_after_rollback(history, service, entry, at_s)
             # A good deployment may just have ended the failures.
-            causes += _causes_after_rollback(history, service, entry, at_s - SLICE_S)
+            latest = history.between(at_s - SLICE_S, at_s)[0]
+            is_recent = latest.file and latest.command.ended_s > at_s - SLICE_S
+            before_s = latest.started_s if is_recent else at_s - SLICE_S
+            causes += _causes_after_rollback(history, service, entry, before_s)
             if any(one.error == "500" for one in history.requests(entry, from_s, at_s)):
                 # A flawed version can still answer while a slow update replaces it.
                 causes.append((f"{STACK}_{service.name}", {"ErrorResponses"}))
@@ -155,7 +158,8 @@ def _causes_after_rollback(
     own = list(itertools.takewhile(lambda one: assigns(one.file), reversed(tried)))
     if own and own[-1].before.file and all(one.command.exit_code in {3, 4} for one in own):
         if owner := own[-1].before.file.serving(entry):
-            yield f"{STACK}_{owner.name}", WAITING
+            name = f"{STACK}_{owner.name}"
+            yield name, WAITING | (FAILING if _has_failing_tasks(history, name, at_s) else set())
         else:  # the rollback has removed the new route or port
             flawed = (one for period in own for one in period.file.active if one.flaw)
             yield from ((f"{STACK}_{one.name}", FLAWS.get(one.flaw, FAILING)) for one in flawed)
