@@ -325,7 +325,7 @@ function LogLine({ line, source, wanted }: { line: Line; source: string; wanted:
   const hue = [...source].reduce((sum, letter) => sum + letter.charCodeAt(0), 0) % 5;
   let offset = 0;
   const marks: [number, number][] = [];
-  for (let at = wanted ? line.plain.indexOf(wanted) : -1; at >= 0 && marks.length < 20; ) {
+  for (let at = wanted ? line.plain.indexOf(wanted) : -1; at >= 0 && marks.length < 20;) {
     marks.push([at, at + wanted.length]);
     at = line.plain.indexOf(wanted, at + wanted.length);
   }
