@@ -13,9 +13,10 @@ from difflib import get_close_matches
 from typing import Any
 
 import typer
-from typer.core import TyperCommand, TyperOption
+from typer.core import TyperOption
 
 from swarmpy.cli.output.messages import warn
+from swarmpy.cli.parameters import PlainCommand
 
 BOOLEANS = {
     **dict.fromkeys(("1", "t", "T", "true", "TRUE", "True"), True),
@@ -65,7 +66,7 @@ class _Options:
         return flags
 
 
-class DockerCommand(TyperCommand):
+class DockerCommand(PlainCommand):
     """A command that parses flags as the docker CLI does."""
 
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:

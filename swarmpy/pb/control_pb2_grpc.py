@@ -28,7 +28,7 @@ from swarmpy.pb import volume_archive_pb2 as swarmpy_dot_pb_dot_volume__archive_
 from swarmpy.pb import volume_move_pb2 as swarmpy_dot_pb_dot_volume__move__pb2
 from swarmpy.pb import what_if_pb2 as swarmpy_dot_pb_dot_what__if__pb2
 
-GRPC_GENERATED_VERSION = '1.85.1'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 

@@ -9,7 +9,7 @@ from swarmpy.pb import leases_pb2 as swarmpy_dot_pb_dot_leases__pb2
 from swarmpy.pb import sign_in_pb2 as swarmpy_dot_pb_dot_sign__in__pb2
 from swarmpy.pb import transfer_pb2 as swarmpy_dot_pb_dot_transfer__pb2
 
-GRPC_GENERATED_VERSION = '1.85.1'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 

@@ -164,10 +164,10 @@ async def test_variables_are_substituted_and_set_a_secret_but_are_not_stored(
     async with tenants() as swarm:
         await deploy_file(swarm.admin, tmp_path, TAG="7")
         assert (await source_of(swarm.admin))["original"] == SHOP
-        for variables, tag, word in (("TAG", "1", "canary"), ("TAG=8\nWORD='a $b'", "8", "a $b")):
-            planned = await plan(swarm.admin, SHOP, variables=variables)
+        for text, tag, word in (("TAG", "1", "canary"), ("TAG=8\nWORD='a $b'", "8", "a $b")):
+            planned = await plan(swarm.admin, SHOP, variables=text)
             assert word not in json.dumps(planned)
-            await deploy(swarm.admin, SHOP, {**planned, "variables": variables})
+            await deploy(swarm.admin, SHOP, {**planned, "variables": text})
             [container] = swarm.service("shop_web").spec.task.containers
             assert container.image == f"web:{tag}"
             assert swarm.store.view.secrets.get(container.secrets[0].id).spec.data == word.encode()

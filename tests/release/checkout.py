@@ -2,6 +2,7 @@
 
 import contextlib
 import functools
+import os
 import shutil
 import subprocess
 import tempfile
@@ -20,6 +21,8 @@ RELEASES = {
 }
 """The commit of each release, oldest first."""
 FIRST, *_, LATEST = RELEASES
+RELEASED_PACKAGES = ROOT / ".venv" / "released-packages"
+"""The packages of requirements.txt, which scripts/install-test-tools installs."""
 NO_HISTORY = "the release is not in this checkout's git history"
 
 
@@ -34,8 +37,17 @@ def release_tree(version: str = FIRST) -> Path:
     ):
         pytest.skip(f"{NO_HISTORY}: commit {commit} needs a full clone")
     tree = ROOT / "build" / "releases" / commit  # kept, so that Python compiles it only once
-    if tree.exists():
-        return tree
+    if not tree.exists():
+        _unpack(commit, tree)
+    for package in RELEASED_PACKAGES.glob("*/__init__.py"):
+        with contextlib.suppress(FileExistsError):
+            link = tree / package.parent.name
+            link.symlink_to(os.path.relpath(package.parent, tree))
+    return tree
+
+
+def _unpack(commit: str, tree: Path) -> None:
+    git = ["git", "-C", str(ROOT)]
     tree.parent.mkdir(parents=True, exist_ok=True)
     archive = subprocess.run([*git, "archive", commit, "swarmpy"], capture_output=True, check=True)
     with tempfile.TemporaryDirectory(dir=tree.parent) as scratch:
@@ -44,7 +56,6 @@ def release_tree(version: str = FIRST) -> Path:
         subprocess.run(["tar", "-x", "-C", str(unpacked)], input=archive.stdout, check=True)
         with contextlib.suppress(OSError):  # another pytest process was faster
             unpacked.rename(tree)
-    return tree
 
 
 def environment_for(tree: Path) -> dict[str, str]:

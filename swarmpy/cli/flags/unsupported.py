@@ -14,6 +14,7 @@ from typer.core import TyperOption
 
 from swarmpy.cli.go_flags import DockerCommand
 from swarmpy.cli.output.messages import warn
+from swarmpy.cli.parameters import hidden_option
 from swarmpy.errors import InvalidInput
 
 
@@ -28,15 +29,7 @@ class UnsupportedFlag:
 
     def option(self) -> TyperOption:
         """Return a hidden option that checks its values and passes none to the command."""
-        return TyperOption(
-            param_decls=list(self.names),
-            is_flag=self.is_boolean or None,
-            default=False if self.is_boolean else None,
-            multiple=not self.is_boolean,
-            hidden=True,
-            expose_value=False,
-            callback=self._check,
-        )
+        return hidden_option(self.names, bool if self.is_boolean else list[str], self._check)
 
     def _check(self, _ctx: Any, _option: Any, given: Any) -> None:
         if not given:

@@ -12,9 +12,9 @@ from itertools import islice
 from typing import Any
 
 import typer
-from typer.core import TyperCommand, TyperOption
 
 from swarmpy.cli.context_flag import use_context
+from swarmpy.cli.parameters import PlainCommand, hidden_option
 from swarmpy.rpc.call_metadata import IMPERSONATE, Impersonation, attached
 
 LONG_DASH = re.compile("^[\\u2010-\\u2015\\u2212](?=[a-z])")
@@ -53,25 +53,15 @@ def _store_in_context(ctx: Any, option: Any, value: Any) -> None:
     ctx.meta[option.opts[0]] = value
 
 
-class Verb(TyperCommand):
+class Verb(PlainCommand):
     def __init__(self, *args: Any, **kwargs: Any) -> None:
         """Add --context, and the impersonation flags unless the verb has an --as of its own."""
         super().__init__(*args, **kwargs)
-        self.params.append(
-            TyperOption(
-                param_decls=[CONTEXT], expose_value=False, hidden=True, callback=_store_in_context
-            )
-        )
+        self.params.append(hidden_option([CONTEXT], str, _store_in_context))
         if all(AS not in param.opts for param in self.params):
             self.params += [
-                TyperOption(
-                    param_decls=[flag],
-                    multiple=flag == AS_GROUP,
-                    expose_value=False,
-                    hidden=True,
-                    callback=_store_in_context,
-                )
-                for flag in (AS, AS_GROUP)
+                hidden_option([AS], str, _store_in_context),
+                hidden_option([AS_GROUP], list[str], _store_in_context),
             ]
 
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:

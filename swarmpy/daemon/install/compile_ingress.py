@@ -14,7 +14,7 @@ import tempfile
 from pathlib import Path
 
 PACKAGE = Path(__file__).parents[2]
-REQUIREMENTS = ("mypy==2.4.1", "setuptools>=80", "types-protobuf", "grpc-stubs")
+REQUIREMENTS = ("mypy==2.5.0", "setuptools>=80", "types-protobuf", "grpc-stubs")
 COMPILED = (
     "swarmpy/core/routes",
     "swarmpy/core/routes/reports",

@@ -104,7 +104,7 @@ async def _find_task(client: Client, reference: str) -> Task:
 async def inspect_task(request: Request) -> Response:
     client = client_of(request)
     task = await _find_task(client, request.path_params["id"])
-    tables = (await read(client, "networks", "stacks")).tables | {"services": {}}
+    tables = {**(await read(client, "networks", "stacks")).tables, "services": {}}
     with suppress(NotFound):
         tables |= (await read(client, "services", service=task.service_id)).tables
     return respond_encoded(TaskEncoder(Snapshot(tables)).encode(task))

@@ -71,7 +71,7 @@ async def _delete(
             f"{len(found)} {kind.plural} match, which is more than limit={options.limit}",
             remedy="remove the limit or narrow the selector",
         )
-    requested = [obj | {"apiVersion": resource.api_version} for obj in found]  # for webhooks
+    requested = [{**obj, "apiVersion": resource.api_version} for obj in found]  # for webhooks
     for obj in requested:
         options.preconditions.check(entry_of(cache, kind, obj), cache.index)
         if options.dry_run:

@@ -136,7 +136,7 @@ class ResourceType:
         if self.has_conversion_webhook:
             return object_of(row)
         if self.custom_versions:
-            obj = object_of(row) | {"apiVersion": self.api_version}
+            obj = {**object_of(row), "apiVersion": self.api_version}
             # Controllers that only react to a new generation must see the deletion start.
             obj["metadata"]["generation"] += bool(row.deleted_at_ms)
             return obj

@@ -83,7 +83,7 @@ def to_current(obj: Object, api_version: str) -> Object:
         return obj
     if source == EVENTS_VERSION:
         return convert_event(obj, api_version)
-    result = copy.deepcopy(obj) | {"apiVersion": api_version}
+    result = {**copy.deepcopy(obj), "apiVersion": api_version}
     spec = result.get("spec")
     if not spec or source.partition("/")[0] not in _BUILT_IN_GROUPS:
         return result
@@ -108,7 +108,7 @@ def from_current(obj: Object, api_version: str) -> Object:
         return obj
     if api_version == EVENTS_VERSION:
         return convert_event(obj, api_version)
-    result = copy.deepcopy(obj) | {"apiVersion": api_version}
+    result = {**copy.deepcopy(obj), "apiVersion": api_version}
     if api_version.partition("/")[0] not in _BUILT_IN_GROUPS:
         return result
     spec = result.get("spec", {})

@@ -28,7 +28,7 @@ import dns.query
 import dns.rcode
 import dns.resolver
 import requests
-from lexicon._private.discovery import find_providers, load_provider_module
+from lexicon._private.discovery import find_missing_extras, find_providers, load_provider_module
 from lexicon._private.providers import ddns
 from lexicon.config import ConfigResolver
 from lexicon.interfaces import Provider
@@ -67,23 +67,17 @@ class _Rfc2136(ddns.Provider):
         return response
 
 
-@cache
-def _providers() -> dict[str, bool]:
-    """Map each provider to whether the packages that it needs are installed."""
-    return {key: value for key, value in find_providers().items() if key not in UNUSABLE}
-
-
 def provider_class(name: str) -> type[Provider]:
     """Raises InvalidInput if the provider is unknown or unsafe, or needs a missing package."""
     if name == RFC_2136:
         return _Rfc2136
-    is_installed = _providers()
-    if name not in is_installed:
-        known = ", ".join(sorted({*is_installed, RFC_2136} - UNSAFE.keys()))
+    usable = set(find_providers()) - UNUSABLE
+    if name not in usable:
+        known = ", ".join(sorted({*usable, RFC_2136} - UNSAFE.keys()))
         raise InvalidInput(f"unknown DNS provider {name!r}", remedy=f"use one of {known}")
     if reason := refusal(name):
         raise InvalidInput(reason, remedy=DELEGATE)
-    if not is_installed[name]:
+    if find_missing_extras(name):
         raise InvalidInput(
             f"the DNS provider {name} needs a package that is not installed",
             remedy=f"install 'dns-lexicon[{name}]' into {sys.prefix} on every manager",

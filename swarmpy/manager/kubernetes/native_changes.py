@@ -54,7 +54,7 @@ def reflect_native_changes(backend: KubernetesBackend, tx: Transaction) -> list[
         writer = tx.table(table)
         for old, new in (*writer.written(), *((row, None) for row in writer.removed())):
             if old is None or new is None or _desired(old) != _desired(new):
-                native = new or old
+                native: Any = new or old
                 name = native.name if kind == "stack" else name_of(native)
                 for owner in owners_of(tx.view, Part(kind, name)):
                     changed[owner.id].append((table, new))

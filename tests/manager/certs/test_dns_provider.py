@@ -9,7 +9,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 import psutil
 import pytest
 import requests
-from lexicon._private.discovery import find_providers
+from lexicon._private.discovery import find_missing_extras, find_providers
 
 from swarmpy.core.routes.hosts.dns_providers import UNSAFE
 from swarmpy.errors import InvalidInput, Unavailable
@@ -22,7 +22,7 @@ from tests.knot import KNOTD, WRONG_SECRET, knot
 
 pytestmark = pytest.mark.slow
 
-# From their source in dns-lexicon 3.25.2.
+# From their source in dns-lexicon 3.28.0.
 SAFE = frozenset(
     """
     aliyun arvancloud aurora azure cloudflare cloudns cloudxns conoha desec devnomads digitalocean
@@ -228,7 +228,7 @@ async def test_a_refused_provider_is_replaced_by_delegating_the_challenge(server
 
 
 def test_every_installed_provider_has_options():
-    names = {name for name, is_installed in find_providers().items() if is_installed}
+    names = {name for name in find_providers() if not find_missing_extras(name)}
     assert len(names) > 80
     for name in names & (SAFE | CORRECTED):
         assert dns_worker.provider_options(name, {"ttl": "300"})["ttl"] == 300

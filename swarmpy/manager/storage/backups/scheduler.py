@@ -194,5 +194,5 @@ def _versions(view: View, volume_id: str) -> list[int]:
     if volume is None:
         return []
     stack = _stack_of_member(view, volume) or Stack()
-    rows = (volume, stack, *nodes_of(view, volume).values(), *view.repositories)
+    rows: list[Any] = [volume, stack, *nodes_of(view, volume).values(), *view.repositories]
     return [len(stopped_backup_services(view, volume)), *(row.version for row in rows)]
