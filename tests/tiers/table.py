@@ -8,7 +8,8 @@ from collections.abc import Iterator
 
 from tests.tiers.stage import ROOT, Access, Pytest, Stage, cores
 
-NEWER_PYTHONS = ("3.14", "3.15")
+OLDER_PYTHONS = ("3.11", "3.14")
+"""Nodes run on their distribution's Python."""
 JOURNEYS = "tests/journeys/test_journeys.py"
 APPLICATIONS = "tests/journeys/applications/test_applications.py"
 RESTORE_POINTS = "tests/journeys/applications/test_restore_points.py"
@@ -168,7 +169,7 @@ def _other_shards() -> Iterator[Stage]:
     yield Stage("site", "the manual builds without a broken link", (("scripts/build-docs",),))
     actionlint = ".tools/actionlint/bin/actionlint"
     yield Stage("workflow", "the GitHub Actions workflow", ((actionlint,),), needs=(actionlint,))
-    for version in NEWER_PYTHONS:
+    for version in OLDER_PYTHONS:
         python = f".tools/python{version}/bin/python"
         yield Stage(f"python-{version}", "fast unit tests", (_fast_tests(python),), needs=(python,))
     compiled = ("--import-mode=importlib", "--override-ini=pythonpath=build/compiled .")

@@ -7,8 +7,8 @@
 set -eu
 
 # Each release of uv fixes the Python builds that it downloads, and their checksums.
-UV_VERSION=0.13.15
-MANAGED_PYTHON=3.12
+UV_VERSION=0.14.1
+MANAGED_PYTHON=3.15
 APT_LOCK_WAIT_S=600
 
 usage() {
@@ -222,7 +222,7 @@ require_package() { install_packages "$1" || fail "$2" "$(install_hint "$1")"; }
 
 # Sets `python`. Pre-releases are skipped: Ubuntu 22.04's python3.11 is 3.11.0rc1.
 find_python() {
-    for name in /usr/bin/python3 python3 python3.14 python3.13 python3.12 python3.11 \
+    for name in /usr/bin/python3 python3 python3.15 python3.14 python3.13 python3.12 python3.11 \
         "$prefix"/uv-python/cpython-3.*.*/bin/python3; do
         if have "$name" && is_supported "$name" && is_final "$name"; then
             python=$(command -v "$name")
@@ -259,7 +259,7 @@ install_managed_python() {
     step "This host has no release of Python 3.11 or newer; downloading Python $MANAGED_PYTHON with uv"
     create_prefix
     # The hints name no option, because `swarmpy machine` shows them too.
-    otherwise="or put a Python 3.11 or newer on the PATH, for example as /usr/local/bin/python3.12"
+    otherwise="or put a Python 3.11 or newer on the PATH, for example as /usr/local/bin/python$MANAGED_PYTHON"
     [ "$manager" != dnf ] || otherwise="or enable the repository that has python3.12 (AppStream on RHEL)"
     obtain_uv || fail "SwarmPy needs Python 3.11 or newer, and uv, which downloads it, cannot be installed" \
         "give pip access to a package index, $otherwise"

@@ -41,10 +41,10 @@ printf '%s:\\n  Installed: (none)\\n  Candidate: %s\\n' "$name" "$version"
 """
 UV = """
 echo "uv $*" >>"$ROOT/log"
-directory=$UV_PYTHON_INSTALL_DIR/cpython-3.12.9-linux-x86_64-gnu/bin
+directory=$UV_PYTHON_INSTALL_DIR/cpython-3.15.3-linux-x86_64-gnu/bin
 mkdir -p "$directory" && cp "$ROOT/index/python3" "$directory"
 """
-MANAGED = "opt/uv-python/cpython-3.12.9-linux-x86_64-gnu/bin/python3"
+MANAGED = "opt/uv-python/cpython-3.15.3-linux-x86_64-gnu/bin/python3"
 MINIMAL_APT = "apt-get install -y --no-install-recommends"
 MINIMAL_DNF = "dnf install -y --setopt=install_weak_deps=False"
 
@@ -65,7 +65,7 @@ class System:
         self.program(f"bin/{manager}", PACKAGE_MANAGER)
         self.program("bin/apt-cache", APT_CACHE)
         self.program("index/uv", UV)
-        self.program("index/python3", python(12))
+        self.program("index/python3", python(15))
         self.program("index/docker-ce", "")
         self.offer("nftables")
         for tool in TOOLS:
@@ -124,14 +124,14 @@ def test_ubuntu_22_04_gets_python_from_uv_and_no_outdated_restic(jammy):
     chosen, messages = jammy.install("--with-docker")
     assert chosen == MANAGED
     assert jammy.commands() == [
-        "uv python install 3.12",
+        "uv python install 3.15",
         f"{MINIMAL_APT} nftables",
         f"{MINIMAL_APT} btrfs-progs",
         "apt-get install -y docker.io",
     ]
     assert "restic 0.14 or newer is not installed" in messages
     assert jammy.install()[0] == MANAGED
-    assert jammy.commands().count("uv python install 3.12") == 1
+    assert jammy.commands().count("uv python install 3.15") == 1
 
 
 def test_a_pre_release_is_used_only_on_request_or_by_the_current_installation(jammy):
