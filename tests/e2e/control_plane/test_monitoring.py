@@ -12,7 +12,6 @@ import ssl
 import subprocess
 import sys
 import urllib.parse
-import urllib.request
 from contextlib import closing, contextmanager
 
 import pytest
@@ -24,6 +23,7 @@ from swarmpy.pb.audit_pb2 import AuditQuery
 from tests.e2e.cluster import EXAMPLES, until
 from tests.e2e.loopback import loopback_swarm
 from tests.monitoring_example import dashboard_queries, metric_names, rules
+from tests.urls import read_url
 
 pytestmark = pytest.mark.timeout(400)
 
@@ -61,8 +61,7 @@ class Setup:
     def query(self, expression):
         """Return (labels, value) pairs. Raises HTTPError if Prometheus rejects the query."""
         url = f"http://{self.api}/api/v1/query?" + urllib.parse.urlencode({"query": expression})
-        with urllib.request.urlopen(url, timeout=30) as response:
-            result = json.load(response)["data"]["result"]
+        result = json.loads(read_url(url, timeout_s=30))["data"]["result"]
         return [(item["metric"], float(item["value"][1])) for item in result]
 
     def values(self, expression):

@@ -12,7 +12,6 @@ import json
 import sys
 import threading
 from pathlib import Path
-from urllib.request import urlopen
 
 import pytest
 
@@ -23,6 +22,7 @@ from tests.e2e.deployments.shop import TIMEOUT_S
 from tests.e2e.hosts import NET
 from tests.gitops.servers import TOKEN, Repository, git_daemon, http_server, ssh_server
 from tests.operator_sim.real import on_bridge
+from tests.urls import read_url
 
 pytestmark = pytest.mark.timeout(1200)
 
@@ -228,8 +228,7 @@ def test_a_single_node_deploys_each_new_commit(swarm, tmp_path):
         return {row["id"]: row["state"] for row in rows}
 
     def page():
-        with urlopen(f"http://{swarm.address(1)}:8080/", timeout=60) as response:
-            return response.read().decode()
+        return read_url(f"http://{swarm.address(1)}:8080/", timeout_s=60)
 
     repository = Repository(tmp_path)
     commit(1)

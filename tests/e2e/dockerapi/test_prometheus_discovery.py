@@ -6,7 +6,6 @@ import contextlib
 import json
 import socket
 import subprocess
-import urllib.request
 
 import pytest
 import yaml
@@ -15,6 +14,7 @@ from tests.e2e.cluster import until
 from tests.e2e.dockerapi.docker_cli import IMAGE, docker_cli
 from tests.e2e.kubernetes.real_clients import tool
 from tests.e2e.local_swarm import local_swarm
+from tests.urls import read_url
 
 pytestmark = pytest.mark.engine
 
@@ -52,13 +52,13 @@ def discovered(swarm, tmp_path_factory):
     (directory / "prometheus.yml").write_text(yaml.safe_dump({"scrape_configs": jobs}))
     with socket.create_server(("127.0.0.1", 0)) as unused:
         address = f"127.0.0.1:{unused.getsockname()[1]}"
-    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
     def targets(role):
         url = f"http://{address}/api/v1/targets"
-        with contextlib.suppress(OSError), opener.open(url, timeout=10) as response:
+        with contextlib.suppress(OSError):
             found = [
-                row["discoveredLabels"] for row in json.load(response)["data"]["droppedTargets"]
+                row["discoveredLabels"]
+                for row in json.loads(read_url(url))["data"]["droppedTargets"]
             ]
             labels = [{k.removeprefix(PREFIX): v for k, v in row.items()} for row in found]
             return [row for row in labels if row["job"] == role]

@@ -1,7 +1,6 @@
 """kubectl sends a workload before everything that it refers to, and later deletes all of that."""
 
 import socket
-import urllib.request
 
 import pytest
 import yaml
@@ -10,16 +9,17 @@ from tests.e2e.cluster import until
 from tests.e2e.kubernetes.real_clients import RealClient, tool, write_kubeconfig
 from tests.e2e.local_swarm import local_swarm
 from tests.kubernetes.controllers import cluster as k
+from tests.urls import read_url
 
 pytestmark = [pytest.mark.engine, pytest.mark.timeout(300)]
 
 
 def answers(address):
     try:
-        with urllib.request.urlopen(f"http://{address}/", timeout=5) as response:
-            return response.status == 200
+        read_url(f"http://{address}/", timeout_s=5)
     except OSError:
         return False
+    return True
 
 
 def test_a_workload_waits_for_its_references_and_outlives_them(tmp_path):
