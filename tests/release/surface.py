@@ -129,7 +129,9 @@ def commands(path, command):
     for number, argument in enumerate(arguments, 1):
         yield f"{path} argument {number}", {"repeatable": argument.nargs == -1}
     for option in options:
-        choices = getattr(option.type, "choices", ())
+        # The releases use a Typer in which that attribute is called `type`.
+        kind = getattr(option, "type_descriptor", None) or option.type
+        choices = getattr(kind, "choices", None) or ()
         for flag in (*option.opts, *option.secondary_opts):
             yield f"{path} {flag}", {
                 "takes_value": not (option.is_flag or option.count),
