@@ -37,7 +37,10 @@ ALL = -1
 
 
 def parse_tail(text: str) -> int:
-    return ALL if text == "all" else max(ALL, int(text))
+    try:
+        return ALL if text == "all" else max(ALL, int(text))
+    except ValueError:
+        raise typer.BadParameter(f"expected a number of lines or all, not {text!r}") from None
 
 
 @dataclass(frozen=True, slots=True)

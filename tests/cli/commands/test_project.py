@@ -76,6 +76,7 @@ def test_logs_and_restart_take_a_stack_and_services(run, swarm):
     assert run("stack", "restart", "web").exit_code == 0
     assert len(swarm.rows("tasks")) == 5
     assert texts(run("stack", "logs", "--tail", "1")) == list("ccd")
+    assert "expected a number of lines or all" in run("stack", "logs", "--tail", "x").stderr
     assert texts(run("service", "logs", "myshop_web", "--tail", "2")) == list("bbcc")
 
 
