@@ -28,6 +28,7 @@ from swarmpy.errors import (
 )
 from swarmpy.interfaces import Clock
 from swarmpy.interfaces.backups import Content, Saved
+from swarmpy.linux import memory_file
 from swarmpy.pb.backup_files_pb2 import VolumeFile
 from swarmpy.pb.backups_pb2 import RepositoryAccess
 from swarmpy.runtime.disk_space import disk_space
@@ -85,8 +86,7 @@ class Restic:
             access.key_hint = next((key["id"] for key in listed if key["current"]), "")
             if len(listed) >= MAX_KEYS:
                 return False
-            with io.FileIO(os.memfd_create("password"), "r+") as file:
-                os.pwrite(file.fileno(), f"{password}\n".encode(), 0)
+            with memory_file(f"{password}\n".encode()) as path, io.FileIO(path) as file:
                 async with running(access, ["key", "add"], self._cache, stdin=file) as command:
                     try:
                         async with asyncio.timeout(LIST_S):
