@@ -83,7 +83,8 @@ def test_the_page_of_a_followed_stack_shows_what_needs_attention(browser, tmp_pa
             until(shows_errors, 120, "the stack shows its error responses")
             check_page(page, "error-responses")
             go(page, "")
-            expect(page.get_by_text("requests get a 5xx response")).to_be_visible()
+            problem = page.get_by_role("link", name="shop_web Error responses")
+            expect(problem).to_contain_text("requests get a 5xx response")
 
 
 def test_a_stack_is_created_from_git_and_gets_a_new_variable_and_a_rebuild(browser, tmp_path):
