@@ -38,7 +38,10 @@ def upgrade_from_the_release(box, files):
     settings = "".join(f'Environment="{name}={value}"\n' for name, value in variables.items())
     box.run("mkdir", f"/etc/systemd/system/{UNIT}.d")
     box.write(f"/etc/systemd/system/{UNIT}.d/pip.conf", f"[Service]\n{settings}")
-    box.run("install", "-D", str(Path(sys.executable).resolve()), OLD_PYTHON)
+    python = str(Path(sys.executable).resolve())
+    box.run("install", "-D", python, OLD_PYTHON)
+    # The repair takes the system's Python, and the offline packages work only with this version.
+    box.run("ln", "-sf", python, "/usr/bin/python3")
     flags = ("--python", OLD_PYTHON, "--no-apt", "--no-compile")
     box.run("sh", "/srv/release/install.sh", *flags, **variables)
     box.run("swarmpy", "init", "--runtime", "process")
