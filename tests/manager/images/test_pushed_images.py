@@ -274,6 +274,16 @@ async def test_an_unexported_image_leaves_the_engine_with_its_row(one_host):
     await until(lambda: reference not in archives and not one_host.files("*"))
 
 
+async def test_an_image_that_comes_and_goes_between_two_rounds_is_removed(one_host, monkeypatch):
+    await one_host.push(TWO, name="other:1")
+    await asyncio.sleep(1)  # for the round that this push starts
+    monkeypatch.setattr(keeper, "SETTLE_S", 2)
+    await one_host.push(ONE)
+    await one_host.admin.remove_pushed_image("app:1", namespace="a")
+    reference = engine_reference(f"a/{ONE.content_id}")
+    await until(lambda: reference not in one_host.engines["w1"].archives)
+
+
 async def test_an_unexported_image_that_the_engine_has_lost_can_be_pushed_again(one_host):
     await one_host.push(ONE, built=True)
     one_host.engines["w1"].archives.clear()
