@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 import gc
 import itertools
+import multiprocessing
 import sys
 import time
 from collections import Counter
@@ -75,7 +76,8 @@ def _outcomes(
     if processes <= 1:
         yield from map(_run_seed, seeds)
         return
-    with ProcessPoolExecutor(processes) as pool:
+    # Only a forked process has the functions of a package's __main__.
+    with ProcessPoolExecutor(processes, multiprocessing.get_context("fork")) as pool:
         yield from pool.map(_run_seed, seeds)
 
 
