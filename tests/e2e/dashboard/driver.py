@@ -15,6 +15,7 @@ from typing import Any
 
 import pytest
 from playwright.sync_api import Browser, Page, expect, sync_playwright
+from playwright.sync_api import Error as PlaywrightError
 
 from tests.e2e.cluster import until
 from tests.e2e.command_line import SWARMPY
@@ -51,10 +52,20 @@ def open_tab(browser: Browser, url: str, **options: Any) -> Iterator[Page]:
         page = context.new_page()
         page.on("pageerror", lambda error: errors.append(str(error)))
         page.on("console", lambda line: "Security Policy" in line.text and errors.append(line.text))
-        wait_for_addresses()
-        page.goto(url)
+        until(lambda: _loads(page, url), 60, "the page loads without a change of the network")
         yield page
     assert errors == [], errors
+
+
+def _loads(page: Page, url: str) -> bool:
+    wait_for_addresses()
+    try:
+        page.goto(url)
+    except PlaywrightError as error:
+        if "ERR_NETWORK_CHANGED" not in error.message:
+            raise
+        return False  # a container has started or ended since the wait
+    return True
 
 
 def wait_for_addresses() -> None:
