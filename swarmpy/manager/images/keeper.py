@@ -55,8 +55,6 @@ class ImageKeeper:
         self._transfers = transfers
         self._locks = WeakValueDictionary[str, asyncio.Lock]()
         self._uploads = Counter[str]()
-        self._ended_uploads = 0
-        """An image may come and go between two looks at the rows, and still needs a sweep."""
 
     async def run(self) -> None:
         """Reconcile after relevant changes and periodically, until cancelled."""
@@ -64,7 +62,7 @@ class ImageKeeper:
         await store.until(lambda view: bool(view.cluster.pushed_images_format), ("clusters",))
         while True:
             await clock.sleep(SETTLE_S)
-            seen = _inputs(store.view), self._ended_uploads
+            seen = _inputs(store.view)
             try:
                 is_complete = await self._reconcile()
             except SwarmPyError as error:
@@ -75,7 +73,7 @@ class ImageKeeper:
             )
 
     async def _until_changed(self, seen: object) -> None:
-        while (_inputs(self._ctx.store.view), self._ended_uploads) == seen:
+        while _inputs(self._ctx.store.view) == seen:
             with self._ctx.store.watching(("pushed_images", "nodes", "stacks")) as watch:
                 await watch.ready()
             await self._ctx.clock.sleep(SETTLE_S)
@@ -121,7 +119,6 @@ class ImageKeeper:
             yield
         finally:
             self._uploads -= Counter([subject])
-            self._ended_uploads += 1
 
     # --- copies
 

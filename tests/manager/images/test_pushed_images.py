@@ -266,22 +266,14 @@ async def test_an_image_on_the_only_engine_is_exported_when_a_second_node_needs_
     assert not swarm.files(f"{ONE.content_id[7:]}.engine")
 
 
-async def test_an_unexported_image_leaves_the_engine_with_its_row(one_host):
+async def test_an_unexported_image_leaves_the_engine_with_its_row(one_host, monkeypatch):
+    # A row that comes and goes between two rounds starts none, and waits for the periodic one.
+    monkeypatch.setattr(keeper, "INTERVAL_S", 1)
     reference, archives = engine_reference(f"a/{ONE.content_id}"), one_host.engines["w1"].archives
     await one_host.push(ONE)
     assert reference in archives
     await one_host.admin.remove_pushed_image("app:1", namespace="a")
     await until(lambda: reference not in archives and not one_host.files("*"))
-
-
-async def test_an_image_that_comes_and_goes_between_two_rounds_is_removed(one_host, monkeypatch):
-    await one_host.push(TWO, name="other:1")
-    await asyncio.sleep(1)  # for the round that this push starts
-    monkeypatch.setattr(keeper, "SETTLE_S", 2)
-    await one_host.push(ONE)
-    await one_host.admin.remove_pushed_image("app:1", namespace="a")
-    reference = engine_reference(f"a/{ONE.content_id}")
-    await until(lambda: reference not in one_host.engines["w1"].archives)
 
 
 async def test_an_unexported_image_that_the_engine_has_lost_can_be_pushed_again(one_host):
