@@ -267,11 +267,18 @@ async def test_an_image_on_the_only_engine_is_exported_when_a_second_node_needs_
 
 
 async def test_an_unexported_image_leaves_the_engine_with_its_row(one_host, monkeypatch):
-    # A row that comes and goes between two rounds starts none, and waits for the periodic one.
-    monkeypatch.setattr(keeper, "INTERVAL_S", 1)
+    seen_images, until_changed = {}, keeper.ImageKeeper._until_changed
+
+    async def record_round(self, seen):
+        seen_images.update(seen[0])
+        await until_changed(self, seen)
+
+    monkeypatch.setattr(keeper.ImageKeeper, "_until_changed", record_round)
     reference, archives = engine_reference(f"a/{ONE.content_id}"), one_host.engines["w1"].archives
     await one_host.push(ONE)
     assert reference in archives
+    # A row that comes and goes between two rounds starts none, and waits for the periodic one.
+    await until(lambda: seen_images)
     await one_host.admin.remove_pushed_image("app:1", namespace="a")
     await until(lambda: reference not in archives and not one_host.files("*"))
 
