@@ -37,6 +37,7 @@ from swarmpy.manifest.compose.sources import Scope, Sources
 from swarmpy.manifest.compose.stored_variables import (
     RecordedLookups,
     StoredVariables,
+    ignored_values,
     local_variables,
     readable,
     unused_variables,
@@ -153,6 +154,7 @@ def load_stack(  # noqa: PLR0913  keyword options
         declared = name or _declared_name(paths, shell, env_files, sources)
         stack = declared or _directory_name(paths)
         values = stored(stack) if stored and _NAME.fullmatch(stack) else {}
+        own: dict[str, str] = {}
         if readable(values) and not CHECKOUT.get():  # a commit can read only its own files
             own = _own_values(directory, shell.data, env_files, sources)
             sources.local_uses.protect(stack, directory, readable(values), own, env_files)
@@ -183,12 +185,15 @@ def load_stack(  # noqa: PLR0913  keyword options
     if not env_files and implicit - {PROFILES_VARIABLE}:
         used.add(directory / ".env")
     used -= {path.absolute() for path in (*paths, *env_files)}
+    local_findings = local_variables(stack, readable(values), shell, from_dotenv)
+    if not env_files:
+        local_findings += ignored_values(stack, readable(values), shell.data, own)
     return replace(
         loaded,
         inputs=_inputs(tree, context, loaded, shell.names, variables),
         compose_files=tuple(paths),
         env_files=tuple(env_files),
-        local_findings=local_variables(stack, readable(values), shell, from_dotenv),
+        local_findings=local_findings,
         is_named_after_directory=not declared,
         implicit_variables=frozenset(implicit | overrides.not_overridden),
         implicit_paths=frozenset(

@@ -8,7 +8,11 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from swarmpy.core.findings.catalogue.manifest import UNUSED_VARIABLE
-from swarmpy.core.findings.catalogue.origin import VARIABLE_NOT_STORED, VARIABLE_OVERRIDDEN
+from swarmpy.core.findings.catalogue.origin import (
+    LOCAL_VALUE_IGNORED,
+    VARIABLE_NOT_STORED,
+    VARIABLE_OVERRIDDEN,
+)
 from swarmpy.manifest.interpolate import referenced_names
 from swarmpy.manifest.reader import EXTENSION
 from swarmpy.manifest.tree import MappingNode, Scalar, Value, child, child_text
@@ -66,6 +70,18 @@ def local_variables(
     if stored and from_dotenv:
         findings.append(VARIABLE_NOT_STORED(*sorted(from_dotenv), stack=stack))
     return findings
+
+
+def ignored_values(
+    stack: str, stored: Mapping[str, str], shell: Collection[str], own: Mapping[str, str]
+) -> list[Finding]:
+    """Report the values of `.env` that lose against a different stored value.
+
+    `own` has the variables of the shell and of `.env`.
+    """
+    in_both = set(own).intersection(stored).difference(shell)
+    ignored = sorted(name for name in in_both if own[name] != stored[name])
+    return [LOCAL_VALUE_IGNORED(*ignored, stack=stack)] if ignored else []
 
 
 def secret_variables(written: Value, interpolated: Value) -> Iterator[str]:

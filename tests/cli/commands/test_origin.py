@@ -341,16 +341,33 @@ def test_local_values_do_not_silently_join_stored_ones(run, deploy, person, monk
     Path("compose.yaml").write_text(f"services: {{web: {{image: 'web:1', {use}}}}}")
     Path(".env").write_text("KEY=test\nNEW=test")
     assert deploy() == set()
-    run("stack", "env", "set", "KEY=live")
+    run("stack", "env", "set", "KEY=test")
     assert deploy() == {"VariableNotStored"}
     edit("services:", "x-swarmpy: {fail_on: VariableNotStored}\nservices:")
     assert deploy("--yes", code=6) == {"VariableNotStored"}
-    run("stack", "env", "set", "NEW=live")
-    monkeypatch.setenv("KEY", "live")
-    assert deploy() == set()
+    run("stack", "env", "set", "NEW=test")
     monkeypatch.setenv("KEY", "test")
+    assert deploy() == set()
+    monkeypatch.setenv("KEY", "other")
     assert deploy(code=6) == {"VariableOverridden"}
     deploy("--yes", "--fail-on", "warning")
+
+
+@pytest.mark.parametrize("use", ["environment: [KEY, SITE]", "env_file: .env"])
+def test_an_edit_of_a_stored_variable_in_the_env_file_is_reported(run, deploy, person, use):
+    Path("compose.yaml").write_text(f"services: {{web: {{image: 'web:1', {use}}}}}")
+    Path(".env").write_text("KEY=stored-key\nSITE=shop.test")
+    run("stack", "env", "set", "--env-file", ".env")
+    assert deploy() == set()
+    Path(".env").write_text("KEY=edited-key\nSITE=shop.test")
+    assert deploy("--fail-on", "warning") == {"LocalValueIgnored"}
+    note = run("stack", "plan").stderr
+    assert "KEY; " in note
+    assert not any(text in note for text in ("SITE", "stored-key", "edited-key"))
+    assert "LocalValueIgnored" not in deploy("--ignore-stored", "--yes")
+    assert "LocalValueIgnored" not in deploy("--env-file", ".env", "--yes")
+    run("stack", "env", "set", "--yes", "KEY=edited-key")
+    assert "LocalValueIgnored" not in deploy("--yes")
 
 
 def test_removing_a_stack_with_fail_on_needs_an_answer(run, deploy, person):

@@ -48,6 +48,11 @@ VARIABLE_NOT_STORED = note(
     "the local .env supplies variables that stack {stack} does not store: {objects}",
     "to give everyone the same values, run swarmpy stack env set {stack} NAME=VALUE",
 )
+LOCAL_VALUE_IGNORED = note(
+    "LocalValueIgnored",
+    "stack {stack} stores other values than the local .env has, and the stored ones win: {objects}",
+    "to change one for everyone, run swarmpy stack env set {stack} NAME=VALUE",
+)
 
 CODES = frozenset(
     kind.code
