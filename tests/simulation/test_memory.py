@@ -51,7 +51,8 @@ BOUNDED = (
     r".*\.Store\._recent",  # DEDUPLICATION_WINDOW
     r".*\.IdSource\._batch",  # a buffer of fixed size that is refilled
     r".*\._requeue_heap",  # MAX_STALE_REQUEUES
-    r".*\.History\.times_ms",  # SAMPLES_MAX
+    r".*\.TaskHistory\._times_ms",  # SAMPLES_MAX
+    r".*\.(MetricArchive\._unwritten\[\]|Period|PeriodValues)$",  # UNWRITTEN_MAX; there is no disk
 )
 """What is still filling after so few cycles, each with the constant that limits it."""
 
