@@ -2437,6 +2437,7 @@ class OfflineRestarts(_message.Message):
     EXITED_AT_MS_FIELD_NUMBER: _builtins.int
     IS_ON_TRIAL_FIELD_NUMBER: _builtins.int
     CLOSED_PORTS_FIELD_NUMBER: _builtins.int
+    EARLIER_RUN_FIELD_NUMBER: _builtins.int
     count: _builtins.int
     failures: _builtins.int
     """consecutive ones, including those of the task's predecessors"""
@@ -2458,6 +2459,10 @@ class OfflineRestarts(_message.Message):
     def closed_ports(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
         """on trial: those of its earlier run, until it has them again"""
 
+    @_builtins.property
+    def earlier_run(self) -> Global___EarlierRun:
+        """the latest run that has exited"""
+
     def __init__(
         self,
         *,
@@ -2470,14 +2475,43 @@ class OfflineRestarts(_message.Message):
         exited_at_ms: _builtins.int = ...,
         is_on_trial: _builtins.bool = ...,
         closed_ports: _abc.Iterable[_builtins.int] | None = ...,
+        earlier_run: Global___EarlierRun | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["earlier_run", b"earlier_run"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["attempts_ms", b"attempts_ms", "closed_ports", b"closed_ports", "count", b"count", "exited_at_ms", b"exited_at_ms", "exited_run_id", b"exited_run_id", "failures", b"failures", "is_on_trial", b"is_on_trial", "reason", b"reason", "restarted_at_ms", b"restarted_at_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["attempts_ms", b"attempts_ms", "closed_ports", b"closed_ports", "count", b"count", "earlier_run", b"earlier_run", "exited_at_ms", b"exited_at_ms", "exited_run_id", b"exited_run_id", "failures", b"failures", "is_on_trial", b"is_on_trial", "reason", b"reason", "restarted_at_ms", b"restarted_at_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___OfflineRestarts: _TypeAlias = OfflineRestarts  # noqa: Y015
+
+@_typing.final
+class EarlierRun(_message.Message):
+    """A run of a task that was restarted in place. Other nodes may still have connections to it."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ENDED_AT_MS_FIELD_NUMBER: _builtins.int
+    PORTS_FIELD_NUMBER: _builtins.int
+    ended_at_ms: _builtins.int
+    """when the agent noticed its exit, which was before the next run began"""
+    @_builtins.property
+    def ports(self) -> _containers.RepeatedCompositeFieldContainer[_types_pb2.PortBinding]:
+        """the engine chooses new host ports at each start"""
+
+    def __init__(
+        self,
+        *,
+        ended_at_ms: _builtins.int = ...,
+        ports: _abc.Iterable[_types_pb2.PortBinding] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["ended_at_ms", b"ended_at_ms", "ports", b"ports"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___EarlierRun: _TypeAlias = EarlierRun  # noqa: Y015
 
 @_typing.final
 class PreviousAttempt(_message.Message):

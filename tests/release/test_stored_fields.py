@@ -40,6 +40,7 @@ SAFE_TO_IGNORE: dict[str, str] = {
     "Task.reuse_from_ms": "only in assignments; without it, a reboot replaces the task",
     "OfflineRestarts.is_on_trial": "without it, a reused container's failure is an ordinary one",
     "OfflineRestarts.closed_ports": "only agents act on it",
+    "OfflineRestarts.earlier_run": "without it, connections to the task's present ports are reset",
     "ServiceSpec.no_container_reuse": "a leader without it reuses no container",
     "ImageOffer.summary": "sent only to nodes with its capability; others refuse the empty config",
     "Stack.was_guarded": "without it, a person is not asked about kept data, as before",

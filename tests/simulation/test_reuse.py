@@ -99,11 +99,14 @@ def simulated(scenario):
 async def test_a_task_starts_again_in_its_own_container(scene, how):
     await scene.deploy(web=web(**DATA) if how == "reboot" else web())
     before = scene.served()
+    [task] = scene.swarm.newest_view().tasks
     for count in (1, 2):
+        [port] = task.status.ports
         await getattr(scene, how)()
         assert scene.served() == before
         [task] = scene.swarm.newest_view().tasks
         assert restart_count(task) == count
+        assert task.status.offline_restarts.earlier_run.ports == [port]
     assert "TaskResumed" in scene.reasons()
     assert not {"TaskFailed", "TaskRestartedOffline"} & set(scene.reasons())
     assert not scene.problems()

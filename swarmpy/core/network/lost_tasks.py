@@ -26,7 +26,7 @@ _KILLED_CODE: Final = 137
 _LOST_CODE: Final = 255
 """What an engine reports for the containers that ran when the power failed."""
 _RESTART_MS: Final = 5000
-"""A restart is recorded only after the container has started. No reboot is this fast."""
+"""An agent of 0.6 records only that a container has started again. No reboot is this fast."""
 
 
 class Destination(NamedTuple):
@@ -81,7 +81,8 @@ def _is_lost(task: Task, nodes: Mapping[str, Node]) -> bool:
 def _earlier_run_ended_ms(task: Task) -> int:
     """Return a time between a possible power failure and the task's restart in place, or 0."""
     if not task.status.containers:
-        return max(0, task.status.offline_restarts.restarted_at_ms - _RESTART_MS)
+        record = task.status.offline_restarts
+        return record.earlier_run.ended_at_ms or max(0, record.restarted_at_ms - _RESTART_MS)
     main = (one for one in task.status.containers if one.started or not one.init)
     return min(
         (one.finished_at_ms if one.exit_code == _LOST_CODE else 0 for one in main), default=0
@@ -89,12 +90,15 @@ def _earlier_run_ended_ms(task: Task) -> int:
 
 
 def _describe(task: Task, node: Node | None) -> LostTask:
+    ports = task.status.ports
+    if should_run(task):
+        ports = task.status.offline_restarts.earlier_run.ports or ports
     lost = LostTask(
         task_id=task.id,
         node_id=task.node_id,
         addresses=task.addresses,
         host="" if node is None else node.status.address,
-        ports=(one.host_port for one in task.status.ports if one.protocol == PROTOCOL_TCP),
+        ports=(one.host_port for one in ports if one.protocol == PROTOCOL_TCP),
     )
     if should_run(task):
         lost.has_ended, lost.lost_at_ms = True, _earlier_run_ended_ms(task)

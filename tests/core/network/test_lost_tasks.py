@@ -2,6 +2,7 @@
 
 import pytest
 
+from swarmpy.core.container.restarts.offline_restart import record_exit, record_restart
 from swarmpy.core.network.lost_tasks import lost_tasks
 from swarmpy.pb.objects_pb2 import TaskStatus
 from swarmpy.pb.types_pb2 import NODE_STATE_DOWN, TaskState
@@ -60,6 +61,7 @@ def test_a_replaced_task_is_listed(case):
 @pytest.mark.parametrize(
     "status",
     [
+        {"offline_restarts": {"restarted_at_ms": 9000, "earlier_run": {"ended_at_ms": 5}}},
         {"offline_restarts": {"restarted_at_ms": 5005}},
         {"containers": [{"init": True}, {"exit_code": 255, "finished_at_ms": 5}]},
     ],
@@ -68,3 +70,12 @@ def test_a_restart_in_place_replaces_the_run_before_a_power_failure(status):
     assert list(lost_tasks([task("up", unready=True, **status)], NODES)) == []
     [found] = lost_tasks([task("up", **status)], NODES)
     assert (found.task_id, found.lost_at_ms, found.may_run) == ("t1/5", 5, False)
+
+
+def test_the_ports_of_the_earlier_run_are_listed_if_the_engine_has_chosen_new_ones():
+    row = task("up", ports=[{"target": 80, "host_port": 32769}])
+    record = record_exit(row, row.status, "run", "power cut", failed=True, now_ms=1000)
+    row.status.offline_restarts.CopyFrom(record_restart(row, record, 31_000))
+    row.status.ports[0].host_port = 32768
+    [found] = lost_tasks([row], NODES)
+    assert (found.ports, found.lost_at_ms) == ([32769], 1000)

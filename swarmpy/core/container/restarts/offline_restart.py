@@ -32,6 +32,7 @@ from swarmpy.core.scheduler.constraint import HOSTNAME, parse
 from swarmpy.core.storage.model import data_of, overlaps
 from swarmpy.pb.objects_pb2 import (
     VOLUME_BINDING_PER_NODE,
+    EarlierRun,
     OfflineRestarts,
     Service,
     Task,
@@ -126,6 +127,7 @@ def record_exit(
     record.failures = count_failure(before.failures or task.previous.failures, now_ms - started_ms)
     record.exited_run_id, record.exited_at_ms, record.reason = run_id, now_ms, reason
     record.is_on_trial = False
+    record.earlier_run.CopyFrom(EarlierRun(ended_at_ms=now_ms, ports=status.ports))
     return record
 
 
@@ -166,4 +168,5 @@ def record_restart(task: Task, before: OfflineRestarts, now_ms: int) -> OfflineR
         attempts_ms=[*before.attempts_ms, before.exited_at_ms][-kept:] if kept else (),
         reason=before.reason,
         restarted_at_ms=now_ms,
+        earlier_run=before.earlier_run,
     )
