@@ -6,7 +6,7 @@ import asyncio
 import functools
 import threading
 from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine, Iterator
-from concurrent.futures import Future
+from concurrent import futures
 from pathlib import Path
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Self, TypeVar
@@ -107,23 +107,26 @@ class SyncClient:
 
         On Ctrl-C, it is cancelled before the KeyboardInterrupt propagates.
         """
-        finished = threading.Event()
+        task: asyncio.Task[Any] | None = None
 
         async def awaited() -> R:
-            try:
-                return await awaitable
-            finally:
-                finished.set()
+            nonlocal task
+            task = asyncio.current_task()
+            return await awaitable
 
-        future = asyncio.run_coroutine_threadsafe(awaited(), self._loop)
+        async def cancel() -> None:
+            """The loop starts tasks in order, so `awaited` has begun if it was submitted at all."""
+            if task is not None:
+                task.cancel()
+                await asyncio.wait([task])
+
         try:
-            return future.result()
-        except KeyboardInterrupt:
-            future.cancel()
-            finished.wait(CANCEL_S)
+            return self._start(awaited()).result()
+        except KeyboardInterrupt:  # it can arrive before `_start` has returned a future
+            futures.wait([self._start(cancel())], CANCEL_S)
             raise
 
-    def _start(self, work: Coroutine[Any, Any, R]) -> Future[R]:
+    def _start(self, work: Coroutine[Any, Any, R]) -> futures.Future[R]:
         """Run `work` on the client's thread without waiting for it. `close` cancels it."""
         return asyncio.run_coroutine_threadsafe(work, self._loop)
 
@@ -143,6 +146,9 @@ class SyncClient:
         for task in others:
             task.cancel()
         await asyncio.gather(*others, return_exceptions=True)
+        # This closes the nested generators of an open stream all at once. One that finds its
+        # inner generator already closing raises an error, which asyncio would print.
+        self._loop.set_exception_handler(lambda _loop, _context: None)
         await self._loop.shutdown_asyncgens()
         await self._loop.shutdown_default_executor()
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import inspect
 import threading
 from collections.abc import Iterator
@@ -53,13 +54,36 @@ def test_leaving_a_stream_early_ends_it(client: swarmpy.SyncClient, endpoint: En
     assert endpoint.active["Watch"] == 0
 
 
-def test_closing_it_ends_its_thread_and_its_streams(
-    client: swarmpy.SyncClient,
-) -> None:
+@pytest.mark.parametrize("has_started", [False, True])
+def test_ctrl_c_while_a_call_is_submitted_ends_its_stream(
+    client, endpoint, monkeypatch, has_started
+):
+    submit = asyncio.run_coroutine_threadsafe
+
+    def interrupted(work, loop):
+        monkeypatch.undo()
+        submit(work, loop)
+        if has_started:
+            client.nodes()
+        raise KeyboardInterrupt
+
     watch = client.watch()
     next(watch)
+    monkeypatch.setattr(asyncio, "run_coroutine_threadsafe", interrupted)
+    with pytest.raises(KeyboardInterrupt):
+        next(watch)
+    client.nodes()
+    assert endpoint.active["Watch"] == 0
+
+
+def test_closing_it_ends_its_thread_and_its_streams(client, caplog):
+    watches = [client.watch() for _ in range(20)]  # the order in which they end is random
+    for watch in watches:
+        next(watch)
     client.close()
     client.close()
     assert client.closed
     assert "swarmpy-client" not in {thread.name for thread in threading.enumerate()}
-    watch.close()  # type: ignore[attr-defined]
+    for watch in watches:
+        watch.close()
+    assert not caplog.records
