@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Container, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Container, Iterable, Iterator
 from copy import deepcopy
 from dataclasses import replace
 
 from swarmpy.core.findings.catalogue import protection, storage
 from swarmpy.core.findings.finding import demoted, is_risk
 from swarmpy.core.model.binds import all_constraints, without_files
-from swarmpy.core.model.file_versions import newest_of
 from swarmpy.core.model.service import is_current_version, rules_of
 from swarmpy.core.model.task import has_node, is_live
 from swarmpy.core.model.template_text import is_template
@@ -28,11 +27,10 @@ from swarmpy.core.storage import notes
 from swarmpy.core.storage.affinity import AffinityState, group_of
 from swarmpy.core.storage.anonymous import assign_volumes
 from swarmpy.core.storage.backups.stack_policy import with_stack_policy
-from swarmpy.core.storage.changes import DataChange, data_warnings, kept_data_paths
+from swarmpy.core.storage.changes import DataChange, data_warnings
 from swarmpy.core.storage.host_paths import Workload, locate_paths, path_uses
 from swarmpy.core.storage.model import data_of, written_keys
 from swarmpy.core.storage.other_stacks import shared_paths, shared_volume_errors
-from swarmpy.core.storage.passwords import Version, changed_passwords
 from swarmpy.core.storage.protection import has_copy, unprotected, without_backup
 from swarmpy.core.storage.survey import Survey
 from swarmpy.core.storage.volumes import binding
@@ -43,6 +41,7 @@ from swarmpy.errors import WrongState
 from swarmpy.manager.queries.volumes import volume_finder
 from swarmpy.manager.storage.binds import may_use_host_paths
 from swarmpy.manager.storage.locator import binding_state, path_state, ties_host_paths, workload
+from swarmpy.manager.storage.passwords import password_findings
 from swarmpy.manager.storage.users import (
     as_service,
     is_workload,
@@ -53,8 +52,7 @@ from swarmpy.manager.storage.users import (
 )
 from swarmpy.pb.findings_pb2 import Finding
 from swarmpy.pb.objects_pb2 import CronJob, Service, Stack, Task, Volume
-from swarmpy.pb.specs_pb2 import CONCURRENCY_POLICY_ALLOW, SecretSpec, StackSpec, VolumeSpec
-from swarmpy.pb.types_pb2 import FileReference
+from swarmpy.pb.specs_pb2 import CONCURRENCY_POLICY_ALLOW, StackSpec, VolumeSpec
 from swarmpy.rpc.call_warnings import warn
 from swarmpy.store.view import View
 
@@ -299,7 +297,7 @@ class Preview:
             *states, kept, nodes, self._updated, self._overlapping, self._has_other_users
         )
         yield from _data_findings(self._view, change)
-        yield from _password_findings(self._view, change, self._spec.secrets)
+        yield from password_findings(self._view, change, self._spec.secrets)
 
     def _has_other_users(self, row: Volume) -> bool:
         return not all(map(self._is_replaced, workloads_mounting(self._view, row)))
@@ -334,27 +332,6 @@ def _data_findings(view: View, change: DataChange) -> Iterator[Finding]:
     if behind:
         risks = filter(is_risk, data_warnings(replace(change, before={**change.before, **behind})))
         yield from (one for one in risks if one not in found)
-
-
-def _password_findings(
-    view: View, change: DataChange, new_secrets: Sequence[SecretSpec] = ()
-) -> Iterator[Finding]:
-    def stored_secret(reference: FileReference) -> bytes | None:
-        secrets = view.secrets
-        row = secrets.find(reference.id) or newest_of(secrets.by("family", reference.name))
-        return None if row is None else row.spec.data
-
-    def deployed_secret(reference: FileReference) -> bytes | None:
-        for secret in new_secrets:
-            if secret.name == reference.name:
-                return secret.data
-        return stored_secret(reference)
-
-    for name in sorted(change.before.keys() & change.after.keys() & set(change.updated)):
-        old = Version(change.before[name].spec.task, stored_secret)
-        new = Version(change.after[name].spec.task, deployed_secret)
-        for variable in changed_passwords(old, new, kept_data_paths(change, name)):
-            yield storage.INITIAL_PASSWORD_CHANGED(name, variable=variable)
 
 
 def _settings(spec: VolumeSpec) -> dict[str, object]:
@@ -399,5 +376,5 @@ def check_update(view: View, old: Service, new: Service) -> None:
                 warn(finding)
     anonymous = [row for row in rows if data_kind(row).is_anonymous]
     change = DataChange({name: old}, {name: new}, find, find, anonymous, nodes, [name])
-    for finding in (*_data_findings(view, change), *_password_findings(view, change)):
+    for finding in (*_data_findings(view, change), *password_findings(view, change)):
         warn(finding)

@@ -211,6 +211,30 @@ def test_a_password_is_followed_into_a_secret(deploy):
     assert "InitialPasswordChanged" in deploy("--fail-on", "risk", code=6)
 
 
+@pytest.mark.parametrize("is_secret", [False, True])
+def test_restoring_the_password_after_a_failed_deployment_is_no_risk(deploy, is_secret):
+    def set_password(value):
+        Path(".env").write_text(f"PASSWORD={value}")
+
+    if is_secret:
+        edit(': "${PASSWORD-one}"}', "_FILE: /run/secrets/key}\n    secrets: [key]")
+        edit("services:", "secrets: {key: {environment: PASSWORD}}\nservices:")
+    crash = "image: web:1\n    labels: {fake.exit_after_s: '0', fake.exit_code: '1'}"
+    edit("image: web:1", "depends_on: [db]\n    image: web:1")
+    set_password("one")
+    deploy()
+    set_password("two")
+    edit("image: web:1", crash)
+    assert "InitialPasswordChanged" in deploy(code=4)
+    edit(crash, "image: web:1")
+    set_password("three")
+    assert "InitialPasswordChanged" in deploy("--fail-on", "risk", code=6)
+    set_password("one")
+    assert "InitialPasswordChanged" not in deploy("--fail-on", "risk")
+    set_password("two")
+    assert "InitialPasswordChanged" in deploy("--fail-on", "risk", code=6)
+
+
 def test_a_service_update_names_a_changed_password(run, deploy):
     deploy()
     result = run("service", "update", "-d", "--env-add", "POSTGRES_PASSWORD=two", "shop_db")
