@@ -173,9 +173,11 @@ class ResponseMonitor:
                 failure = None if is_postponed else _failure(view, routed, service, windows, now_ms)
                 if failure:
                     found, earlier = failure
+                    # An error is counted when its response begins, and a request when it ends.
+                    requests = max(found.requests, found.errors)
                     verdict.response_failure = (
                         f"since the update of {service.spec.name}, {found.errors} of "
-                        f"{found.requests} requests to {routed.spec.name} got a 5xx response"
+                        f"{requests} requests to {routed.spec.name} got a 5xx response"
                     )
                     yield service.id, verdict
                     for row in earlier:
