@@ -3,29 +3,43 @@
 from __future__ import annotations
 
 import os
+import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-import certifi
+import pytest
 
 from tests.buildx import buildx_config
 from tests.e2e.command_line import SWARMPY
 from tests.e2e.hosts import Host
 from tests.e2e.manual.internet import internet, publish_images
 from tests.e2e.manual.reader import HOME, Reader
+from tests.e2e.paths import REPO_ROOT
 from tests.e2e.remote import ssh_hosts
 from tests.e2e.remote.systemd_hosts import systemd_hosts
-from tests.e2e.upgrade.installer import offline_pip
+from tests.e2e.upgrade.installer import SITE_PACKAGES, offline_pip
 from tests.gitops.servers import IDENTITY, TOKEN
 
 ROOTS = "/etc/ssl/certs/ca-certificates.crt"
 
 
+def _host_packages() -> Path:
+    """Return the dependencies for the distribution's Python, which the installer prefers."""
+    python = Path("/usr/bin/python3").resolve().name
+    if python == "python{}.{}".format(*sys.version_info):
+        return Path(SITE_PACKAGES)
+    packages = REPO_ROOT / ".tools" / python / "lib" / python / "site-packages"
+    if not packages.is_dir():
+        pytest.skip(f"the packages for {python} are missing: run scripts/install-test-tools long")
+    return packages
+
+
 @contextmanager
 def machines(directory: Path, count: int) -> Iterator[Reader]:
     """The hosts are host1, host2 and so on. All names resolve to the test's own servers."""
-    wheels = offline_pip(directory)["PIP_FIND_LINKS"]
+    packages = _host_packages()
+    wheels = offline_pip(directory, packages=packages)["PIP_FIND_LINKS"]
     with (
         systemd_hosts(count, directory / "hosts") as site,
         internet(directory, site.address("h1")) as outside,
@@ -40,7 +54,7 @@ def machines(directory: Path, count: int) -> Iterator[Reader]:
         }
         known = ""
         for name, (box, _) in boxes.items():
-            own = {certifi.where(): outside.roots_pem, "/etc/hostname": name}
+            own = {f"{packages}/certifi/cacert.pem": outside.roots_pem, "/etc/hostname": name}
             for path, text in (files | own).items():
                 box.write(path, text)
             box.run("hostname", name)

@@ -41,10 +41,11 @@ def write_wheel(directory, name, number, files):
     return path
 
 
-def offline_pip(root, release=None):
+def offline_pip(root, release=None, packages=SITE_PACKAGES):
     """Return the variables that make pip work without a package index.
 
-    `release` is the tree of a release, whose pinned versions are offered too.
+    `release` is the tree of a release, whose pinned versions are offered too. `packages` has the
+    dependencies for the Python that the installation will use.
     """
     if not WHEELHOUSE.is_dir():
         pytest.skip("the build backend is missing: run scripts/install-test-tools")
@@ -56,7 +57,7 @@ def offline_pip(root, release=None):
         name = re.match(r"[\w.-]+", requirement)[0]
         released = re.findall(rf"^{re.escape(name)}==(\S+)", pins, re.MULTILINE)
         for number in {version(name), *released}:
-            paths = SITE_PACKAGES
+            paths = str(packages)
             if (RELEASED_PACKAGES / f"{name.replace('-', '_')}-{number}.dist-info").exists():
                 paths += f"\nimport sys; sys.path.insert(0, {str(RELEASED_PACKAGES)!r})"
             write_wheel(wheels, name, number, {f"{name}.pth": paths})
