@@ -27,7 +27,7 @@ def client_of(tmp_path, *names: str) -> Client:
 @contextlib.asynccontextmanager
 async def black_hole(path, target):
     """Relay a socket; while the event is set, data is discarded and connections stay open."""
-    drops = asyncio.Event()
+    drops, writers = asyncio.Event(), []
 
     async def copy(reader, writer) -> None:
         with contextlib.closing(writer), contextlib.suppress(OSError):
@@ -37,10 +37,13 @@ async def black_hole(path, target):
 
     async def relay(reader, writer) -> None:
         from_target, to_target = await asyncio.open_unix_connection(target)
+        writers.extend((writer, to_target))
         await asyncio.gather(copy(reader, to_target), copy(from_target, writer))
 
     async with await asyncio.start_unix_server(relay, path):
         yield drops
+        for writer in writers:  # the server waits for them, and gRPC for a reply that was dropped
+            writer.close()
 
 
 @pytest.fixture
