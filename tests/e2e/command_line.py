@@ -121,7 +121,20 @@ def _import(module: str) -> Callable[[], None]:
         return lambda: sys.exit(program.run(Path(sys.argv[1])))
     for command in pkgutil.walk_packages(sys.modules["swarmpy.cli"].__path__, "swarmpy.cli."):
         importlib.import_module(command.name)
+    _parse_a_flag()
     return program.main
+
+
+def _parse_a_flag() -> None:
+    """Load what Typer imports only for its first value, which is mostly Pydantic."""
+    typer = importlib.import_module("typer")
+    app = typer.Typer(add_completion=False)
+
+    @app.command()
+    def ignore(count: int = 0) -> None:
+        pass
+
+    app(["--count", "1"], standalone_mode=False)
 
 
 def _serve(requests: socket.socket) -> None:
