@@ -3125,7 +3125,7 @@ class Task(_message.Message):
     one of the ports that its predecessor listened on.
     """
     unready_since_ms: _builtins.int
-    """Since when its predecessors have been starting without becoming ready; 0 once it is ready."""
+    """Since when it and its predecessors have been starting, also after a reboot; 0 once it is ready."""
     skips_image_health_check: _builtins.bool
     """It runs to completion, so its image's health check does not apply. Set only in assignments"""
     may_migrate: _builtins.bool

@@ -268,7 +268,7 @@ def slow_start_problems(status: ServiceStatus, now_ms: int) -> Iterator[Problem]
             continue  # the node's problem names the cause
         has_listened = task.previous_listening.other_ports or task.status.listening.other_ports
         has_callers = task.ports or task.loopback_ports or has_listened
-        began_ms = task.unready_since_ms or resuming_since_ms(task) or task.created_at_ms
+        began_ms = task.unready_since_ms or task.created_at_ms
         if has_callers and now_ms - began_ms >= OUTAGE_GRACE_MS:
             cause = f"requests fail, because no replica is ready; {_not_ready(task)}"
             remedy = f"wait, or see: swarmpy service logs {name}"

@@ -15,7 +15,7 @@ import structlog
 
 from swarmpy.core.model.events import service_event
 from swarmpy.core.model.service import is_current_version
-from swarmpy.core.model.task import is_ready, is_valid_transition, should_run
+from swarmpy.core.model.task import is_ready, is_valid_transition, resuming_since_ms, should_run
 from swarmpy.core.orchestrator.pod_events import pod_events
 from swarmpy.core.status.crashes import new_crash, with_crash, with_memory_kill
 from swarmpy.errors import Conflict, StorageFull
@@ -126,6 +126,8 @@ def write_status(ctx: ManagerContext, tx: Transaction, task_id: str, status: Tas
             edited.status.CopyFrom(status)
             if edited.unready_since_ms and is_ready(edited):
                 edited.unready_since_ms = 0
+            elif status.unready and not edited.unready_since_ms and resuming_since_ms(edited):
+                edited.unready_since_ms = ctx.now_ms
         tx.reserve(status.ByteSize())
         if status.image_digests:
             pin_reported_digests(tx, edited)
