@@ -90,8 +90,11 @@ class Stage:
     """The programs without which the stage does not run, and possibly "root"."""
     seeded: bool = False
     """Whether the stage depends on the run's first seed."""
-    in_background: bool = False
-    """It has no real timeouts, so it gets the processor time that the next stages leave."""
+    in_background: bool = field(default=False, compare=False, repr=False)
+    """It has no real timeouts, so it gets the processor time that the next stages leave.
+
+    This can differ between tiers, and does not affect the result.
+    """
 
     def missing(self) -> list[str]:
         return [

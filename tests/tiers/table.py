@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import tomllib
 from collections.abc import Iterator
+from dataclasses import replace
 
 from tests.tiers.stage import ROOT, Access, Pytest, Stage, cores
 
@@ -88,7 +89,7 @@ def tiers(first_seed: int) -> dict[str, list[Stage]]:
     return {
         "quick": [static, unit],
         "default": [seeds, static, loopback, unit],
-        "ci": [static, frontend, loopback, unit, *_ci_stages(seeds)],
+        "ci": [loopback, unit, *_in_background(static, frontend), *_ci_stages(seeds)],
         "long": [
             static,
             frontend,
@@ -106,6 +107,10 @@ def files_in(*paths: str) -> list[str]:
     """Return the test files at or below these paths."""
     found = (file for path in paths for file in (ROOT / path, *(ROOT / path).rglob("test_*.py")))
     return sorted(str(file.relative_to(ROOT)) for file in found if file.is_file())
+
+
+def _in_background(*stages: Stage) -> Iterator[Stage]:
+    return (replace(stage, in_background=True) for stage in stages)
 
 
 def _ci_stages(seeds: Stage) -> Iterator[Stage]:
