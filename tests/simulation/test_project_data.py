@@ -12,6 +12,8 @@ from tests.manifest.test_file_kinds import track_files, write
 from tests.simulation.test_bind_mounts import simulate
 from tests.simulation.test_project_edits import API, CONF, WEB, deploy, drain, files, runtime, web
 
+pytestmark = pytest.mark.slow
+
 __all__ = ["simulate"]
 
 UPDATED = (["shop_web"], {})

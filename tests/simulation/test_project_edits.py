@@ -18,6 +18,8 @@ from swarmpy.pb.types_pb2 import AVAILABILITY_ACTIVE, AVAILABILITY_DRAIN
 from swarmpy.pb.what_if_pb2 import NodeWhatIfRequest
 from tests.simulation.test_bind_mounts import BASELINE, simulate
 
+pytestmark = pytest.mark.slow
+
 __all__ = ["simulate"]
 
 CONF = "/var/lib/swarmpy-projects/shop/conf"

@@ -31,6 +31,12 @@ NO_IMAGE = {"task_id": "t0", "state": t.TASK_STATE_REJECTED, "error": "no image 
 FAILED, COMPLETE = o.JOB_STATE_FAILED, o.JOB_STATE_COMPLETE
 
 
+@pytest.fixture(autouse=True)
+def _no_wait_for_agents(monkeypatch):
+    """A new leader waits for its nodes before it reports problems, and these have no agents."""
+    monkeypatch.setattr("swarmpy.manager.dispatcher.liveness.FIRST_CONTACT_S", 0)
+
+
 def service(*tasks, replicas=None, **fields):
     return {"services": [web(replicas or len(tasks), **fields)], "tasks": tasks}
 

@@ -15,6 +15,8 @@ from swarmpy.pb.restore_points_pb2 import BackupStackRequest
 from swarmpy.rpc.call_warnings import reported_to
 from tests.simulation.stack_restore.site import SETTING, simulate
 
+pytestmark = pytest.mark.slow
+
 FILE = (
     SETTING
     + """
