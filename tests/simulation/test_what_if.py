@@ -202,7 +202,7 @@ def test_status_and_why_print_the_remaining_steps_of_the_answer(simulate, mounts
         await site.deploy({"db": service(*mounts)}, stack=yearly, db=STANDBY, files={})
         await site.run("stack", "backup", "shop")
         await site.label("m2")
-        await asyncio.sleep(45)
+        await asyncio.sleep(40)  # between two rounds of the standby
         answer = await site.what_if("m1")
         commands = answer["commands"]
         assert [command.split()[2] for command in commands] == verbs
