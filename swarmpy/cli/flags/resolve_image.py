@@ -8,6 +8,7 @@ import typer
 
 from swarmpy.cli.flags.base import parse_choice
 from swarmpy.cli.output import render
+from swarmpy.core.findings.catalogue.client import TAG_NOT_RESOLVED
 from swarmpy.pb.control_pb2 import ResolveImagesResponse
 
 ResolveImageOption = Annotated[
@@ -30,5 +31,5 @@ def check_mode(mode: str | None) -> None:
 def digests_of(response: ResolveImagesResponse) -> dict[str, str]:
     """Return the digests that were found, and warn of failed lookups."""
     for image, error in sorted(response.errors.items()):
-        render.warn(f"cannot resolve {image}, so services keep their current digest: {error}")
+        render.warn(TAG_NOT_RESOLVED(image, detail=error).message)
     return dict(response.digests)

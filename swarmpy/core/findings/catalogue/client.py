@@ -6,7 +6,8 @@ IMAGES_NOT_BUILT = warning(
     "ImagesNotBuilt", "no image is built", "build and push them first, or call deploy_stack"
 )
 TAG_NOT_RESOLVED = warning(
-    "TagNotResolved", "cannot resolve {objects}, so services keep their current digest: {detail}"
+    "TagNotResolved",
+    "cannot resolve {objects}, so a service that already runs the tag keeps its digest: {detail}",
 )
 TAG_MOVED = note(
     "TagMoved",
