@@ -47,10 +47,10 @@ def ranks(backups: Sequence[VolumeSnapshot]) -> list[Rank]:
         for index in reversed(indexes):
             corrected_ms[index] = following_ms = min(corrected_ms[index], following_ms)
     logs = {key: backups[indexes[0]].raft_log for key, indexes in by_log.items()}
-    for key, indexes in by_log.items():
-        limit_ms = corrected_ms[indexes[0]]
-        for earlier_key, last_sequence in _predecessors(key, logs):
-            limit_ms -= 1
+    first_ms = {key: corrected_ms[indexes[0]] for key, indexes in by_log.items()}
+    for key in by_log:
+        for distance, (earlier_key, last_sequence) in enumerate(_predecessors(key, logs), start=1):
+            limit_ms = first_ms[key] - distance
             for index in by_log[earlier_key]:
                 if backups[index].sequence <= last_sequence:
                     corrected_ms[index] = min(corrected_ms[index], limit_ms)

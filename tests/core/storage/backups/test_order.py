@@ -91,6 +91,11 @@ def test_any_list_has_one_order_which_follows_the_sequences_of_each_log(drawn, r
         assert sequences == sorted(sequences)
 
 
+def test_logs_that_form_a_cycle_have_one_order():
+    snapshots = [backup("x", 1), backup("y", 1, 1, CYCLE[0]), backup("z", 1, 1, CYCLE[1])]
+    assert names(snapshots[::-1]) == names(snapshots)
+
+
 def test_a_time_limit_does_not_choose_later_data_from_a_clock_that_was_behind():
     snapshots = [backup("wanted", 5, 10), backup("later", 1, 30)]
     assert newest(snapshots, position, not_after_ms=6 * HOUR_MS).id == "wanted"
