@@ -16,6 +16,7 @@ KNOWN_FAILURES: dict[str, str] = {
     "errors-deployed-again-during-rollback": (
         "previous-version-down|false-history errors repeated-while-down"
     ),
+    "existing-data-after-a-removal": "other-data source-changed stack-removed has-records",
     "failed-rename-deployed-again": (
         "previous-version-down renamed writable-data repeated-while-down !automatic-rollback"
     ),

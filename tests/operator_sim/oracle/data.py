@@ -467,9 +467,9 @@ def _other_data(history: History, uses: list[Use]) -> Iterator[Violation]:
         earlier, last[place] = last.get(place), use
         if earlier is None or earlier.data == use.data or not earlier.writes_s:
             continue
-        actions = (
+        actions = {
             one.step.action for one in history.between(earlier.task.started_s, use.task.started_s)
-        )
+        }
         if earlier.file not in use.found and "remove-volumes" not in actions:
             # A service that gets its earlier name again returns to the volume of that name.
             is_returning = use.data.kind == "anonymous" and bool(use.found)
@@ -481,6 +481,8 @@ def _other_data(history: History, uses: list[Use]) -> Iterator[Violation]:
                 circumstances(
                     earlier.data.kind,
                     "source-changed" if earlier.mount.source != use.mount.source else "renamed",
+                    stack_removed="remove" in actions,
+                    has_records=bool(use.found),
                 ),
                 Excuse(
                     (*earlier.names, *use.names), OTHER_DATA + " RemovedWithData" * is_returning
