@@ -423,7 +423,7 @@ def test_upgrade_all_goes_host_by_host_and_stops_at_a_failure(site, tmp_path):
         arguments = ("upgrade", "--all", "--monitor", "1s", "--no-compile", *wheelhouse, *flags)
         return finish(laptop.start("machine", *arguments, PYTHONPATH=str(checkout)), code)
 
-    newer = f"{__version__}.post1"
+    newer = __version__.partition(".dev")[0] + ".post1"
     broken = copy_checkout(tmp_path / "broken", newer)
     edit(broken / "swarmpy/daemon/__main__.py", "\nimport ", "\nraise SystemExit(3)\nimport ")
     output = upgrade(broken, 4, "--no-backup", "--timeout", "20s")
