@@ -118,6 +118,22 @@ async def test_a_restore_sets_the_mode_of_the_root_and_damage_is_found(engine, a
 
 
 @pytest.mark.long
+async def test_an_index_that_is_being_uploaded_is_no_damage(engine, access, data, tmp_path):
+    partial = tmp_path / "repository" / "index" / ("a" * 64)
+
+    class UploadEndsMeanwhile(SystemClock):
+        async def sleep(self, _seconds):
+            partial.unlink()
+
+    partial.write_bytes(os.urandom(100))
+    with pytest.raises(StorageCorrupt, match="it is damaged"):
+        await engine.backup(access, data, {}, AT_MS)
+    saved = await Restic(tmp_path / "cache", UploadEndsMeanwhile()).backup(access, data, {}, AT_MS)
+    [listed] = await engine.snapshots(access, {})
+    assert listed.id.startswith(saved.snapshot_id)
+
+
+@pytest.mark.long
 async def test_the_lock_of_a_running_restic_is_named(engine, access, tmp_path, monkeypatch):
     monkeypatch.setattr("swarmpy.runtime.storage.restic.engine.LOCK_WAITS_S", ())
     environment = {**os.environ, "RESTIC_PASSWORD": access.password}

@@ -53,6 +53,9 @@ STALL_S: Final = 1800.0
 MAINTENANCE_S: Final = 6 * 3600.0
 """The limit for commands that keep all backups waiting. An interrupted prune damages nothing."""
 LOCK_WAITS_S: Final = (0.0, 2.0, 4.0, 8.0, 16.0, 30.0)
+UPLOAD_WAIT_S: Final = 2.0
+"""Some storage, such as `rclone serve restic`, lists a file that another backup is still writing.
+It looks damaged until then."""
 MAX_KEYS: Final = 10
 """restic tries the keys one by one, and at most 20."""
 IDS_PER_COMMAND: Final = 1000
@@ -320,6 +323,8 @@ class Restic:
         arguments: Sequence[str],
         directory: Path | None,
         stdin: BinaryIO | None,
+        *,
+        has_waited: bool = False,
     ) -> Saved:
         await asyncio.to_thread(_expire_snapshots, self._cache, self._clock.now())
         if stdin is not None:
@@ -335,6 +340,9 @@ class Restic:
         if _NO_PARENT not in arguments and any(map(unreadable_snapshot, command.stderr_lines)):
             return await self._save(access, [*arguments, _NO_PARENT], directory, stdin)
         error = failure("back up to", access, command.stderr_lines)
+        if isinstance(error, StorageCorrupt) and not snapshot_id and not has_waited:
+            await self._clock.sleep(UPLOAD_WAIT_S)
+            return await self._save(access, arguments, directory, stdin, has_waited=True)
         if command.item_error:
             error = WrongState(
                 f"cannot read all data for the backup ({detail(command.item_error, access)})",
