@@ -31,7 +31,7 @@ def _host_packages() -> Path:
         return Path(SITE_PACKAGES)
     packages = REPO_ROOT / ".tools" / python / "lib" / python / "site-packages"
     if not packages.is_dir():
-        pytest.skip(f"the packages for {python} are missing: run scripts/install-test-tools long")
+        pytest.skip(f"the long tier has not installed the packages for {python}")
     return packages
 
 
