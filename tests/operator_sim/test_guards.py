@@ -19,7 +19,7 @@ from swarmpy.manager.api.stack import deployment, stack_changes, stack_preview
 from swarmpy.manager.controllers import allocator
 from swarmpy.manager.dispatcher import balancers
 from swarmpy.manager.git import attempt
-from swarmpy.manager.health import summary
+from swarmpy.manager.health import slow_disks
 from swarmpy.manager.storage import preview
 from swarmpy.manager.storage.backups import retention
 from swarmpy.pb.objects_pb2 import VOLUME_BINDING_PER_NODE
@@ -71,7 +71,7 @@ GUARDS = {
     ),
     "a standby takes over": (3, decision, "max_age_s", lambda _: -3600.0),
     "services have problems": (4, service_status, "_problems", lambda *_: []),
-    "nodes have problems": (4, summary, "node_problems", lambda _: ()),
+    "nodes have problems": (4, slow_disks, "node_problems", lambda _: ()),
     "a plan lists its tasks": (5, stack_preview, "forecast", lambda *_: []),
     "a stack removes only its own services": (
         5, deployment, "_take_ownership",
