@@ -26,8 +26,9 @@ def password_findings(
         new = _version(view, change.after[name].spec.task, deployed)
         variables = list(changed_passwords(old, new, paths))
         if variables and (good := _before_failure(view, change.before[name])):
-            since_good = set(changed_passwords(good, new, paths))
-            variables = [variable for variable in variables if variable in since_good]
+            changed_by_failure = set(changed_passwords(good, old, paths))
+            restored = changed_by_failure.difference(changed_passwords(good, new, paths))
+            variables = [variable for variable in variables if variable not in restored]
         for variable in variables:
             yield INITIAL_PASSWORD_CHANGED(name, variable=variable)
 

@@ -225,13 +225,26 @@ def test_restoring_the_password_after_a_failed_deployment_is_no_risk(deploy, is_
     deploy()
     set_password("two")
     edit("image: web:1", crash)
-    assert "InitialPasswordChanged" in deploy(code=4)
+    assert "InitialPasswordChanged" in deploy("--no-rollback", code=4)  # db keeps the new value
     edit(crash, "image: web:1")
     set_password("three")
     assert "InitialPasswordChanged" in deploy("--fail-on", "risk", code=6)
     set_password("one")
     assert "InitialPasswordChanged" not in deploy("--fail-on", "risk")
     set_password("two")
+    assert "InitialPasswordChanged" in deploy("--fail-on", "risk", code=6)
+
+
+def test_a_password_that_a_failed_deployment_has_introduced_is_still_guarded(deploy):
+    password = '\n    environment: {POSTGRES_PASSWORD: "${PASSWORD-one}"}\n    volumes'
+    crash = "image: web:1\n    labels: {fake.exit_after_s: '0', fake.exit_code: '1'}"
+    edit("image: web:1", "depends_on: [db]\n    image: web:1")
+    edit(password, "\n    volumes")
+    deploy()
+    edit("\n    volumes", password)
+    edit("image: web:1", crash)
+    deploy("--no-rollback", code=4)
+    Path(".env").write_text("PASSWORD=two")
     assert "InitialPasswordChanged" in deploy("--fail-on", "risk", code=6)
 
 
