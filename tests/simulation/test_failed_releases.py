@@ -381,13 +381,16 @@ def tokens(swarm):
     return [view.secrets.get(file.id).spec.data for file in files]
 
 
+@pytest.mark.parametrize("start_s", [0, 50])
 @simulated
-async def test_a_release_is_rolled_back_after_a_rotation_and_keeps_the_new_secret(client, swarm):
+async def test_a_release_is_rolled_back_after_a_rotation_and_keeps_the_new_secret(
+    client, swarm, start_s
+):
     await client.create_secret("token", b"old")
     await release(client, shop(with_token(app(1))))
-    await release(client, shop(with_token(app(2, life_s=20))))
+    await release(client, shop(with_token(app(2, start_s=start_s, life_s=20))))
     await client.update_secret("token", b"new")
-    await swarm.run_for(90)
+    await swarm.run_for(90 + 3 * start_s)
     assert (serving(swarm), tokens(swarm)) == (["web:1"], [b"new"])
     assert await history(client) == ["succeeded", "failed"]
 

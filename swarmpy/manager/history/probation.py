@@ -175,11 +175,13 @@ def _may_have_flaw(view: View, earlier: Revision, current: Revision, failed: Ver
     if has_failed_probation(earlier.verdict) or earlier.verdict.crashes:
         return True
     limit_ms = 2 * failed.crashed_after_ms
-    if start_of(current) - start_of(earlier) <= limit_ms:
-        return True  # it was replaced before the flaw could show
-    # The earlier verdict omits excused crashes, so look at the tasks themselves.
     tasks = view.tasks.by("service_id", earlier.service_id)
     own = [task for task in tasks if task.spec_version == earlier.verdict.spec_version]
+    # Its tasks may have waited for a migration or an image.
+    first_task_ms = min(filter(None, (task.status.started_at_ms for task in own)), default=0)
+    if start_of(current) - max(start_of(earlier), first_task_ms) <= limit_ms:
+        return True  # it was replaced before the flaw could show
+    # The earlier verdict omits excused crashes, so look at the tasks themselves.
     return any(map(has_crashed, own)) and all(ran_ms(task) <= limit_ms for task in own)
 
 
