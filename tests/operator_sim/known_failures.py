@@ -28,6 +28,7 @@ KNOWN_FAILURES: dict[str, str] = {
     "repeated-wrong-check-restarts-twice": (
         "start-interrupted wrong-check repeated-dependency !data"
     ),
+    "restart-clears-the-rollback-warning": "silent-failure restarted-after-rollback",
     "restart-delays-error-responses": "silent-failure errors replaced-during-errors",
     "rollback-restores-an-absent-source": "missing-data directory absent-again",
     "rollback-to-a-release-that-has-not-crashed-yet": (

@@ -117,6 +117,7 @@ def _failing_requests(history: History, status: Command) -> Iterator[Violation]:
                     no_health_check=not service.has_health_check,
                     slow_start=service.start_s > 30,
                     entry_removed=before and before.serving(entry) is None,
+                    restarted_after_rollback=_is_restarted_after_rollback(history, entry, at_s),
                     replaced_during_errors=_is_replaced_during_errors(
                         history, service, entry, at_s
                     ),
@@ -138,6 +139,16 @@ def _is_replaced_during_errors(history: History, service: Service, entry: str, a
     return any(from_s < task.started_s < at_s for task in own)
 
 
+def _is_restarted_after_rollback(history: History, entry: str, at_s: float) -> bool:
+    """Return whether a restart has followed the rollback that removed a new port or host."""
+    from_s = at_s - WITHIN_S
+    before = _before_failure(history, history.state_at(from_s), from_s)
+    periods = history.between(0, from_s + SLICE_S)  # up to the first `status` of that minute
+    later = itertools.takewhile(lambda one: not one.file, reversed(periods))
+    is_restarted = any(one.step.action in {"stack-restart", "service-restart"} for one in later)
+    return is_restarted and before is not None and before.serving(entry) is None
+
+
 def _before_failure(history: History, state: State, at_s: float) -> File | None:
     """Return the preceding file, if each deployment of the state's file has failed by then."""
     tried = [one for one in history.between(0, at_s) if one.file]
@@ -154,7 +165,8 @@ def _causes_after_rollback(
     def assigns(file: File) -> bool:
         return any(one.name == service.name and entry in one.entries for one in file.active)
 
-    tried = [one for one in history.between(0, at_s) if one.file]
+    # A commit that is held for an approval has changed nothing.
+    tried = [one for one in history.between(0, at_s) if one.file and one.command.exit_code != 6]
     own = list(itertools.takewhile(lambda one: assigns(one.file), reversed(tried)))
     if own and own[-1].before.file and all(one.command.exit_code in {3, 4} for one in own):
         if owner := own[-1].before.file.serving(entry):
