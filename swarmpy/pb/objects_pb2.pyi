@@ -1974,6 +1974,7 @@ class Revision(_message.Message):
     IMAGE_DIGESTS_FIELD_NUMBER: _builtins.int
     DEPLOYED_BY_FIELD_NUMBER: _builtins.int
     VERDICT_FIELD_NUMBER: _builtins.int
+    STACK_REVISION_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     version: _builtins.int
     created_at_ms: _builtins.int
@@ -1985,6 +1986,8 @@ class Revision(_message.Message):
     """human-readable reason for the change"""
     deployed_by: _builtins.str
     """the user; empty for automatic changes and for older revisions"""
+    stack_revision: _builtins.int
+    """The stack's revision whose routes belong to this version. Set only if that can matter."""
     @_builtins.property
     def spec(self) -> _specs_pb2.ServiceSpec: ...
     @_builtins.property
@@ -2009,10 +2012,11 @@ class Revision(_message.Message):
         image_digests: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         deployed_by: _builtins.str = ...,
         verdict: Global___Verdict | None = ...,
+        stack_revision: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["spec", b"spec", "verdict", b"verdict"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["created_at_ms", b"created_at_ms", "deployed_by", b"deployed_by", "id", b"id", "image_digests", b"image_digests", "number", b"number", "reason", b"reason", "service_id", b"service_id", "spec", b"spec", "updated_at_ms", b"updated_at_ms", "verdict", b"verdict", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["created_at_ms", b"created_at_ms", "deployed_by", b"deployed_by", "id", b"id", "image_digests", b"image_digests", "number", b"number", "reason", b"reason", "service_id", b"service_id", "spec", b"spec", "stack_revision", b"stack_revision", "updated_at_ms", b"updated_at_ms", "verdict", b"verdict", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -58,6 +58,7 @@ SAFE_TO_IGNORE: dict[str, str] = {
     "Event.service_id": "it only selects events, and the next new leader adds it",
     "Event.parent_name": "it only selects events, and the next new leader adds it",
     "StackRevision.restores": "it is only shown in the history",
+    "Revision.stack_revision": "without it, a version's routes are derived from the history",
     "FailingCheck.obstacle": "without it, the remedy of every failed check is more time to start",
     "ResponseCounts.stack_revision": "without it, ErrorResponses names no deployment",
     "Repository.unreadable_snapshot_ids": "only status reads it, and each listing replaces it",

@@ -6,6 +6,7 @@ import pytest
 
 from swarmpy.core.model.file_versions import newest_of
 from swarmpy.core.model.task import is_serving
+from swarmpy.core.stack.history import REVISIONS_KEPT
 from swarmpy.core.stack.rollback.services import RECENT_MS, Rollback
 from swarmpy.errors import Unhealthy
 from swarmpy.pb.specs_pb2 import StackSpec
@@ -479,6 +480,30 @@ async def test_commands_do_not_open_a_version_that_was_rolled_back(client, swarm
         await client.update_service(row.id, spec)
         await swarm.run_for(10)
     assert (serving(swarm), is_open(swarm)) == (["web:1"], False)
+
+
+@pytest.mark.parametrize("is_updated", [False, True])
+@simulated
+async def test_failed_releases_do_not_open_a_version_that_was_rolled_back(
+    client, swarm, is_updated
+):
+    await release(client, restricted(site(app(1), "a.example")))
+    if is_updated:
+        [row] = swarm.newest_view().services
+        spec = deepcopy(row.spec)
+        spec.task.containers[0].environment["DEBUG"] = "1"
+        await client.wait_done(await client.update_service(row.id, spec))
+    await release(client, site(app(2), "a.example"))
+    await client.wait_done(await client.rollback("shop_web"))
+    for version in range(3, REVISIONS_KEPT + 5):  # more than either history keeps
+        await fail(client, site(app(version, life_s=0.1), "a.example"))
+        assert (version, serving(swarm), is_open(swarm)) == (version, ["web:1"], False)
+    await release(client, site(app(1), "a.example"))
+    await swarm.run_for(0.1)
+    assert is_open(swarm)
+    for version in (2, 3):
+        await release(client, site(app(version), "a.example"))
+    assert (await client.stack_revisions("shop"))[0].number > 1
 
 
 @simulated

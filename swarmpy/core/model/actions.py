@@ -281,6 +281,14 @@ class SetTaskPrefixes:
 
 
 @dataclass(frozen=True, slots=True)
+class SetStackRevision:
+    """Record in a service's revision which of its stack's revisions has that version's routes."""
+
+    revision_id: str
+    number: int
+
+
+@dataclass(frozen=True, slots=True)
 class ProveRevision:
     """End the probation of a revision that has been restarted, and make it the rollback target."""
 
@@ -508,6 +516,7 @@ Action: TypeAlias = (
     | SetPreviousBackends
     | SetRestrictedParts
     | SetTaskPrefixes
+    | SetStackRevision
     | ProveRevision
     | JoinRelease
     | CreateRun

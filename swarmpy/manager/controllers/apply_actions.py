@@ -55,6 +55,7 @@ from swarmpy.core.model.actions import (
     SetRetirement,
     SetRevisionOutcome,
     SetRollout,
+    SetStackRevision,
     SetTaskPrefixes,
     SetVerdict,
     SetVolumeCopies,
@@ -141,6 +142,7 @@ def apply_actions(  # noqa: C901, PLR0912  # one case per group of actions
                 | CloseRetiringPorts()
                 | SetPreviousBackends()
                 | SetRestrictedParts()
+                | SetStackRevision()
                 | SetTaskPrefixes()
             ):
                 _edit_retiring(tx, action)
@@ -231,6 +233,7 @@ def _edit_retiring(
     | CloseRetiringPorts
     | SetPreviousBackends
     | SetRestrictedParts
+    | SetStackRevision
     | SetTaskPrefixes,
 ) -> None:
     match action:
@@ -248,6 +251,9 @@ def _edit_retiring(
             with tx.routes.edit(route_id) as route:
                 del route.restricted_parts[:]
                 route.restricted_parts.extend(parts)
+        case SetStackRevision(revision_id, number):
+            with tx.revisions.edit(revision_id) as revision:
+                revision.stack_revision = number
         case SetTaskPrefixes(route_id, prefixes):
             with tx.routes.edit(route_id) as route:
                 del route.task_prefixes[:]

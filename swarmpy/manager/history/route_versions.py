@@ -15,6 +15,7 @@ from swarmpy.core.model.actions import (
     Action,
     SetPreviousBackends,
     SetRestrictedParts,
+    SetStackRevision,
     SetTaskPrefixes,
 )
 from swarmpy.core.model.service import is_job, runs_to_completion
@@ -80,7 +81,21 @@ def route_changes(tx: Transaction, stack_id: str) -> list[Action]:
         prefixes = tuple(_task_prefixes(tx, route, services, revisions)) if may_differ else ()
         if prefixes != tuple(route.task_prefixes):
             changes.append(SetTaskPrefixes(route.id, prefixes))
+    if may_differ or has_restrictions(revisions):
+        changes += _origin_changes(tx, services.values(), revisions)
     return changes
+
+
+def _origin_changes(
+    tx: Transaction, services: Iterable[Service], revisions: Sequence[StackRevision]
+) -> Iterator[SetStackRevision]:
+    """Record where each current version comes from, while the service's history still shows it."""
+    for service in services:
+        history = _history_by_version(tx, service)
+        current = history.get(service.spec_version)
+        origins = _origins(tx.view, service, service.spec_version, history, revisions)
+        if current is not None and origins and current.stack_revision != origins[-1].number:
+            yield SetStackRevision(current.id, origins[-1].number)
 
 
 def _task_prefixes(
@@ -245,6 +260,9 @@ def _origins(
         same = {version, *_same_versions(view, service, version, by_version)}
         if found := [row for number, row in deployed if number in same]:
             return found
+        recorded = _recorded_origin(view, service, same)
+        if found := [row for row in revisions if row.number == recorded]:
+            return found
         sources = (row for number, row in restored if number in same)
         if found := [row for row in sources if name in row.spec_versions]:
             return found
@@ -254,6 +272,13 @@ def _origins(
             version = max((number for number, _ in deployed if number < version), default=0)
         version -= 1
     return []
+
+
+def _recorded_origin(view: View, service: Service, versions: set[int]) -> int:
+    """Return the number of the stack's revision that was last recorded for these versions, or 0."""
+    rows = view.revisions.by("service_id", service.id)
+    known = (row for row in rows if row.stack_revision and row.verdict.spec_version in versions)
+    return max(known, key=lambda row: row.number, default=Revision()).stack_revision
 
 
 def _same_versions(

@@ -173,13 +173,25 @@ def _store_earlier_revisions(
     tx: Transaction, stack: Stack, before: list[StackRevision], newest: StackRevision
 ) -> None:
     """Delete those that have expired, and write the changes to the others."""
-    deleted = {row.id for row in expired([*before, newest])} - _pinned_ids(tx.view, stack, before)
+    in_use = _origins_in_use(tx.view, stack)
+    deleted = {row.id for row in expired([*before, newest]) if row.number not in in_use}
+    deleted -= _pinned_ids(tx.view, stack, before)
     for row in before:
         if row.id in deleted:
             tx.stack_revisions.delete(row.id)
         elif row != tx.view.stack_revisions.get(row.id):
             with tx.stack_revisions.edit(row.id) as stored:
                 stored.CopyFrom(row)
+
+
+def _origins_in_use(view: View, stack: Stack) -> set[int]:
+    """Return the revisions whose routes belong to a version that runs, or that can return."""
+    return {
+        row.stack_revision
+        for service in view.services.by("stack_id", stack.id)
+        for row in view.revisions.by("service_id", service.id)
+        if row.number in {service.revision, service.proven_revision}
+    }
 
 
 def _pinned_ids(view: View, stack: Stack, revisions: list[StackRevision]) -> set[str]:
