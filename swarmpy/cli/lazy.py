@@ -21,6 +21,7 @@ from typer.core import TyperGroup
 from typer.models import CommandInfo
 
 from swarmpy.cli.go_flags import DockerCommand
+from swarmpy.cli.parameters import LateValidation
 
 F = TypeVar("F", bound=Callable[..., Any])
 
@@ -33,7 +34,7 @@ class _App(typer.Typer):
         return super().command(name, **settings)
 
 
-class _DeferredGroup(TyperGroup):
+class _DeferredGroup(LateValidation, TyperGroup):
     """A group that builds only the subcommand that is run; each one takes almost a millisecond.
 
     It imports the modules in `more` only for a subcommand that it does not have.
@@ -123,7 +124,7 @@ COMMAND_PACKAGES = (
 )
 
 
-class LazyGroup(TyperGroup):
+class LazyGroup(LateValidation, TyperGroup):
     """A command group that lists its commands by name and imports only the one that is run."""
 
     packages: ClassVar[tuple[str, ...]] = COMMAND_PACKAGES

@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from typer._coercion import resolve_type_descriptor
+from typer._click.core import Command
+from typer._coercion import RuntimeParam, build_runtime_param, resolve_type_descriptor
 from typer.core import TyperArgument, TyperCommand, TyperOption
 from typer.models import OptionInfo
 
@@ -41,7 +42,41 @@ class _PlainArgument(TyperArgument):
         return super().display_type_rich(ctx) if self.type_descriptor.is_choice else None
 
 
-class PlainCommand(TyperCommand):
+class _LateValidator(RuntimeParam):
+    """Takes plain text and defaults by itself, and passes every other value to Typer."""
+
+    def _coerce_value(self, value: Any, param: Any, ctx: Any) -> Any:
+        descriptor, parser = param.type_descriptor, self.parameter_info.parser
+        if parser is None and self.annotation is str and _is_plain_text(value):
+            return value
+        if parser is None and self.annotation == list[str] and all(map(_is_plain_text, value)):
+            return list(value)
+        is_simple = isinstance(self.annotation, type) and not descriptor.is_path
+        if is_simple and value == param.default:
+            return (parser or self.annotation)(value)
+        return build_runtime_param(descriptor).coerce(value, param, ctx)
+
+
+def _is_plain_text(value: object) -> bool:
+    return type(value) is str and value.isascii()
+
+
+class LateValidation(Command):
+    """A command or group that loads Typer's validators only for a value that needs one.
+
+    They import Pydantic, which makes a listing take half as long again.
+    """
+
+    def get_params(self, ctx: Any) -> list[Any]:
+        params: list[Any] = super().get_params(ctx)
+        for param in params:
+            descriptor = param.type_descriptor
+            validator = _LateValidator(descriptor.parameter_info, descriptor.validation_annotation)
+            param._runtime_param = validator  # noqa: SLF001  Typer has no setting for it
+        return params
+
+
+class PlainCommand(LateValidation, TyperCommand):
     """A command whose help shows each argument as its metavar spells it."""
 
     def __init__(self, *args: Any, **kwargs: Any) -> None:
