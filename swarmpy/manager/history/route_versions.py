@@ -82,7 +82,8 @@ def route_changes(tx: Transaction, stack_id: str) -> list[Action]:
         if prefixes != tuple(route.task_prefixes):
             changes.append(SetTaskPrefixes(route.id, prefixes))
     if may_differ or has_restrictions(revisions):
-        changes += _origin_changes(tx, services.values(), revisions)
+        routed = {one.service for route in routes for one in route.spec.backends} & services.keys()
+        changes += _origin_changes(tx, [services[name] for name in sorted(routed)], revisions)
     return changes
 
 
