@@ -50,7 +50,8 @@ def _blocking_iterator(
                 except StopAsyncIteration:
                     return
         finally:
-            if not self.closed:
+            # `close` ends every stream, and its loop may stop before it would run this call.
+            if not self._is_closing:
                 self.run(items.aclose())
 
     return method
@@ -69,6 +70,7 @@ class SyncClient:
     def __init__(self) -> None:
         """Start the event loop thread. Use `connect` to get a usable client."""
         self._client: Client | None = None
+        self._is_closing = False
         self._loop = asyncio.new_event_loop()
         self._thread = threading.Thread(
             target=self._loop.run_forever, name="swarmpy-client", daemon=True
@@ -134,6 +136,7 @@ class SyncClient:
         """Cancel all calls in flight, close the connection and stop the thread. Idempotent."""
         if self.closed:
             return
+        self._is_closing = True
         self.run(self._shutdown())
         self._loop.call_soon_threadsafe(self._loop.stop)
         self._thread.join()

@@ -87,3 +87,19 @@ def test_closing_it_ends_its_thread_and_its_streams(client, caplog):
     for watch in watches:
         watch.close()
     assert not caplog.records
+
+
+def test_a_stream_that_ends_while_the_client_closes_does_not_block_its_thread(client, monkeypatch):
+    watch = client.watch()
+    next(watch)
+    reader = threading.Thread(target=watch.close, daemon=True)
+    close_loop = client._loop.close
+
+    def end_the_stream_first():
+        reader.start()
+        reader.join(5)
+        close_loop()
+
+    monkeypatch.setattr(client._loop, "close", end_the_stream_first)
+    client.close()
+    assert not reader.is_alive()
