@@ -501,9 +501,22 @@ async def test_failed_releases_do_not_open_a_version_that_was_rolled_back(
     await release(client, site(app(1), "a.example"))
     await swarm.run_for(0.1)
     assert is_open(swarm)
-    for version in (2, 3):
+    for version in range(2, REVISIONS_KEPT + 4):
         await release(client, site(app(version), "a.example"))
     assert (await client.stack_revisions("shop"))[0].number > 1
+
+
+@simulated
+async def test_a_restriction_returns_after_many_deployments_of_another_service(client, swarm):
+    await release(client, restricted(site(app(1), "a.example")))
+    await release(client, site(app(2), "a.example"))
+    for version in range(REVISIONS_KEPT + 2):
+        stack = site(app(3), "a.example")
+        stack.services.append(worker(version))
+        await release(client, stack)
+    await client.wait_done(await client.rollback("shop_web", revision=1))
+    assert "web:1" in versions(swarm)
+    assert not is_open(swarm)
 
 
 @simulated

@@ -190,7 +190,6 @@ def _origins_in_use(view: View, stack: Stack) -> set[int]:
         row.stack_revision
         for service in view.services.by("stack_id", stack.id)
         for row in view.revisions.by("service_id", service.id)
-        if row.number in {service.revision, service.proven_revision}
     }
 
 
