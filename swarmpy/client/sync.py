@@ -51,7 +51,7 @@ def _blocking_iterator(
                     return
         finally:
             # `close` ends every stream, and its loop may stop before it would run this call.
-            if not self._is_closing:
+            if not self.closed:
                 self.run(items.aclose())
 
     return method
@@ -96,7 +96,7 @@ class SyncClient:
 
     @property
     def closed(self) -> bool:
-        return self._loop.is_closed()
+        return self._is_closing
 
     @property
     def client(self) -> Client:
@@ -134,7 +134,7 @@ class SyncClient:
 
     def close(self) -> None:
         """Cancel all calls in flight, close the connection and stop the thread. Idempotent."""
-        if self.closed:
+        if self._loop.is_closed():
             return
         self._is_closing = True
         self.run(self._shutdown())
