@@ -4,7 +4,7 @@ import os
 from importlib import import_module
 from typing import Any
 
-__version__ = "0.7.0"
+__version__ = "0.8.0.dev0"
 __all__ = ["Client", "SyncClient", "__version__"]
 
 _SDK = {"Client": "swarmpy.client.client", "SyncClient": "swarmpy.client.sync"}

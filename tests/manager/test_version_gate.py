@@ -7,7 +7,7 @@ import pytest
 
 from swarmpy.client.client import Client
 from swarmpy.client.connection import Connection
-from swarmpy.core.cluster.capabilities import CAPABILITIES, RELEASE_0_3, RELEASE_0_6, Capability
+from swarmpy.core.cluster.capabilities import CAPABILITIES, RELEASE_0_3, RELEASE_0_7, Capability
 from swarmpy.core.cluster.protocol_versions import SUPPORTED, to_wire
 from swarmpy.core.model.field_search import can_have
 from swarmpy.core.scheduler.filters.base import TaskRequirements
@@ -36,7 +36,7 @@ from tests.operation_count import counting_lines
 LATER = Capability("config-labels", "label a config", fields=("ConfigSpec.labels",))
 """It pretends that release 0.6 does not know this field."""
 REFUSAL = "cannot label a config: these nodes lack the capability config-labels, .*: "
-NEW = [*RELEASE_0_6, LATER.name]
+NEW = [*RELEASE_0_7, LATER.name]
 
 
 @pytest.fixture(autouse=True)
@@ -44,7 +44,7 @@ def later_feature(monkeypatch):
     monkeypatch.setitem(CAPABILITIES, LATER.name, LATER)
 
 
-def node(node_id, capabilities=RELEASE_0_6, role=NODE_ROLE_MANAGER):
+def node(node_id, capabilities=RELEASE_0_7, role=NODE_ROLE_MANAGER):
     """Return a ready node, by default of release 0.6."""
     row = builders.node(node_id, role=role)
     row.description.protocols.extend(to_wire(SUPPORTED))
@@ -161,13 +161,13 @@ async def test_a_downgraded_manager_is_marked_incompatible(swarm):
     await put(store, nodes=[down(node("m9", NEW))])
     await put(store, configs=[labelled()])
     message, agent = hello("m9", manager=True), FakeAgent(manager_peer("m9"))
-    message.description.capabilities[:] = sorted(RELEASE_0_6)
+    message.description.capabilities[:] = sorted(RELEASE_0_7)
     agent.send(hello=message)
     swarm.run(agent.run_session(swarm.agents, swarm.leader_state))
     await settle()
     stored = store.view.nodes.get("m9")
     assert "this swarm uses: config-labels" in stored.status.incompatibility
-    assert (stored.description.capabilities, agent.received) == (sorted(RELEASE_0_6), [])
+    assert (stored.description.capabilities, agent.received) == (sorted(RELEASE_0_7), [])
 
 
 async def advertise(managers, **capabilities):
@@ -179,7 +179,7 @@ async def advertise(managers, **capabilities):
 
 async def test_a_follower_does_not_forward_the_field_to_an_older_leader():
     async with two_managers() as managers, managers.channel("m2") as channel:
-        await advertise(managers, m1=RELEASE_0_6, m2=NEW)
+        await advertise(managers, m1=RELEASE_0_7, m2=NEW)
         create = control(channel).CreateConfig
         await create(CreateConfigRequest(spec={"name": "plain", "data": b"x"}))
         request = CreateConfigRequest(spec={"name": "new", "data": b"x", "labels": {"a": "b"}})
@@ -196,7 +196,7 @@ async def test_a_follower_does_not_forward_the_field_in_a_stream_to_an_older_lea
             await control(channel).Exec(iter([first])).read()
 
     async with two_managers() as managers, managers.channel("m2") as channel:
-        await advertise(managers, m1=RELEASE_0_6, m2=NEW)
+        await advertise(managers, m1=RELEASE_0_7, m2=NEW)
         with pytest.raises(SwarmPyError, match=r"lack the capability exec-options.*: m1"):
             await run(user="33")
         with pytest.raises(NotFound, match="t1"):  # from the leader
@@ -217,7 +217,7 @@ async def test_the_sdk_does_not_send_the_field_to_an_older_leader(monkeypatch):
 
     async def create_on_leader():
         async with two_managers() as managers:
-            await advertise(managers, m1=RELEASE_0_6, m2=NEW)
+            await advertise(managers, m1=RELEASE_0_7, m2=NEW)
             connection = Connection([managers.addresses["m1"]], grpc.aio.insecure_channel)
             async with Client(connection) as client:
                 await client.create_config("plain", b"x")

@@ -18,6 +18,7 @@ RELEASES = {
     "0.4.0": "62900958",
     "0.5.0": "dcce9133",
     "0.6.0": "1b6d0f0f",
+    "0.7.0": "a63fb53df",
 }
 """The commit of each release, oldest first."""
 FIRST, *_, LATEST = RELEASES

@@ -17,6 +17,7 @@ from swarmpy.core.cluster.capabilities import (
     RELEASE_0_4,
     RELEASE_0_5,
     RELEASE_0_6,
+    RELEASE_0_7,
 )
 from swarmpy.core.model.field_search import PACKAGE_PREFIX, names_in
 from swarmpy.pb import control_pb2
@@ -30,42 +31,9 @@ RELEASED = {
     "0.4.0": RELEASE_0_4,
     "0.5.0": RELEASE_0_5,
     "0.6.0": RELEASE_0_6,
+    "0.7.0": RELEASE_0_7,
 }
-SAFE_TO_IGNORE: dict[str, str] = {
-    "Cluster.foreign_members": "without it, gossip accepts a copy of the swarm, as it did before",
-    "Listening.open_ports": "only agents read it; without it, a task is ready on its first port",
-    "BindSource.create_if_new": "without it, tasks wait for an absent source, with a warning",
-    "BindSource.is_directory": "without it, tasks wait for an absent source, with a warning",
-    "BindSource.has_writer": "a leader without it uses no placeholders",
-    "Task.reuse_from_ms": "only in assignments; without it, a reboot replaces the task",
-    "OfflineRestarts.is_on_trial": "without it, a reused container's failure is an ordinary one",
-    "OfflineRestarts.closed_ports": "only agents act on it",
-    "OfflineRestarts.earlier_run": "without it, connections to the task's present ports are reset",
-    "ServiceSpec.no_container_reuse": "a leader without it reuses no container",
-    "ImageOffer.summary": "sent only to nodes with its capability; others refuse the empty config",
-    "Stack.was_guarded": "without it, a person is not asked about kept data, as before",
-    "Stack.times_emptied": "without it, retained logs stay until they expire or the namespace goes",
-    "Task.log_owner_id": "only agents read it, and a new leader adds it to assignments",
-    "Volume.was_guarded": "without it, a person is not asked about kept data, as before",
-    "DeployStackRequest.accept": "the client applies it alone if the response lacks knows_accept",
-    "DeploymentOrigin.profiles": "profiles are compared only if both origins have it",
-    "DeploymentOrigin.changes": "only clients read it; without it, a missing commit is reported",
-    "StackRevision.inputs": "without it, stack env apply refuses and asks for a deployment",
-    "DeployStackRequest.inputs": "without it, stack env apply refuses and asks for a deployment",
-    "DeployStackRequest.applies_variables": "without it, the request is an ordinary deployment",
-    "Service.unanswered_since_ms": "only status reads it, and the next new leader corrects it",
-    "Event.stack_name": "it only selects events, and the next new leader adds it",
-    "Event.service_id": "it only selects events, and the next new leader adds it",
-    "Event.parent_name": "it only selects events, and the next new leader adds it",
-    "StackRevision.restores": "it is only shown in the history",
-    "Revision.stack_revision": "without it, a version's routes are derived from the history",
-    "FailingCheck.obstacle": "without it, the remedy of every failed check is more time to start",
-    "ResponseCounts.stack_revision": "without it, ErrorResponses names no deployment",
-    "Repository.unreadable_snapshot_ids": "only status reads it, and each listing replaces it",
-    "Cluster.raft_log": "it only goes into a tag; without tags, snapshots are ordered by time",
-    "VolumeSnapshot.sequence": "it is read from the snapshot's tags, and never from a row",
-    "VolumeSnapshot.raft_log": "it is read from the snapshot's tags, and never from a row",
-}
+SAFE_TO_IGNORE: dict[str, str] = {}
 """New fields and enum values that a manager of the latest release may ignore -> why.
 
 Such a manager keeps an unknown field when it edits a row, and drops it when it rebuilds the

@@ -524,8 +524,13 @@ RELEASE_0_6: Final = RELEASE_0_5 | {
     "fail-on", "git-rebuilds", "maintenance-pages", "node-waits", "restore-points",
     "restricted-parts", "stack-restores", "stack-variables", "task-prefixes", "unhealthy-policies",
 }  # fmt: skip
+RELEASE_0_7: Final = RELEASE_0_6 | {
+    "access-log", "backend-tls", "backup-files", "event-owners", "exec-options", "image-summaries",
+    "metric-ranges", "network-gateways", "optional-timezone", "restored-releases", "retained-logs",
+    "trusted-headers", "volume-sizes",
+}  # fmt: skip
 """What the later releases advertise. These sets never change either."""
-MINIMUM: Final = RELEASE_0_6
+MINIMUM: Final = RELEASE_0_7
 """What the oldest release has that may be in a swarm with this version.
 
 The leader admits no node with less, so these need no check before something is sent to a node. A
@@ -545,7 +550,7 @@ def require_supported_release(name: str, node: NodeDescription | JoinRequest) ->
     if not MINIMUM.issubset(node.capabilities):
         # The remedy is in the message, which is all that the node's status and event keep.
         raise WrongState(
-            f"{name} runs a version of SwarmPy before 0.6, which cannot be in a swarm with this "
+            f"{name} runs a version of SwarmPy before 0.7, which cannot be in a swarm with this "
             "version; upgrade it to the leader's version",
             remedy="run the new version's install.sh on that host, and then, if it is already a "
             "member, swarmpy upgrade --force; see docs/operations/upgrades.md",

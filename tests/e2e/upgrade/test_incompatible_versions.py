@@ -81,13 +81,13 @@ def test_a_worker_of_an_old_release_is_refused_until_it_is_upgraded(swarm, versi
         return swarm.swarmpy(1, "node", "ls", code=None)
 
     until(lambda: "down (incompatible version)" in listing().stdout, 60, "n2 is refused")
-    assert "node n2 runs a version of SwarmPy before 0.6" in listing().stderr
-    until(lambda: "before 0.6" in swarm.log_tail(2, 1000), 60, "the worker logs the reason")
+    assert "node n2 runs a version of SwarmPy before 0.7" in listing().stderr
+    until(lambda: "before 0.7" in swarm.log_tail(2, 1000), 60, "the worker logs the reason")
 
     token = swarm.swarmpy(1, "token", "create", "-q").stdout.strip()
     args = ("join", f"{swarm.address(1)}:2377", "--token", token, *swarm.flags(3))
     refused = swarm.swarmpy(3, *args, environment=old, code=1)
-    assert "before 0.6" in refused.stderr
+    assert "before 0.7" in refused.stderr
     assert "install.sh" in refused.stderr
 
     swarm.stop(2)

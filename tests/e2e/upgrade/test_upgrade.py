@@ -76,6 +76,7 @@ TABLES["0.3.0"] = TABLES["0.2.0"] | {"receiver", "repository"}
 TABLES["0.4.0"] = TABLES["0.3.0"] | {"git_source"}
 TABLES["0.5.0"] = TABLES["0.4.0"]
 TABLES["0.6.0"] = TABLES["0.5.0"] | {"stack_variables"}
+TABLES["0.7.0"] = TABLES["0.6.0"]
 
 
 @dataclass

@@ -7,7 +7,7 @@ from swarmpy.core.cluster.capabilities import (
     RELEASE_0_3,
     RELEASE_0_4,
     RELEASE_0_5,
-    RELEASE_0_6,
+    RELEASE_0_7,
 )
 from swarmpy.core.cluster.protocol_versions import SUPPORTED, VersionRange, from_wire, to_wire
 from swarmpy.core.model.node import is_incompatible
@@ -20,7 +20,7 @@ from tests.manager.one_manager import hello, manager_peer, put, worker
 from tests.manager.stopped_clock import settle
 
 
-async def connect(swarm, peer, capabilities=RELEASE_0_6, **versions):
+async def connect(swarm, peer, capabilities=RELEASE_0_7, **versions):
     message = hello(peer.node_id)
     message.description.hostname = peer.node_id
     ranges = {name: VersionRange(*ends) for name, ends in versions.items()}
@@ -59,7 +59,7 @@ async def test_an_older_release_is_refused_until_it_is_upgraded(swarm, peer, nam
     assert agent.received == []
     view = swarm.ctx.store.view
     assert is_incompatible(view.nodes.get("w1"))
-    assert "before 0.6" in view.nodes.get("w1").status.incompatibility
+    assert "before 0.7" in view.nodes.get("w1").status.incompatibility
     assert [event.reason for event in view.events].count("NodeIncompatible") == 1
     assert (await connect(swarm, peer)).error is None
     assert not is_incompatible(view.nodes.get("w1"))
