@@ -1,7 +1,5 @@
 """Build hook that adds the compiled ingress workers to a wheel. It is disabled by default."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 import sys

@@ -7,8 +7,6 @@ Each part has fresh test hosts. The two systems take turns, and both build with 
 
 # ruff: noqa: SLF001 - it times steps that a site otherwise takes by itself
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import os

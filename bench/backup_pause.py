@@ -6,8 +6,6 @@
 The upload follows the pause and takes most of the time, so it omits large files without --upload.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

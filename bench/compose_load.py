@@ -5,8 +5,6 @@
 Each case runs in its own process, and prints its CPU seconds and the process's peak memory.
 """
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

@@ -6,8 +6,6 @@ Needs root. Both swarms have one node and get the same requests. No node meets t
 constraint, so the tasks stay pending and no containers start.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import http.client

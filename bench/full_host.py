@@ -6,8 +6,6 @@ Each container has a health check every 10 s and a published port. The two hosts
 one is off while the other is measured.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

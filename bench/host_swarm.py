@@ -1,7 +1,5 @@
 """The swarm of test hosts on which several benchmarks run, and the volume benchmarks' options."""
 
-from __future__ import annotations
-
 import argparse
 import tempfile
 from collections.abc import Iterator

@@ -5,8 +5,6 @@
 The retained files are generated. The log of the live container is written by that container.
 """
 
-from __future__ import annotations
-
 import argparse
 import gzip
 import random

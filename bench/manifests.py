@@ -6,8 +6,6 @@ Loading covers YAML parsing with source positions, building specs and validation
 PyYAML's pure-Python `safe_load_all` on the same text.
 """
 
-from __future__ import annotations
-
 import tempfile
 import time
 from collections.abc import Callable

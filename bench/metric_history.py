@@ -7,8 +7,6 @@ statistics API. The leader part fills the buffer for 10,000 tasks from prepared 
 last part writes and reads the files of a full month.
 """
 
-from __future__ import annotations
-
 import asyncio
 import statistics
 import subprocess

@@ -6,8 +6,6 @@
 while the control loop is idle, then while it blocks for STALL_MS at a time, half of the time.
 """
 
-from __future__ import annotations
-
 import asyncio
 import multiprocessing
 import random

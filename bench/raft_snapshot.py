@@ -6,8 +6,6 @@ A heartbeat on the same loop records its longest gap, which is the pause that Ra
 comparison, the first row is an idle loop and the last serializes the state in one step.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import random

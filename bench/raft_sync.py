@@ -5,8 +5,6 @@
 Both files receive the same records alternately, on the disk of DIRECTORY.
 """
 
-from __future__ import annotations
-
 import os
 import statistics
 import sys

@@ -6,8 +6,6 @@ The end-to-end tests check the same events without a deadline. The times include
 adds up to 0.5 s, and the commands that observe the result.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from pathlib import Path

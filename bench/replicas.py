@@ -7,8 +7,6 @@ engine (floor) or the managers (ours, Swarm) report the tasks as running. Swarm 
 --no-resolve-image and no published port, and its monitor period is not counted.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import contextlib

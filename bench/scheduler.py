@@ -6,8 +6,6 @@ The first row is the placement decision (core/scheduler). The second is the cont
 writes and applies transactions of 1,000 tasks. Raft and agents are excluded.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import random

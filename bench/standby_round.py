@@ -3,8 +3,6 @@
 Run as root: python -m bench.standby_round [--quick] [--rounds 3]
 """
 
-from __future__ import annotations
-
 import os
 import time
 from pathlib import Path

@@ -3,8 +3,6 @@
 Run as root: python -m bench.volume_backup [--quick] [--rounds 3]
 """
 
-from __future__ import annotations
-
 import os
 import threading
 import time

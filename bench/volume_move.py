@@ -3,8 +3,6 @@
 Run as root: python -m bench.volume_move [--quick] [--rounds 3]
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import shutil

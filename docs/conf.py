@@ -4,8 +4,6 @@ The pages are the files that are read in the repository, so they have no directi
 is derived from the manual's index. A link to a source file becomes a download.
 """
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -32,8 +32,6 @@ An error names the object, what went wrong, and what to do next. Bugs are not in
 they raise `AssertionError` and crash the process.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import ClassVar, Self
 

@@ -1,7 +1,5 @@
 """Generates object ids. The RNG is injected, so that a seed reproduces them."""
 
-from __future__ import annotations
-
 import random
 from typing import Final
 

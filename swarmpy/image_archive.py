@@ -8,8 +8,6 @@ Sources: https://github.com/moby/docker-image-spec/blob/main/spec.md and
 https://github.com/opencontainers/image-spec/blob/main/image-layout.md
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import re

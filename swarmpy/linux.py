@@ -4,8 +4,6 @@ Portable builds such as conda's are linked against an old C library and lack `os
 `os.pidfd_open`. All functions here raise OSError on failure.
 """
 
-from __future__ import annotations
-
 import ctypes
 import errno
 import functools
@@ -249,5 +247,5 @@ def _has_scopes() -> bool:
         return not subprocess.run(
             [*_SCOPE, "true"], capture_output=True, timeout=10, check=False
         ).returncode
-    except (OSError, subprocess.TimeoutExpired):
+    except OSError, subprocess.TimeoutExpired:
         return False

@@ -1,7 +1,5 @@
 """The listening sockets that a traffic process passes to its successor."""
 
-from __future__ import annotations
-
 import ipaddress
 import socket
 import threading

@@ -4,8 +4,6 @@ When a full host boots, each task's start asks for another pass over all of them
 proportion to the last pass batches those requests, and leaves the cores to the engine.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 PAUSE_FACTOR: Final = 20

@@ -3,8 +3,6 @@
 A new daemon uses this on each process that has outlived its predecessor. Source: proc_pid_maps(5).
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Sequence
 from pathlib import Path

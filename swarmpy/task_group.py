@@ -1,7 +1,5 @@
 """Cancellation: a TaskGroup that never loses one, and ways to protect work from one."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from collections.abc import AsyncIterator, Awaitable, Iterable

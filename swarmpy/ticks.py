@@ -7,8 +7,6 @@ monotonic clock starts at its boot, so the nodes of a swarm do not tick together
 A wait is usually shorter than the interval. It cannot measure a timeout or a back-off.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from swarmpy.interfaces import Clock

@@ -7,8 +7,6 @@ paused machine, a stalled disk and a long run queue do not count against the dae
 Source: proc_pid_stat(5), proc_pid_syscall(5)
 """
 
-from __future__ import annotations
-
 import asyncio
 import faulthandler
 import io

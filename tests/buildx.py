@@ -1,7 +1,5 @@
 """Gives the docker CLI the buildx plugin, whose path is SWARMPY_TEST_BUILDX."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Settings for all tests: Hypothesis examples, samples, times, and skips as failures in CI."""
 
-from __future__ import annotations
-
 import gc
 import os
 import signal

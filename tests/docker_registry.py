@@ -1,7 +1,5 @@
 """Runs Debian's docker-registry server on loopback."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import shutil

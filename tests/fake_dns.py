@@ -1,7 +1,5 @@
 """Replaces the resolver with which the CLI looks up the names of routes."""
 
-from __future__ import annotations
-
 import ipaddress
 import socket
 

@@ -1,7 +1,5 @@
 """Runs a local HTTP server for the duration of a test."""
 
-from __future__ import annotations
-
 import contextlib
 import threading
 from collections.abc import Iterator

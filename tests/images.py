@@ -1,7 +1,5 @@
 """Sample images, a fake image store, and a stand-in for the docker CLI that exports one image."""
 
-from __future__ import annotations
-
 import asyncio
 import gzip
 import hashlib

@@ -1,7 +1,5 @@
 """Runs Knot DNS on the local host, as an authoritative server that accepts RFC 2136 updates."""
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import os

@@ -1,7 +1,5 @@
 """A test host: a network namespace with one interface, 192.0.2.1/24."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import secrets

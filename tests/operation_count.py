@@ -1,7 +1,5 @@
 """Counts executed lines of SwarmPy's source: a measure of cost that load does not affect."""
 
-from __future__ import annotations
-
 import sys
 from collections import Counter
 from collections.abc import Iterator

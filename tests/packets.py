@@ -1,7 +1,5 @@
 """Captures traffic between test nodes and injects forged overlay frames."""
 
-from __future__ import annotations
-
 import contextlib
 import socket
 import struct

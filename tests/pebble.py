@@ -3,8 +3,6 @@
 Source: https://github.com/letsencrypt/pebble
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -3,8 +3,6 @@
 Source: https://github.com/distribution/distribution/blob/main/docs/content/spec/api.md
 """
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import gzip

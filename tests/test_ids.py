@@ -1,7 +1,5 @@
 """Ids are short, safe in names and files, and the same for the same seed."""
 
-from __future__ import annotations
-
 import random
 import re
 from collections import Counter

@@ -7,8 +7,6 @@ The three managers are real daemons that sync to disk. One more process holds al
 runs no containers, so only the control plane is measured. Each number of services gets a new swarm.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import time

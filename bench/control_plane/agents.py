@@ -6,8 +6,6 @@ Prints a line when all are connected. After each burst of assignments it prints 
 and the arrival time of the last one (time.monotonic()).
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import gc

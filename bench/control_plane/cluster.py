@@ -1,7 +1,5 @@
 """A swarm of three real managers and many simulated agents."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 import tempfile

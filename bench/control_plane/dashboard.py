@@ -7,8 +7,6 @@ Each run loads a page into a new browser profile, so nothing is cached on either
 As in listing.py, the slowest concurrent write bounds the delay of heartbeats and Raft.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import os

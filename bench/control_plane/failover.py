@@ -6,8 +6,6 @@ The leader is killed with SIGKILL. A client of another manager then creates a se
 runs until its task has a node. The restart is timed until the manager reports that it is ready.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import time

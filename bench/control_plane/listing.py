@@ -13,8 +13,6 @@ event loop that handles heartbeats, and through Raft, so the slowest one is an u
 delay of both.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import itertools

@@ -5,8 +5,6 @@
 Uses virtual time, delays of 0.3 to 2 ms and real message sizes. Results are deterministic.
 """
 
-from __future__ import annotations
-
 import argparse
 import time
 

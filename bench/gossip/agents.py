@@ -1,7 +1,5 @@
 """Runs SwarmPy and Serf gossip agents on loopback and records their membership events."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import re

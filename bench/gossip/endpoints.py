@@ -1,7 +1,5 @@
 """Measures the latency and traffic of endpoint propagation."""
 
-from __future__ import annotations
-
 import math
 
 from bench.gossip.observe import Observer, quantile, total_bytes_sent

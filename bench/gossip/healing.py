@@ -1,7 +1,5 @@
 """Measures how quickly gossip tables converge after faults and partitions."""
 
-from __future__ import annotations
-
 from bench.gossip.observe import quantile
 from bench.report import row
 from swarmpy.testing.gossip_sim.judge import untrue

@@ -1,7 +1,5 @@
 """Measures failure detection time, false positives and idle traffic."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from functools import partial
 from statistics import median

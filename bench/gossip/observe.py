@@ -1,7 +1,5 @@
 """Collects statistics from a simulated swarm."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 

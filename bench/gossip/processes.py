@@ -7,8 +7,6 @@
 - many: runs N members in this process and reports CPU use and false events.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import collections

@@ -1,7 +1,5 @@
 """Measures packet encryption and decryption: `python bench/gossip/wire.py`."""
 
-from __future__ import annotations
-
 import random
 import time
 

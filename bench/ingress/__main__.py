@@ -1,7 +1,5 @@
 """Compares the ingress with nginx, HAProxy and Envoy, one core each: `scripts/bench ingress`."""
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import contextlib

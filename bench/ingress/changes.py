@@ -3,8 +3,6 @@
 `python -m bench.ingress.changes [ROUTES]`
 """
 
-from __future__ import annotations
-
 import asyncio
 import sys
 import time

@@ -1,7 +1,5 @@
 """Measures what idle WebSockets cost one worker: `python -m bench.ingress.idle_tunnels`."""
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import contextlib

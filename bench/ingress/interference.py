@@ -1,7 +1,5 @@
 """Measures the effect of slow clients and route changes on normal clients."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import http.client

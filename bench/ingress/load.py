@@ -1,7 +1,5 @@
 """Load cases and the measurement of a proxy's CPU time per request."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Runs the ingress router as a node does, with one worker."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 

@@ -1,7 +1,5 @@
 """Runs the proxies under comparison, each with one core and the same backends and headers."""
 
-from __future__ import annotations
-
 import contextlib
 import socket
 import subprocess

@@ -3,8 +3,6 @@
 `python -m bench.ingress.tunnel PORT SECONDS` is the client; without arguments it is the server.
 """
 
-from __future__ import annotations
-
 import contextlib
 import select
 import socket

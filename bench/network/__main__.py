@@ -1,7 +1,5 @@
 """`python -m bench.network`, as root: about a minute."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from bench.network import encrypted, path, programming

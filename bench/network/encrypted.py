@@ -1,7 +1,5 @@
 """Compares unencrypted and encrypted overlays between containers on two hosts."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 
 from bench.network.path import Figure, bulk_gb_s, compare, round_trip_us, serving

@@ -3,8 +3,6 @@
 Run: python -m bench.network.mesh
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import random

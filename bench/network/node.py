@@ -4,8 +4,6 @@ Runs a node's networking components in a network namespace. Each service has a v
 published port and ten tasks on other nodes, all on one overlay.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 import statistics

@@ -4,8 +4,6 @@ The paths are measured in alternating slices so that background load affects bot
 median over adjacent slices.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import random

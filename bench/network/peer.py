@@ -4,8 +4,6 @@ A connection's first byte selects the mode: b"p" echoes, b"s" discards all data 
 end, and b"c" closes.
 """
 
-from __future__ import annotations
-
 import socket
 import sys
 import threading

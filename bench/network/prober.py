@@ -1,7 +1,5 @@
 """Connects to an address repeatedly from a network namespace and records the results."""
 
-from __future__ import annotations
-
 import contextlib
 import ctypes
 import os

@@ -1,7 +1,5 @@
 """Measures the time to write nftables rules, in full and for one endpoint."""
 
-from __future__ import annotations
-
 import statistics
 import time
 from collections.abc import Callable, Iterator

@@ -3,8 +3,6 @@
 Run as root: python -m bench.network.reach [--starts 120] [--deaths 4]
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import math

@@ -1,7 +1,5 @@
 """Sets up three managers on test hosts, with tasks that serve their own start time."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import tempfile

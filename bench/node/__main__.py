@@ -8,8 +8,6 @@ All parts need the private network and engine that scripts/bench sets up. quicks
 after it has downloaded the dependencies.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The time from a changed file to the running version, beside `docker build` and Docker Compose."""
 
-from __future__ import annotations
-
 import contextlib
 import http.client
 import json

@@ -1,7 +1,5 @@
 """Follows the logs of a service that writes lines as fast as the engine takes them."""
 
-from __future__ import annotations
-
 import select
 import subprocess
 import time

@@ -1,7 +1,5 @@
 """An sshd on the loopback interface, behind a relay that delays and counts its traffic."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import shutil

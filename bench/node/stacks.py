@@ -3,8 +3,6 @@
 The services have no replicas, so only the CLI and the manager are measured.
 """
 
-from __future__ import annotations
-
 import json
 import tempfile
 import time

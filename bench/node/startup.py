@@ -1,7 +1,5 @@
 """The start-up time of the CLI and of a node, and the cost of an idle node."""
 
-from __future__ import annotations
-
 import os
 import resource
 import subprocess

@@ -1,7 +1,5 @@
 """A SwarmPy node and a one-node Docker Swarm on the same engine, each driven through its CLI."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """Records when the steps of one deployment end, from the CLI's output and the logs."""
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

@@ -4,8 +4,6 @@ SwarmPy's time is that of `stack deploy`. Swarm's ends when its last task runs, 
 period that its CLI adds. Its service is in no stack, because an overlay network slows its update.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import tempfile

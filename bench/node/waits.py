@@ -1,7 +1,5 @@
 """Times `stack deploy` of a server that starts at once, so that only SwarmPy's waits remain."""
 
-from __future__ import annotations
-
 import itertools
 import json
 import os

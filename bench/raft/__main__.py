@@ -6,8 +6,6 @@ Each has three members on one disk, with fsync enabled, and they run alternately
 mutual TLS and generates load in the leader; etcd uses plain text and is loaded by h2load.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import sys

@@ -1,7 +1,5 @@
 """Compares control API writes of 100 objects per call with single puts to etcd."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import statistics

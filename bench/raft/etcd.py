@@ -1,7 +1,5 @@
 """Runs three etcd processes on loopback, in plain text and with fsync enabled."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import subprocess
@@ -139,7 +137,7 @@ class Etcd:
         try:
             with urllib.request.urlopen(request, timeout=2) as response:
                 status = json.load(response)
-        except (urllib.error.URLError, OSError):
+        except urllib.error.URLError, OSError:
             return {}
         return {**status, "id": status["header"]["member_id"]}
 

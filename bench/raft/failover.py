@@ -1,7 +1,5 @@
 """From `kill -9` of the leader to the next commit, with default timeouts."""
 
-from __future__ import annotations
-
 import statistics
 
 from bench.raft.etcd import Etcd

@@ -3,8 +3,6 @@
 Only Raft is measured: values enter at `RaftNode.propose`, and the state is a dict.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import logging

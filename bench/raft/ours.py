@@ -1,7 +1,5 @@
 """Runs three Raft member processes on loopback, with mutual TLS and fdatasync."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import AsyncIterator
@@ -114,6 +112,6 @@ class RaftCluster:
             try:
                 if (await child.ask("write", TRY_S))["applied"]:
                     return True
-            except (ChildExited, TimeoutError):
+            except ChildExited, TimeoutError:
                 continue
         return False

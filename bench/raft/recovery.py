@@ -1,7 +1,5 @@
 """A member with 100,000 entries in its log and no snapshot: its memory, and its start."""
 
-from __future__ import annotations
-
 import statistics
 
 from bench.process_usage import rss_mb

@@ -1,7 +1,5 @@
 """Prints result rows as they are measured."""
 
-from __future__ import annotations
-
 
 def title(text: str) -> None:
     print(f"\n{text}", flush=True)

@@ -1,7 +1,5 @@
 """Statistics of one time slice of load."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """Runs three manager daemons on loopback addresses."""
 
-from __future__ import annotations
-
 import asyncio
 import subprocess
 import sys

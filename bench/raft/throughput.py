@@ -1,7 +1,5 @@
 """Commits per second with 1, 16 and 256 outstanding; both systems take turns."""
 
-from __future__ import annotations
-
 import statistics
 from collections.abc import Iterable
 

@@ -5,8 +5,6 @@
 The first half of the time is the warm-up. The exit code is 1 if a step failed.
 """
 
-from __future__ import annotations
-
 import argparse
 import shutil
 import sys

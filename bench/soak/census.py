@@ -3,8 +3,6 @@
 It uses only the standard library, because the probe loads it into the processes of a node.
 """
 
-from __future__ import annotations
-
 import functools
 import gc
 import sys

@@ -1,7 +1,5 @@
 """Samples the processes and the disk use of the nodes, and reports what grows."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -1,7 +1,5 @@
 """The cycle of the soak. Each step removes what it creates, and uses new names every time."""
 
-from __future__ import annotations
-
 import json
 import os
 import select

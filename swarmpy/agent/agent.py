@@ -3,8 +3,6 @@
 Tasks and routes keep working while no manager is reachable. Stopping the agent stops no task.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequence
@@ -229,7 +227,7 @@ class Agent:
         """Like `tasks`, for those whose spec matches."""
         return [] if self._worker is None else self._worker.tasks_matching(matches)
 
-    def logs(self, request: LocalLogsRequest) -> AsyncGenerator[LocalLogsResponse, None]:
+    def logs(self, request: LocalLogsRequest) -> AsyncGenerator[LocalLogsResponse]:
         """Return the logs of local tasks, without a manager."""
         return local_logs(self._log_source(), self.hostname or self.address, request)
 

@@ -1,7 +1,5 @@
 """Builds the node description that the agent sends to the managers."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 

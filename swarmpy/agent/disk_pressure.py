@@ -6,8 +6,6 @@ that, so that the condition does not flap.
 Source: https://kubernetes.io/docs/concepts/scheduling-eviction/node-pressure-eviction/
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from swarmpy.core.cluster.free_disk import DEFAULT_MIN_FREE, GIB, MinFreeDisk

@@ -1,7 +1,5 @@
 """Runs a node's frequent writes in order, so that a slow disk does not block the event loop."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 from collections.abc import Callable

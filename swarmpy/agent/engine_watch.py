@@ -1,7 +1,5 @@
 """Monitors whether the container engine responds."""
 
-from __future__ import annotations
-
 import structlog
 
 from swarmpy.errors import SwarmPyError

@@ -5,8 +5,6 @@ manager ──stdin──> AttachExec ──> runtime.exec ──output──> A
 A request with a port relays the same streams to a TCP connection instead, for port forwarding.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import AsyncIterator

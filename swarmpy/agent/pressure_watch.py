@@ -1,7 +1,5 @@
 """Monitors the engine's disk and the host's memory, and reports them with the node's faults."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from typing import TypeAlias
 

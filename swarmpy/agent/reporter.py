@@ -1,7 +1,5 @@
 """Sends the latest status of each task to the leader, and resends it until acknowledged."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from itertools import islice

@@ -1,7 +1,5 @@
 """Announces a planned restart to the leader, so that the node's tasks are not replaced."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

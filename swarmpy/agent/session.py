@@ -1,7 +1,5 @@
 """Runs one dispatcher session with a manager, and tracks the agent's connection state."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Wraps a bidirectional gRPC stream and translates its errors to SwarmPyError."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any, Generic, TypeVar
 

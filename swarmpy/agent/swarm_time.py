@@ -4,8 +4,6 @@ Delays are sent as timestamps on the managers' clock. To honor them even if the 
 wrong, the node adds the elapsed monotonic time to the last timestamp that it received.
 """
 
-from __future__ import annotations
-
 from swarmpy.interfaces import Clock
 
 

@@ -7,8 +7,6 @@ The calls to the leader stay open beside a direct connection, so that the stream
 when a node or the leader is lost. Each has its own connection, so that data delays no heartbeat.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Iterator
 from contextlib import AsyncExitStack, asynccontextmanager, contextmanager

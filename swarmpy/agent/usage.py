@@ -1,7 +1,5 @@
 """Measures the resource usage of local tasks, and of the whole host."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 
@@ -33,7 +31,7 @@ async def measure_usage(runtime: Runtime, clock: Clock, request: UsageRequest) -
         async with semaphore:
             try:
                 usage = await runtime.usage(task_id)
-            except (SwarmPyError, OSError):
+            except SwarmPyError, OSError:
                 return None
         return TaskUsage(
             task_id=task_id,
@@ -54,7 +52,7 @@ async def _measure_quickly(runtime: Runtime, clock: Clock, request: UsageRequest
     report = UsageReport(request_id=request.id)
     try:
         usages = await runtime.sample_usage(request.task_ids)
-    except (SwarmPyError, OSError):
+    except SwarmPyError, OSError:
         return report
     at_ms = int(clock.now() * 1000)
     for task_id, usage in usages.items():

@@ -1,7 +1,5 @@
 """The subcommands that `swarmpy config` and `swarmpy secret` share."""
 
-# No `from __future__ import annotations`: Typer reads annotations that refer to local variables.
-
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial

@@ -1,7 +1,5 @@
 """Applies the global --context flag, and keeps it away from the commands that act on this host."""
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Iterator, Sequence

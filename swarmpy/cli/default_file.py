@@ -3,8 +3,6 @@
 Paths are relative to the current directory.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from contextlib import suppress

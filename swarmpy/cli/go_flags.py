@@ -4,8 +4,6 @@ Go's pflag accepts `--detach=false`, `-d=false` and `-e=KEY=VALUE`, which Typer 
 arguments are rewritten before Typer parses them.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Sequence
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ A command lists no effects itself. It passes its SDK calls to `Guard`, which ask
 they would do, and `decide` turns that into a question or none.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import partial

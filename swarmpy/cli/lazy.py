@@ -3,8 +3,6 @@
 Lazy imports keep `--help` and mistyped commands fast.
 """
 
-from __future__ import annotations
-
 import copy
 import importlib
 from collections.abc import Callable, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Entry point of the `swarmpy` CLI: dispatches to a command and turns errors into exit codes."""
 
-from __future__ import annotations
-
 import atexit
 import codecs
 import gc

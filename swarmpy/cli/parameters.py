@@ -1,7 +1,5 @@
 """Options and arguments that Typer's public interface cannot express."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Any
 

@@ -4,8 +4,6 @@ A script can have a pseudo-terminal. So a question expires if no key is pressed,
 waiting before the question, such as the script's next line, is never taken for an answer.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 import time

@@ -1,7 +1,5 @@
 """Generates the CLI reference: `python -m swarmpy.cli.reference > docs/reference/cli.md`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

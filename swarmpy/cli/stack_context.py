@@ -1,7 +1,5 @@
 """Says which swarm a command is about to change, and applies the project's `x-swarmpy.context`."""
 
-from __future__ import annotations
-
 import os
 
 from swarmpy.cli.default_file import default_file

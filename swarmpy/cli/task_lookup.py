@@ -1,7 +1,5 @@
 """Finds the task that a command means when it is given the name of a service."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 from swarmpy import SyncClient

@@ -1,7 +1,5 @@
 """The steps of `swarmpy stack env apply`: resolve and plan, confirm, and execute."""
 
-from __future__ import annotations
-
 from swarmpy import SyncClient
 from swarmpy.cli.flags.base import WaitFlags
 from swarmpy.cli.guard import Guard

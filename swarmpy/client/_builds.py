@@ -7,8 +7,6 @@ that it has pushed, and `remove_old_tags` removes no others. The engine cannot t
 and the swarm forgets an image when no revision refers to it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import shutil
@@ -211,7 +209,7 @@ async def _to_swarm(
         result = await push(name, built=True, **target)
     except WrongState as error:
         warn(f"{build.image} exists only on this host's engine: {error.message}")
-    except (NotFound, EngineUnavailable):
+    except NotFound, EngineUnavailable:
         if tag:
             raise
     else:

@@ -1,7 +1,5 @@
 """Reads the origin of a deployment from the local project, and compares it with a stack's."""
 
-from __future__ import annotations
-
 import asyncio
 import getpass
 import os
@@ -161,7 +159,7 @@ def _file_name(path: Path, directory: Path, root: Path | None) -> str:
 def _local_user() -> str:
     try:
         return _text(os.environ.get("SUDO_USER") or getpass.getuser())
-    except (ImportError, KeyError, OSError):  # a container's user may have no name
+    except ImportError, KeyError, OSError:  # a container's user may have no name
         return ""
 
 

@@ -1,7 +1,5 @@
 """Plans and commits one deployment request, and reports each of its findings once."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import nullcontext

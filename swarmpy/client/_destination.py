@@ -5,8 +5,6 @@ A backup's content comes from containers, so an entry is only ever created, neve
 in a directory that the same download has created. No symbolic link is therefore followed.
 """
 
-from __future__ import annotations
-
 import os
 import queue
 import re

@@ -4,8 +4,6 @@ A file has the SHA-256 of its key and value, followed by the value. The cache is
 that is missing, damaged or cannot be written counts as absent. All methods block.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 from contextlib import suppress

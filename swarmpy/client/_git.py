@@ -7,8 +7,6 @@ it. Unlike a patch ID, that still works after commits were combined or split.
 Git is optional. It never uses the network here, and writes nothing to the repository.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import re
@@ -53,7 +51,7 @@ async def git(directory: Path, *arguments: str) -> str | None:
             stderr=subprocess.DEVNULL,
             timeout=GIT_TIMEOUT_S,
         )
-    except (OSError, subprocess.SubprocessError):
+    except OSError, subprocess.SubprocessError:
         return None
     return output.decode(errors="replace").removesuffix("\n")
 

@@ -7,8 +7,6 @@ FROM line reproduces an image, and its OCI exporter skips each blob that has a f
 destination. The result counts only if its digest is the image's. Otherwise `docker save` follows.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import secrets

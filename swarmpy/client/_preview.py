@@ -1,7 +1,5 @@
 """Finds the effects of an SDK call: its first write is not sent, but described by the leader."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextvars import ContextVar
 from typing import Any

@@ -2,8 +2,6 @@
 
 # ruff: noqa: PLC0415  a listing must not import the Compose loader or the builder
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
@@ -254,7 +252,7 @@ class StackCommandCalls(DependencyCalls, WaitCalls, LoadedStackCalls, CronJobCal
         until_ms: int = 0,
         grep: str = "",
         retained: bool = False,
-    ) -> AsyncGenerator[LogsResponse, None]:
+    ) -> AsyncGenerator[LogsResponse]:
         """Yield the `logs` of the named services of a stack, or of all, in order of arrival.
 
         With `retained`, they are in time order, and include services that the stack no longer has.

@@ -1,7 +1,5 @@
 """Client methods that restore a stack's data together with its revision."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator
 from contextlib import aclosing
 
@@ -69,7 +67,7 @@ class StackRestoreCalls(StreamCalls):
 
     async def follow_stack_restore(
         self, name: str, restore_id: str
-    ) -> AsyncGenerator[StackRestore, None]:
+    ) -> AsyncGenerator[StackRestore]:
         """Yield the state of a stack's restore whenever it changes, until it has succeeded.
 
         Raises:

@@ -1,7 +1,5 @@
 """Client methods for the variables that a stack stores."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 
@@ -61,7 +59,7 @@ class StackVariableCalls(GitSourceCalls):
         """Like `stack_variables`, but also for a new stack and for an older leader."""
         try:
             return await self.stack_variables(stack)
-        except (NotFound, PermissionDenied):  # any deployer of a stack may list its variables
+        except NotFound, PermissionDenied:  # any deployer of a stack may list its variables
             return []
         except WrongState:  # a manager before 0.6 lacks the call
             names: list[str] = []

@@ -1,7 +1,5 @@
 """Prepares the deployment that applies a stack's stored variables without a checkout."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 from swarmpy.client._deployment import Deployment

@@ -1,7 +1,5 @@
 """Client methods for users and other accounts, RBAC checks and the audit log."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING

@@ -3,8 +3,6 @@
 It also exports the names of targets.py, which were released here.
 """
 
-from __future__ import annotations
-
 import os
 from typing import TYPE_CHECKING
 

@@ -1,7 +1,5 @@
 """Client methods for restic repositories, and for the snapshots of volumes in them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from contextlib import aclosing
 

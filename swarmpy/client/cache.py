@@ -1,7 +1,5 @@
 """A local cache of watched objects, like a Kubernetes informer cache."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from dataclasses import dataclass, field
 from typing import Any

@@ -1,7 +1,5 @@
 """Base class of the mixins that make up `Client`."""
 
-from __future__ import annotations
-
 from swarmpy.client.connection import Connection
 
 

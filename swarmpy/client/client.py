@@ -1,7 +1,5 @@
 """The async SDK client, with a method for every RPC of the control API."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import time

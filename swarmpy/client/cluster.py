@@ -1,7 +1,5 @@
 """Client methods for swarm-wide settings, the unlock key, CA rotation, backups and health."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from swarmpy.client.calls import Calls

@@ -7,8 +7,6 @@ interrupted write raises `OutcomeUnknown`, and the caller must check the state b
 Failover from an unresponsive manager is in link.py.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterator, Sequence
 from contextlib import aclosing, asynccontextmanager, contextmanager, suppress
@@ -201,7 +199,7 @@ class Connection:
 
         return await self._retry(attempt_once, nothing_was_written)
 
-    async def stream(self, pick: Streaming[Q, A], request: Q) -> AsyncGenerator[A, None]:
+    async def stream(self, pick: Streaming[Q, A], request: Q) -> AsyncGenerator[A]:
         """Make a server-streaming call. It is retried only until the first item arrives."""
 
         def begin(stub: ControlAsyncStub) -> Stream[Q, A]:
@@ -218,7 +216,7 @@ class Connection:
         *,
         writes: bool = True,
         first: Q | None = None,
-    ) -> AsyncGenerator[A, None]:
+    ) -> AsyncGenerator[A]:
         """Make a bidirectional streaming call that sends `frames()`. It starts at most once.
 
         If the first of the frames can have a field of a capability, also pass it as `first`.
@@ -270,8 +268,8 @@ class Connection:
         *,
         repeatable: bool,
         writes: bool = False,
-    ) -> AsyncGenerator[A, None]:
-        async def attempt() -> AsyncGenerator[A, None]:
+    ) -> AsyncGenerator[A]:
+        async def attempt() -> AsyncGenerator[A]:
             async with self._connected(verified=not repeatable) as link:
                 if request is not None:
                     await self._check_capabilities(link, request)
@@ -287,7 +285,7 @@ class Connection:
                 finally:
                     call.cancel()
 
-        async def attempt_once() -> tuple[AsyncGenerator[A, None], A | None]:
+        async def attempt_once() -> tuple[AsyncGenerator[A], A | None]:
             items = attempt()
             return items, await anext(items, None)
 

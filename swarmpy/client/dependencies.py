@@ -1,7 +1,5 @@
 """Client methods for the objects that services refer to: configs, secrets and networks."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 
 from swarmpy.client.calls import Calls

@@ -1,7 +1,5 @@
 """Creates gRPC channels, and waits for them to connect before any request is sent."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import Callable

@@ -3,8 +3,6 @@
 Each takes the object as it was read. An update raises Conflict if the object has changed since.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from swarmpy.client.calls import Calls

@@ -1,7 +1,5 @@
 """Client methods for stacks that follow a Git repository."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from copy import deepcopy
 from typing import Any, Literal, cast

@@ -1,7 +1,5 @@
 """Reads the identity (key and certificates) that a client presents to remote managers."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from swarmpy.errors import InvalidInput, SwarmPyError

@@ -1,7 +1,5 @@
 """Uploads the layers of an exported image that the swarm lacks."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable, Iterable
 from contextlib import aclosing, asynccontextmanager, suppress

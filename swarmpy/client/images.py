@@ -1,7 +1,5 @@
 """Pushes images, and looks up tags so that a deployment rolls out one that was pushed again."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import suppress

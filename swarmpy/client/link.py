@@ -13,8 +13,6 @@ pings without a response between them. The health checks also provide those resp
 manager gets them even when there is no other to fail over to.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress

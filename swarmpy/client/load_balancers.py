@@ -1,7 +1,5 @@
 """Client methods for load balancers, which are defined separately from services."""
 
-from __future__ import annotations
-
 from swarmpy.client.calls import Calls
 from swarmpy.pb.control_pb2 import (
     CreateLoadBalancerRequest,

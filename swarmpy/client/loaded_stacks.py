@@ -1,7 +1,5 @@
 """Deploys a loaded Compose file. The CLI, the dashboard and the SDK all use this."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from copy import deepcopy
@@ -194,7 +192,7 @@ class LoadedStackCalls(StackVariableCalls, ImageCalls, StackCalls):
 
         try:
             running = running_revision(await self.stack_revisions(stack))
-        except (NotFound, PermissionDenied):
+        except NotFound, PermissionDenied:
             return []
         return await checkout.compare_project(stack, running.origin) if running else []
 
@@ -297,7 +295,7 @@ class LoadedStackCalls(StackVariableCalls, ImageCalls, StackCalls):
             return []
         try:
             deployed = await self.stack(request.spec.name)
-        except (NotFound, PermissionDenied):
+        except NotFound, PermissionDenied:
             return []
         spec = selected(request.spec, request.services) if request.services else request.spec
         return moved_tags(spec, digests, deployed.services, deployed.tasks)

@@ -1,7 +1,5 @@
 """Client for the local daemon's own API: readiness and unlocking."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Awaitable, Callable
@@ -95,7 +93,7 @@ class LocalClient:
         while time.monotonic() < give_up_at:
             try:
                 kind = await self._lock()
-            except (Unavailable, WrongState):
+            except Unavailable, WrongState:
                 kind = opened  # the daemon is reopening its socket
             if kind != opened:
                 return kind

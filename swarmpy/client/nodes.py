@@ -1,7 +1,5 @@
 """Client methods for nodes and join tokens."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from swarmpy.client.calls import Calls

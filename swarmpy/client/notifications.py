@@ -1,7 +1,5 @@
 """Client methods for the receivers of notifications."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Literal
 

@@ -1,7 +1,5 @@
 """Client methods that apply or delete individual objects atomically, across stacks."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from swarmpy.client.calls import Calls

@@ -3,8 +3,6 @@
 The loss of an entry only causes an export. All functions block.
 """
 
-from __future__ import annotations
-
 from swarmpy.client import _disk_cache
 from swarmpy.pb.images_pb2 import ImageOffer
 

@@ -1,7 +1,5 @@
 """Computes how far services are from their desired state, as a pure function of watched state."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 

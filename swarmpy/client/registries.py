@@ -1,7 +1,5 @@
 """Client methods for registry credentials."""
 
-from __future__ import annotations
-
 from swarmpy.client.calls import Calls
 from swarmpy.pb.control_pb2 import (
     ListRegistriesRequest,

@@ -1,7 +1,5 @@
 """Client methods for HTTP routes and ingress statistics."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator, Mapping
 
@@ -42,7 +40,7 @@ class RouteCalls(Calls):
         """Return the counters and upstream statistics of every node's ingress router."""
         return await self._connection.read(lambda c: c.GetIngress, GetIngressRequest())
 
-    async def watch_ingress(self, every_s: float = 2.0) -> AsyncGenerator[GetIngressResponse, None]:
+    async def watch_ingress(self, every_s: float = 2.0) -> AsyncGenerator[GetIngressResponse]:
         """Yield the result of `ingress` every `every_s` seconds, indefinitely."""
         while True:
             yield await self.ingress()
@@ -56,7 +54,7 @@ class RouteCalls(Calls):
         until_ms: int = 0,
         tail: int = -1,
         follow: bool = False,
-    ) -> AsyncGenerator[AccessLogPage, None]:
+    ) -> AsyncGenerator[AccessLogPage]:
         """Yield the access log of all nodes, for one route or for all that you may read.
 
         The first page has the stored entries, oldest first: 5xx responses, refusals and a sample.
@@ -77,9 +75,7 @@ class RouteCalls(Calls):
             if page.requests or page.dropped or warnings:
                 yield AccessLogPage(requests=page.requests, dropped=page.dropped, warnings=warnings)
 
-    async def watch_ingress_clients(
-        self, every_s: float = 5.0
-    ) -> AsyncGenerator[AccessLogPage, None]:
+    async def watch_ingress_clients(self, every_s: float = 5.0) -> AsyncGenerator[AccessLogPage]:
         """Yield the busiest `clients` of each `every_s` seconds, at most 10, indefinitely.
 
         Only the requests to routes that you may read are counted.

@@ -1,7 +1,5 @@
 """Client methods for services and their updates."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from swarmpy.client.calls import Calls

@@ -1,7 +1,5 @@
 """Groups the tasks of a service's newest spec into slots. Released API, built on core/status/."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass
 

@@ -7,8 +7,6 @@ gRPC connects only after that command has sent its greeting, so no timeout runs 
 on the terminal. One ssh process carries one gRPC connection.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 import shlex
@@ -444,7 +442,7 @@ class SshConnection(Connection):
             with convert_grpc_errors():
                 call = link.stub.GetCluster(GetClusterRequest(), timeout=CALL_S)
                 cluster = await call
-        except (NoLeader, NotLeader):
+        except NoLeader, NotLeader:
             self._reached = True  # an election is worth waiting for
             self._responding = self._responding or link.address
             raise

@@ -1,7 +1,5 @@
 """Client methods for the disk usage of nodes."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from swarmpy.client.calls import Calls

@@ -1,7 +1,5 @@
 """Streaming client methods: watch, logs, exec, one-off tasks and port forwarding."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import AsyncGenerator, AsyncIterable, AsyncIterator, Mapping, Sequence
@@ -131,7 +129,7 @@ class StreamCalls(Calls):
         replay: bool = False,
         index_only: bool = False,
         outcomes: bool = False,
-    ) -> AsyncGenerator[Changes, None]:
+    ) -> AsyncGenerator[Changes]:
         """Yield the current state, then every change. A lost connection causes a resync.
 
         `tables` are "services", "tasks", "nodes", "events" and so on; the default is all. An
@@ -194,7 +192,7 @@ class StreamCalls(Calls):
         until_ms: int = 0,
         grep: str = "",
         retained: bool = False,
-    ) -> AsyncGenerator[LogsResponse, None]:
+    ) -> AsyncGenerator[LogsResponse]:
         """Yield the logs of a service or task.
 
         A `tail` of -1 selects all lines that the nodes still have. `container` selects one
@@ -229,7 +227,7 @@ class StreamCalls(Calls):
             async for response in responses:
                 yield response
 
-    def _read_logs(self, request: LogsRequest) -> AsyncGenerator[LogsResponse, None]:
+    def _read_logs(self, request: LogsRequest) -> AsyncGenerator[LogsResponse]:
         if not request.options.follow:
             return self._connection.stream(lambda c: c.Logs, request)
         if request.options.until_ms:
@@ -240,7 +238,7 @@ class StreamCalls(Calls):
         leader = await self._connection.read(lambda c: c.GetCapabilities, GetCapabilitiesRequest())
         return RETAINED_LOGS.name in leader.capabilities
 
-    async def _follow(self, request: LogsRequest) -> AsyncGenerator[LogsResponse, None]:
+    async def _follow(self, request: LogsRequest) -> AsyncGenerator[LogsResponse]:
         """Yield followed lines, each once. A search gets its earlier lines in a separate call."""
         cursor = LogCursor(request.options, time.time_ns() // 1_000_000)
         if request.retained or request.options.grep:
@@ -256,7 +254,7 @@ class StreamCalls(Calls):
 
     async def _follow_from(
         self, request: LogsRequest, cursor: LogCursor
-    ) -> AsyncGenerator[LogsResponse, None]:
+    ) -> AsyncGenerator[LogsResponse]:
         """Yield the lines that are new to the cursor, and resume when the stream breaks."""
         loop = asyncio.get_running_loop()
         backoff, failures, is_resumed = delays(), 0, False
@@ -299,7 +297,7 @@ class StreamCalls(Calls):
         environment: Mapping[str, str] | None = None,
         user: str = "",
         working_dir: str = "",
-    ) -> AsyncGenerator[ExecOutput, None]:
+    ) -> AsyncGenerator[ExecOutput]:
         """Run `argv` in a task and yield its output. The last item carries the exit code.
 
         `container` selects a container of a pod; the default is the first. With `tty`, the
@@ -350,7 +348,7 @@ class StreamCalls(Calls):
         user: str = "",
         working_dir: str = "",
         entrypoint: str | None = None,
-    ) -> AsyncGenerator[RunTaskResponse, None]:
+    ) -> AsyncGenerator[RunTaskResponse]:
         """Run `argv` in a one-off task of a service. The last item's `output` has the exit code.
 
         The task has the service's image, environment, secrets, networks and volumes, and receives
@@ -389,7 +387,7 @@ class StreamCalls(Calls):
                     attached.set()
                 yield event
 
-    def proxy(self, request: ProxyRequest) -> AsyncGenerator[ProxyResponse, None]:
+    def proxy(self, request: ProxyRequest) -> AsyncGenerator[ProxyResponse]:
         """Send an HTTP request to a pod or a Service. Yield the response's head, then its body."""
 
         async def frames() -> AsyncIterator[ProxyRequest]:
@@ -400,7 +398,7 @@ class StreamCalls(Calls):
 
     async def port_forward(
         self, ref: str, port: int, data: AsyncIterable[bytes]
-    ) -> AsyncGenerator[PortForwardFrame, None]:
+    ) -> AsyncGenerator[PortForwardFrame]:
         """Send `data` over one TCP connection to a task's declared port, and yield what returns.
 
         The first frame is empty and means that the connection is open.

@@ -1,7 +1,5 @@
 """The blocking SDK client, which runs the async client on a private thread."""
 
-from __future__ import annotations
-
 import asyncio
 import functools
 import threading
@@ -36,7 +34,7 @@ def _blocking(
 
 
 def _blocking_iterator(
-    call: Callable[Concatenate[Client, P], AsyncGenerator[R, None]],
+    call: Callable[Concatenate[Client, P], AsyncGenerator[R]],
 ) -> Callable[Concatenate[SyncClient, P], Iterator[R]]:
     """Wrap an async generator method as a blocking iterator method."""
 

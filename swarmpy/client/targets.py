@@ -1,7 +1,5 @@
 """Parses the swarm's address into the target that a client connects to."""
 
-from __future__ import annotations
-
 import os
 import re
 import sys

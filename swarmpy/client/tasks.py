@@ -1,7 +1,5 @@
 """Client methods for tasks, scheduling explanations and events."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from swarmpy.client.calls import Calls

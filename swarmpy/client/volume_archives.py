@@ -1,7 +1,5 @@
 """Client methods that back up and restore the data of volumes."""
 
-from __future__ import annotations
-
 import asyncio
 import concurrent.futures
 import errno

@@ -1,7 +1,5 @@
 """Client methods that move volumes between nodes."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Sequence
 from contextlib import aclosing
 
@@ -75,7 +73,7 @@ class VolumeMoveCalls(VolumeCalls, StreamCalls):
                 move = state
         return move
 
-    async def follow_volume_move(self, move: VolumeMove) -> AsyncGenerator[VolumeMove, None]:
+    async def follow_volume_move(self, move: VolumeMove) -> AsyncGenerator[VolumeMove]:
         """Yield a move's state whenever it changes, until it has completed.
 
         Raises:
@@ -97,7 +95,7 @@ class VolumeMoveCalls(VolumeCalls, StreamCalls):
                 if move.phase == MOVE_PHASE_COMPLETED:
                     return
 
-    async def _stored_volumes(self, volume_id: str, operation: str) -> AsyncGenerator[Volume, None]:
+    async def _stored_volumes(self, volume_id: str, operation: str) -> AsyncGenerator[Volume]:
         """Yield a volume now, and after each change. `operation` is a noun such as "move"."""
         try:
             async with aclosing(self.watch(("volumes",))) as batches:

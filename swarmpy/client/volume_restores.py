@@ -1,7 +1,5 @@
 """Client methods that restore volumes from repositories."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator
 from contextlib import aclosing
 
@@ -52,7 +50,7 @@ class VolumeRestoreCalls(VolumeMoveCalls):
                     volume = state
         return volume
 
-    async def follow_volume_restore(self, volume: Volume) -> AsyncGenerator[Volume, None]:
+    async def follow_volume_restore(self, volume: Volume) -> AsyncGenerator[Volume]:
         """Yield a volume whenever it changes, until the restore that it has now has succeeded.
 
         Raises:

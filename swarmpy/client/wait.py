@@ -1,7 +1,5 @@
 """Waits for services to converge or be removed, using a watch instead of polling."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import defaultdict
 from collections.abc import AsyncGenerator, AsyncIterator, Collection, Iterable
@@ -111,7 +109,7 @@ class WaitCalls(StreamCalls, ServiceCalls, StackCalls):
         timeout_s: float = WAIT_S,
         unplaced_s: float = UNPLACED_S,
         steady_s: float = STEADY_S,
-    ) -> AsyncGenerator[Progress, None]:
+    ) -> AsyncGenerator[Progress]:
         """Yield the progress whenever it changes, until every service has converged.
 
         Pass the response of the call that made the change, or name a service or a stack.
@@ -179,7 +177,7 @@ class WaitCalls(StreamCalls, ServiceCalls, StackCalls):
         """After a failure in the block, warn of each service that keeps its failed version."""
         try:
             yield
-        except (Unhealthy, RolledBack, CannotBePlaced):
+        except Unhealthy, RolledBack, CannotBePlaced:
             from swarmpy.core.findings.catalogue.fallback import (  # noqa: PLC0415
                 DATABASE_MAY_BE_MIGRATED,
             )
@@ -467,7 +465,7 @@ class _WaitTarget:
 
 async def _watch_progress(
     target: _WaitTarget, changes: AsyncIterator[Changes], limits: Limits, deadline: _Deadline
-) -> AsyncGenerator[Progress, None]:
+) -> AsyncGenerator[Progress]:
     """While the leader reports an open or failed revision, the progress decides nothing."""
     done_at = unplaced_at = inf
     cache, was_open = ObjectCache(), False

@@ -1,7 +1,5 @@
 """Runs one node in the foreground until SIGTERM or SIGINT: `python -m swarmpy.daemon STATE_DIR`."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import resource

@@ -11,8 +11,6 @@ While that network is down, a placeholder keeps the address usable within the ho
 still counts as missing, so that the checks against clones apply.
 """
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import ipaddress

@@ -3,8 +3,6 @@
 Steps whose errors the user must see run in the caller's process, before a daemon is started.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os
@@ -234,7 +232,7 @@ def running_pid(state_dir: Path) -> int | None:
     """Return the supervisor's process id while it runs."""
     try:
         pid = int(pid_file(state_dir).read_text())
-    except (FileNotFoundError, ValueError):  # it cannot be written on a full disk
+    except FileNotFoundError, ValueError:  # it cannot be written on a full disk
         return processes.find_supervisor(state_dir)
     return pid if processes.is_daemon(pid) else None
 

@@ -3,8 +3,6 @@
 It is kept in a file encrypted with the node's data keys until it is in the replicated store.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from pathlib import Path
 

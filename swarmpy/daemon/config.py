@@ -5,8 +5,6 @@ config_keys.py defines its keys. The daemon applies the file when it starts and 
 while the file has errors. A daemon that finds errors starts with `node.json` as it is.
 """
 
-from __future__ import annotations
-
 import errno
 import socket
 from pathlib import Path

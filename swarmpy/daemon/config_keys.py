@@ -1,7 +1,5 @@
 """The keys of `config.yaml`: every field of `Settings` that is not `INTERNAL` or `FIXED`."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import fields, replace
 from typing import Any

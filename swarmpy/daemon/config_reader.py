@@ -1,7 +1,5 @@
 """Parses and validates the node configuration file. The types come from `Settings`."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from pathlib import Path
 from types import NoneType, UnionType

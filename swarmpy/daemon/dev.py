@@ -4,8 +4,6 @@ Node N is a separate process that listens only on 127.0.0.(10+N), so that all no
 same port. The nodes share the host's Docker Engine, or run plain processes.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

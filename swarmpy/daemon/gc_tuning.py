@@ -6,8 +6,6 @@ that takes a tenth of the time. With these thresholds a full collection is almos
 heap.py schedules them.
 """
 
-from __future__ import annotations
-
 import gc
 from typing import Final
 

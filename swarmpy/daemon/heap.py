@@ -1,7 +1,5 @@
 """Collects the daemon's old cyclic garbage, and returns unused memory to the operating system."""
 
-from __future__ import annotations
-
 import asyncio
 import ctypes
 import gc

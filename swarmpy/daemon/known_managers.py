@@ -1,7 +1,5 @@
 """Stores the managers' addresses, so that a restarted node can reconnect to its swarm."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
@@ -96,7 +94,7 @@ class KnownManagers:
     def _read(self) -> JoinResponse:
         try:
             return JoinResponse.FromString(self._disk.read(self._path))
-        except (OSError, DecodeError):  # gossip and the next session supply the addresses
+        except OSError, DecodeError:  # gossip and the next session supply the addresses
             return JoinResponse()
 
 

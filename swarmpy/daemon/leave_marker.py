@@ -4,8 +4,6 @@ A daemon that stops for another reason, such as an upgrade, sends no leave messa
 running, and other nodes keep routing to them.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Final
 

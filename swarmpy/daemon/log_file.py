@@ -4,8 +4,6 @@ The daemon's child processes inherit the file's descriptor, and some of them out
 file is therefore copied and truncated instead of renamed. All writers have it open for appending.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal
@@ -165,5 +163,5 @@ def _time_s(line: bytes) -> float:
 
     try:
         return datetime.fromisoformat(json.loads(line)["timestamp"]).timestamp()
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         return -1.0

@@ -1,7 +1,5 @@
 """Creates a node's state directory, identity and keys, and rolls back on failure."""
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import random

@@ -1,7 +1,5 @@
 """A running node: the agent, gossip, and the components of its current role."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import random

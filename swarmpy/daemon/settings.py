@@ -1,7 +1,5 @@
 """A node's local settings, their validation, and their storage in `node.json`."""
 
-from __future__ import annotations
-
 import ipaddress
 import json
 import os

@@ -1,7 +1,5 @@
 """An exclusive lock on a state directory."""
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import os

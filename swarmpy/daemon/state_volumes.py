@@ -3,8 +3,6 @@
 They are the user's data, like an engine's volumes, and are reattached when the host rejoins.
 """
 
-from __future__ import annotations
-
 import contextlib
 import shutil
 from pathlib import Path

@@ -8,8 +8,6 @@ It also forwards SIGUSR2, after which the daemon exits for a planned restart. Th
 is ended only after SIGTERM or SIGINT.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal

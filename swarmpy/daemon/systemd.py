@@ -8,8 +8,6 @@ forwards it. With the OOM settings, the kernel kills tasks before the daemon, an
 does not stop the unit.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 import re
@@ -44,7 +42,7 @@ def is_shutting_down() -> bool:
     argv = ("systemctl", "is-system-running")
     try:
         result = subprocess.run(argv, capture_output=True, timeout=10, check=False)
-    except (OSError, subprocess.TimeoutExpired):
+    except OSError, subprocess.TimeoutExpired:
         return False
     return result.stdout.strip() == b"stopping"
 

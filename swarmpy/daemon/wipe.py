@@ -3,8 +3,6 @@
 It is a separate program, so that `swarmpy leave` does not have to import an engine client.
 """
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 import sys

@@ -1,7 +1,5 @@
 """The dashboard's ASGI app: static assets, one WebSocket for live views, and POSTs for actions."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json
@@ -107,7 +105,7 @@ async def read_params(request: Request, max_bytes: int = BODY_MAX_BYTES) -> Para
             raise errors.InvalidInput(f"the request is larger than {max_bytes >> 10} KiB")
     try:
         values = json.loads(body)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         values = None
     if not isinstance(values, dict):
         raise errors.InvalidInput("invalid request body: expected a JSON object")

@@ -1,7 +1,5 @@
 """The objects that one browser tab may read, kept current by a watch and indexed for its views."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import defaultdict
 from collections.abc import Callable, Collection, Hashable

@@ -1,7 +1,5 @@
 """Finds the published ports and routes that lead to a service, with URLs for the browser."""
 
-from __future__ import annotations
-
 from swarmpy.core.model.events import port_name
 from swarmpy.core.model.labels import labels_of
 from swarmpy.core.model.node import is_ready

@@ -1,7 +1,5 @@
 """Turns a fast source, such as a watch or a log, into a paced stream for the browser."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator, Awaitable, Callable
 from contextlib import aclosing
@@ -18,9 +16,7 @@ PAUSE_PER_BUSY_S = 4
 RETRY_S = 2.0
 
 
-async def newest(
-    source: AsyncGenerator[T, None], refresh_s: float | None = None
-) -> AsyncGenerator[T, None]:
+async def newest(source: AsyncGenerator[T], refresh_s: float | None = None) -> AsyncGenerator[T]:
     """Read `source` at its own pace, and yield its newest item whenever the caller is ready.
 
     With `refresh_s`, an item is repeated after that time. The source's error is raised last.
@@ -63,10 +59,10 @@ async def newest(
 
 async def rendered(
     ctx: ViewContext,
-    open_source: Callable[[], AsyncGenerator[T, None]],
+    open_source: Callable[[], AsyncGenerator[T]],
     render: Callable[[T], Awaitable[Json]],
     refresh_s: float | None = None,
-) -> AsyncGenerator[Json, None]:
+) -> AsyncGenerator[Json]:
     """Yield each different model of a watch. It is opened again while no manager responds."""
     sent: Json | None = None
     while True:

@@ -5,8 +5,6 @@ Server to browser: {"id": 1, "data": ...}, {"id": 1, "error": ...}, {"id": 1, "e
 stream ends, {"id": 1, "restart": true} when it starts again, and {"status": ...} as a heartbeat.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json
@@ -80,7 +78,7 @@ async def wait_for_session(
         while not (await asyncio.wait([attempt], timeout=HEARTBEAT_S))[0]:
             try:
                 await socket.send_json(status_message(clock, error))
-            except (WebSocketDisconnect, RuntimeError):
+            except WebSocketDisconnect, RuntimeError:
                 attempt.cancel()
                 return None
     if attempt.result() is None:

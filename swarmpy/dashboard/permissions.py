@@ -1,7 +1,5 @@
 """Tells views what the user may do, so that they offer only that. The managers enforce it."""
 
-from __future__ import annotations
-
 from swarmpy.client.client import Client
 from swarmpy.core.auth.rbac import EVERYTHING, Grant, allows
 from swarmpy.pb.access_pb2 import AccessQuestion, AccessRule

@@ -1,7 +1,5 @@
 """Summarizes tasks, services and nodes as a label, a colour ("tone") and a reason."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable
 from dataclasses import dataclass

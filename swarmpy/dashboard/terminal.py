@@ -4,8 +4,6 @@ Browser to server: binary frames are input, and {"columns": 80, "rows": 24} resi
 Server to browser: binary frames are output, and {"exit_code": 0} or {"error": ...} comes last.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import shlex
@@ -112,6 +110,6 @@ def _size(text: str) -> TerminalSize | None:
     try:
         values = json.loads(text)
         columns, rows = (min(max(int(values[key]), 1), SIZE_MAX) for key in ("columns", "rows"))
-    except (ValueError, TypeError, KeyError, OverflowError, RecursionError):
+    except ValueError, TypeError, KeyError, OverflowError, RecursionError:
         return None
     return TerminalSize(columns=columns, rows=rows)

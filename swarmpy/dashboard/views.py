@@ -1,7 +1,5 @@
 """The building blocks of pages: live views, streams, actions and paged lists."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Mapping, Sequence
@@ -138,7 +136,7 @@ class View:
 class Stream:
     """A sequence of messages, such as log lines. It starts again after a reconnection."""
 
-    messages: Callable[[ViewContext], AsyncGenerator[Json, None]]
+    messages: Callable[[ViewContext], AsyncGenerator[Json]]
 
 
 Action: TypeAlias = Callable[[Client, Params], Awaitable[Json]]

@@ -1,7 +1,5 @@
 """Relays TCP connections from this node's pods to the Kubernetes API. TLS passes through."""
 
-from __future__ import annotations
-
 import asyncio
 import ipaddress
 import socket

@@ -3,8 +3,6 @@
 Source: sock_diag(7), and the kernel's uapi/linux/inet_diag.h and uapi/linux/tcp.h.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import struct

@@ -1,7 +1,5 @@
 """Runs connectivity checks through sockets created in a container's network namespace."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import struct
@@ -135,5 +133,5 @@ def _parse(data: bytes) -> dns.message.Message | None:
 
     try:
         return dns.message.from_wire(data)
-    except (dns.exception.DNSException, ValueError):
+    except dns.exception.DNSException, ValueError:
         return None

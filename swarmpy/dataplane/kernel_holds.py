@@ -1,7 +1,5 @@
 """Removes the kernel's rules for held connections, on a node whose agent cannot do so."""
 
-from __future__ import annotations
-
 from swarmpy.dataplane.nftables import firewall
 from swarmpy.dataplane.nftables.libnftables import Libnftables
 from swarmpy.dataplane.nftables.skeleton import TABLE

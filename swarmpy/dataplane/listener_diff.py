@@ -1,7 +1,5 @@
 """Computes which listeners to open, update and close between two routing tables. Pure."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """A netlink socket that batches messages and returns raw replies. Source: netlink(7)."""
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import itertools

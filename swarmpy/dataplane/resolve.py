@@ -1,7 +1,5 @@
 """Resolves endpoint host names in advance, so that the data plane's thread never blocks on DNS."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections.abc import Mapping

@@ -4,8 +4,6 @@ Every node repeats these reads to repair external changes, for which pyroute2 ne
 and memory. Source: rtnetlink(7), and if_link.h, fib_rules.h and neighbour.h of Linux.
 """
 
-from __future__ import annotations
-
 import errno
 import socket
 import struct

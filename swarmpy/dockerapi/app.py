@@ -1,7 +1,5 @@
 """The ASGI app of the Docker API. It sends each request to the swarm or to the engine."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Sequence
 

@@ -3,8 +3,6 @@
 `docker attach`, `docker exec` and BuildKit take over their connection after the response head.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping
 from typing import Any, TypeAlias

@@ -1,7 +1,5 @@
 """What a handler works with: the node, its engine, and the caller's permissions."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from typing import Protocol

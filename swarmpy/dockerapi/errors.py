@@ -1,7 +1,5 @@
 """Docker's error responses: a status code and the body `{"message": "..."}`."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import Any
 

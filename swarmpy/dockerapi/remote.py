@@ -4,8 +4,6 @@ The managers authorize and audit the swarm routes. The engine's routes are equiv
 to the node, so this module requires cluster-admin for them and audits each request.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import ssl

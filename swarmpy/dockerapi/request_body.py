@@ -1,7 +1,5 @@
 """Limits and reads the request bodies that this server interprets. Others are streamed."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Serves the Docker API on a node's Unix socket."""
 
-from __future__ import annotations
-
 import socket
 from pathlib import Path
 

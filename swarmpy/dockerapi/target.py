@@ -4,8 +4,6 @@ The engine receives a path that is encoded again from the parsed one, so it cann
 differently from this module.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 from typing import TypeAlias

@@ -5,8 +5,6 @@
 Source: RFC 8446, section 6.1.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import ssl

@@ -1,7 +1,5 @@
 """Loads the files of a commit, and turns them into a deployment."""
 
-from __future__ import annotations
-
 import os
 import posixpath
 import re

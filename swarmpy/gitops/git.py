@@ -4,8 +4,6 @@ No clone is kept. Each commit is fetched alone into a new directory, so that nei
 nor a damaged file affects the next one.
 """
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import ipaddress
@@ -473,7 +471,7 @@ class _Session:
         own = self.configured_url
         try:
             target = parse_url(url := urljoin(f"{own}/info/refs", match[1]))
-        except (InvalidInput, ValueError):
+        except InvalidInput, ValueError:
             return False
         if target[:3] != parse_url(own)[:3]:
             token = " --token-file FILE" if self._source.secrets.token else ""
@@ -516,7 +514,7 @@ async def _allowed_address(remote: Remote, managers: Collection[str]) -> str:
         try:
             loop = asyncio.get_running_loop()
             results = await loop.getaddrinfo(remote.host, remote.port, type=socket.SOCK_STREAM)
-        except (OSError, UnicodeError):
+        except OSError, UnicodeError:
             raise WrongState(f"cannot resolve {remote.host}", remedy="check the URL") from None
         found = [str(result[4][0]) for result in results]
     if not found or any(_is_local(address, managers) for address in found):

@@ -1,7 +1,5 @@
 """Loads a commit's directory of Kubernetes manifests, and applies it as `swarmpy apply` does."""
 
-from __future__ import annotations
-
 import json
 import os
 import re
@@ -186,7 +184,7 @@ class LeaderObjects:
 
     calls: ControlCalls
 
-    async def watch(self, tables: Sequence[str], **fields: Any) -> AsyncGenerator[Changes, None]:
+    async def watch(self, tables: Sequence[str], **fields: Any) -> AsyncGenerator[Changes]:
         """Yield only the current state."""
         native = [table for table in tables if table != KUBERNETES_TABLE]
         yield _to_changes(

@@ -3,8 +3,6 @@
 Source: https://git-scm.com/docs/gitmodules
 """
 
-from __future__ import annotations
-
 import os
 import posixpath
 import re

@@ -1,7 +1,5 @@
 """Orders tags as versions, in the notations of Semantic Versioning and PEP 440."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from math import inf

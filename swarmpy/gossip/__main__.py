@@ -1,7 +1,5 @@
 """Entry point of the gossip process: `python -m swarmpy.gossip FD`. See process.py."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import signal

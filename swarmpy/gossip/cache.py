@@ -1,7 +1,5 @@
 """The daemon's cache of the members and endpoints that the gossip process has reported."""
 
-from __future__ import annotations
-
 import itertools
 from dataclasses import dataclass, field
 

@@ -1,7 +1,5 @@
 """The daemon's handle on one running gossip process."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

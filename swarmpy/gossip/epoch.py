@@ -1,7 +1,5 @@
 """Assigns each start of a node's gossip process a higher epoch than all earlier starts."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Accepts a limited number of gossip streams and completes the TLS handshake before reading."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import ssl

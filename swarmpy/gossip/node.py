@@ -7,8 +7,6 @@ loop.call_at(wake_at) ──> tick ───────┘    events ──> on
 Nothing in this module blocks the event loop.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 from collections.abc import Callable, Iterable, Iterator

@@ -1,7 +1,5 @@
 """Size-limited message framing on the socket between the daemon and its gossip process."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final
 

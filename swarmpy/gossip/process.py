@@ -4,8 +4,6 @@ It is separate from the daemon so that the daemon's load cannot delay acks. Ever
 it is kept small: it does not import gRPC, the store or a container runtime.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 import signal
@@ -71,7 +69,7 @@ async def run(sock: socket.socket, on_bound: Callable[[], None] = lambda: None) 
             await process.run(reader)
         except* ConnectionError:
             pass  # the daemon has exited
-    except (asyncio.IncompleteReadError, OSError):
+    except asyncio.IncompleteReadError, OSError:
         return  # the daemon has exited
     finally:
         writer.close()

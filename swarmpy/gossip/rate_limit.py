@@ -1,7 +1,5 @@
 """Token bucket rate limits for incoming gossip packets."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final
 

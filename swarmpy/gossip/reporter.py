@@ -4,8 +4,6 @@ Pending changes are coalesced by key, and reports are built only when the pipe h
 daemon therefore causes no growing queue and misses only intermediate states.
 """
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Final, TypeVar

@@ -12,8 +12,6 @@ at most `MAX_OUTSTANDING_REQUESTS` of them and never blocks on a write, so one s
 reading.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import ssl

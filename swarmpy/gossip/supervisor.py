@@ -4,8 +4,6 @@ Node ── put_all, describe, ... ──> DesiredState ────> pipe ─�
      <── watch ─────────────────── MembershipCache <── pipe <──
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import random
@@ -112,7 +110,7 @@ class GossipSupervisor:
     def keys(self) -> GossipKeyRing:
         return self._desired.keys
 
-    async def watch(self) -> AsyncGenerator[GossipSnapshot, None]:
+    async def watch(self) -> AsyncGenerator[GossipSnapshot]:
         while True:
             changed = self._changed
             yield self.picture

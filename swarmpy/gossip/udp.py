@@ -1,7 +1,5 @@
 """A non-blocking UDP socket that reads a bounded batch of packets per event loop iteration."""
 
-from __future__ import annotations
-
 import asyncio
 import ipaddress
 import socket
@@ -98,6 +96,6 @@ def sockaddr(address: str) -> tuple[str, int] | None:
     try:
         host, port = split_address(address)
         ipaddress.ip_address(host)
-    except (InvalidInput, ValueError):
+    except InvalidInput, ValueError:
         return None
     return (host, port) if port else None

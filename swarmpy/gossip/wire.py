@@ -15,8 +15,6 @@ has been authenticated. Replay windows are kept for the last `MAX_REPLAY_WINDOWS
 packet would be accepted again, which is harmless because all entries are versioned.
 """
 
-from __future__ import annotations
-
 import random
 import struct
 from dataclasses import dataclass, field

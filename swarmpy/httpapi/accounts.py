@@ -1,7 +1,5 @@
 """Authenticates service accounts by client certificate or token, and keeps a client for each."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Runs an ASGI app with uvicorn on a socket that the daemon has opened."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from typing import Any

@@ -1,7 +1,5 @@
 """Active health checks of upstreams. They run once per node, not once per worker."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Awaitable, Callable
@@ -66,7 +64,7 @@ class HealthChecker:
             try:
                 async with asyncio.timeout(TIMEOUT_S):
                     failure = await http_get(upstream.host, upstream.port, action, tls)
-            except (OSError, ValueError, TimeoutError, asyncio.IncompleteReadError):
+            except OSError, ValueError, TimeoutError, asyncio.IncompleteReadError:
                 failure = "no response"
         if failure:
             self._failures[upstream.id] += 1

@@ -1,7 +1,5 @@
 """A node's ingress router: owns the listening sockets, supervises workers, sends them the table."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import socket

@@ -4,8 +4,6 @@ Its health path then fails, so that a load balancer sends visitors to other node
 tried instead of counting failed requests, because such a node soon gets no more requests.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress

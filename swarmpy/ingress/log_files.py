@@ -10,8 +10,6 @@ ROUTE is the route's id in hexadecimal. A line starts with its line break, so on
 failure has cut short does not damage the next.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """Exports the ingress router's counters to Prometheus."""
 
-from __future__ import annotations
-
 import asyncio
 import concurrent.futures
 from collections.abc import Iterator

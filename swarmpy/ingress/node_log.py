@@ -1,7 +1,5 @@
 """A node's access log in its daemon: stores what the routers send, and responds to queries."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Collection, Mapping

@@ -4,8 +4,6 @@ The kernel spreads new connections over the sockets of a port. A worker only has
 connection is refused when it dies: clients wait in the backlog for its replacement.
 """
 
-from __future__ import annotations
-
 import errno
 import socket
 from dataclasses import dataclass

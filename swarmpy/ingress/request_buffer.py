@@ -1,7 +1,5 @@
 """Holds access log entries for their next reader, in bounded memory."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from swarmpy.pb.ingress_local_pb2 import IngressRequests

@@ -1,7 +1,5 @@
 """Supervises one worker: replaces it if it exits or freezes, and sends each the full state."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

@@ -1,7 +1,5 @@
 """Computes the difference between two routing tables, for sending to a worker."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 from swarmpy.core.routes.table import IngressTable

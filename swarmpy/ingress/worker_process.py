@@ -1,7 +1,5 @@
 """The parent's handle on one worker process."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import struct

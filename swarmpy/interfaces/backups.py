@@ -1,7 +1,5 @@
 """The interface to backup repositories."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -23,7 +21,7 @@ class Saved:
     added_bytes: int
 
 
-Content: TypeAlias = Callable[[], AsyncGenerator[bytes, None]]
+Content: TypeAlias = Callable[[], AsyncGenerator[bytes]]
 """Produces a byte stream."""
 
 
@@ -108,15 +106,13 @@ class BackupEngine(Protocol):
 
     def files(
         self, access: RepositoryAccess, snapshot_id: str, path: bytes
-    ) -> AsyncGenerator[VolumeFile, None]:
+    ) -> AsyncGenerator[VolumeFile]:
         """Yield the entry at a path, if there is one, and then those directly below it.
 
         The path has no leading slash. The root, b"", has no entry of its own.
         """
 
-    def dump(
-        self, access: RepositoryAccess, snapshot_id: str, name: str
-    ) -> AsyncGenerator[bytes, None]:
+    def dump(self, access: RepositoryAccess, snapshot_id: str, name: str) -> AsyncGenerator[bytes]:
         """Yield the content of a file, or a tar archive of a directory. The root is "".
 
         The archive has the entries below the directory, parents first, with their paths from the

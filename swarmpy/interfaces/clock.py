@@ -1,7 +1,5 @@
 """The interface to time."""
 
-from __future__ import annotations
-
 from typing import Protocol
 
 

@@ -1,7 +1,5 @@
 """The interfaces to the replicated log, its state machine, and the links between managers."""
 
-from __future__ import annotations
-
 from collections.abc import (
     AsyncIterator,
     Awaitable,

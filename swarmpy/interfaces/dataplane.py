@@ -1,7 +1,5 @@
 """The interfaces to a node's service load balancing and DNS server."""
 
-from __future__ import annotations
-
 from collections.abc import (
     Callable,
     Collection,

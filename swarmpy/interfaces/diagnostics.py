@@ -1,7 +1,5 @@
 """The interfaces through which a node probes the network."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from typing import Protocol

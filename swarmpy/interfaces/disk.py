@@ -1,7 +1,5 @@
 """The file operations that durable storage depends on."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 from typing import Protocol

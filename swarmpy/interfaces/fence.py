@@ -1,7 +1,5 @@
 """The interfaces to the fence that ends a lease, and to the port on which a standby renews it."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import AbstractContextManager
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The interface between a node's daemon and its gossip process."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Protocol
@@ -65,7 +63,7 @@ class GossipMembership(Protocol):
     def keys(self) -> GossipKeyRing:
         """The key ring last passed to `set_keys`. Read-only."""
 
-    def watch(self) -> AsyncGenerator[GossipSnapshot, None]:
+    def watch(self) -> AsyncGenerator[GossipSnapshot]:
         """Yield the current snapshot, then one after each change, at most ten times a second.
 
         A slow consumer skips snapshots but always receives the latest.

@@ -1,7 +1,5 @@
 """The interface to an engine's image store, for images that are pushed to the swarm."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Protocol

@@ -1,7 +1,5 @@
 """The interface to a node's HTTP ingress router."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from typing import Protocol
 

@@ -1,7 +1,5 @@
 """The interface to the destinations of notifications."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import Final, Protocol
 

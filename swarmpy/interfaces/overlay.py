@@ -1,7 +1,5 @@
 """The interface to the driver of overlay networks, which span nodes."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from typing import Protocol

@@ -1,7 +1,5 @@
 """The interface through which a manager queries image registries."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Protocol
 

@@ -1,7 +1,5 @@
 """The interface to a container runtime: the Docker Engine, host processes, or a fake."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import (
     AsyncGenerator,
@@ -287,7 +285,7 @@ class Runtime(Protocol):
     async def wait(self, task_id: str, container: str = "") -> Exit:
         """Wait until the container has exited or no longer exists."""
 
-    def health(self, task_id: str, container: str = "") -> AsyncGenerator[Container, None]:
+    def health(self, task_id: str, container: str = "") -> AsyncGenerator[Container]:
         """Yield the container's state now and after each health change, until it exits."""
 
     async def stop(self, task_id: str, grace_s: float, container: str = "") -> None:
@@ -370,7 +368,7 @@ class Runtime(Protocol):
             EngineUnavailable: the engine does not respond, or cannot remove it now.
         """
 
-    def logs(self, task_id: str, options: LogOptions) -> AsyncGenerator[LogLine, None]:
+    def logs(self, task_id: str, options: LogOptions) -> AsyncGenerator[LogLine]:
         """Yield log lines, in order per container. `options.container` selects a container.
 
         A followed stream ends when the container exits.
@@ -398,7 +396,7 @@ class Runtime(Protocol):
         kill_on_close: bool = False,
         size: TerminalSize | None = None,
         options: ExecOptions | None = None,
-    ) -> AsyncGenerator[ExecOutput, None]:
+    ) -> AsyncGenerator[ExecOutput]:
         """Run `argv` in the container and yield its output; the last item has the exit code.
 
         `user` and `privileged` are those of a hook, which a runtime may list as unsupported. It

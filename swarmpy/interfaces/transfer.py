@@ -1,7 +1,5 @@
 """Streams for bulk data, such as images and volumes, to and between nodes."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from contextlib import AbstractAsyncContextManager
 from typing import Final, Protocol, TypeAlias

@@ -1,7 +1,5 @@
 """The interface to gRPC between nodes."""
 
-from __future__ import annotations
-
 from collections.abc import (
     Callable,
 )

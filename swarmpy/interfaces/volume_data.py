@@ -1,7 +1,5 @@
 """The interface to the files in a node's volumes: archives, and copies between nodes."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The interface to the snapshots of a node's volumes that are stored in btrfs subvolumes."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Protocol
 

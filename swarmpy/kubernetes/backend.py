@@ -1,7 +1,5 @@
 """The Kubernetes logic that the daemon injects into a manager."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from functools import lru_cache
 

@@ -3,8 +3,6 @@
 No watch here names the permission to read Secrets, so the managers never send their values.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Iterable, Sequence
 from contextlib import aclosing
 
@@ -41,7 +39,7 @@ class BrowsableKind:
     def cells(self, obj: Object, now_s: float) -> list[str]:
         return [column.cell(obj, now_s) for column in self._kind.columns]
 
-    async def watch_list(self, client: Client) -> AsyncGenerator[Iterable[Object], None]:
+    async def watch_list(self, client: Client) -> AsyncGenerator[Iterable[Object]]:
         """Yield all objects that the managers send to this user, again after each change."""
         objects = LiveObjects(self._kind, None)
         watch = client.watch(self._kind.tables, kubernetes=stored_filter([self._kind]))
@@ -50,7 +48,7 @@ class BrowsableKind:
                 objects.apply(changes)
                 yield objects.by_uid.values()
 
-    def caches(self, client: Client, namespace: str) -> AsyncGenerator[ObjectCache, None]:
+    def caches(self, client: Client, namespace: str) -> AsyncGenerator[ObjectCache]:
         """Yield the state that `describe` needs, again after each change."""
         return _caches(client, [self._kind, find_kind("events")], namespace)
 
@@ -77,7 +75,7 @@ class BrowsableKind:
 
 async def _caches(
     client: Client, kinds: Sequence[ResourceType], namespace: str
-) -> AsyncGenerator[ObjectCache, None]:
+) -> AsyncGenerator[ObjectCache]:
     cache = ObjectCache()
     tables = sorted({table for kind in kinds for table in kind.tables})
     watch = client.watch(tables, kubernetes=stored_filter(kinds, namespace))

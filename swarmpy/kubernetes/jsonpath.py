@@ -6,8 +6,6 @@
 Source: Kubernetes, "JSONPath Support".
 """
 
-from __future__ import annotations
-
 import json
 import operator
 import re

@@ -3,8 +3,6 @@
 Source: https://kubernetes.io/docs/reference/config-api/kubeconfig.v1/
 """
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Iterable
 

@@ -1,7 +1,5 @@
 """Loads the Kubernetes backend on first use. A swarm that does not need it saves its memory."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterable
 from functools import cache

@@ -4,8 +4,6 @@ Both use the encoders, which cannot express every field. The manager therefore k
 field until its derivation changes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from datetime import UTC, datetime
 from typing import Any, Final

@@ -3,8 +3,6 @@
 Every leader runs this, so it does not import the encoders that migration.py needs.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 

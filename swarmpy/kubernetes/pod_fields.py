@@ -1,7 +1,5 @@
 """How pod fields are represented in a task spec. Both decode/ and encode/ use this."""
 
-from __future__ import annotations
-
 COMPLETION_INDEX = "$(JOB_COMPLETION_INDEX)"
 """A job pod's completion index in a variable. Files use a template that reads the variable."""
 

@@ -5,8 +5,6 @@ A node returns the runs of a pod's container as one log, and the status records 
 Each run of a plain task is a task of its own.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator
 from contextlib import aclosing
 from dataclasses import dataclass
@@ -59,7 +57,7 @@ def find_run(task: Task, pod_name: str, container: str, *, previous: bool) -> Ru
 
 async def read_run(
     client: Client, run: Run, *, follow: bool, tail: int, since_ms: int
-) -> AsyncGenerator[LogsResponse, None]:
+) -> AsyncGenerator[LogsResponse]:
     """Yield the lines of a run. The options are those of `Client.logs`."""
     responses = client.logs(
         run.task_id,

@@ -1,7 +1,5 @@
 """Opens TCP connections to a pod's ports through the managers, so that any host can use them."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """Creates a new swarm: its Cluster object and its first Node, in one transaction."""
 
-from __future__ import annotations
-
 from swarmpy.core.allocator.subnets import DEFAULT_POOLS
 from swarmpy.core.cluster.keyring import first_ring
 from swarmpy.core.cluster.settings import merge_settings

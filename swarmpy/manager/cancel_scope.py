@@ -1,7 +1,5 @@
 """Cancel scopes: abort a block with a given error, for example on loss of leadership."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Coroutine, Iterator
 from contextlib import asynccontextmanager, contextmanager

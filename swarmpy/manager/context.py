@@ -3,8 +3,6 @@
 Writes commit together, or concurrently, as long as none of them reads what another one changes.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Awaitable, Callable, Mapping

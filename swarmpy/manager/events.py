@@ -1,7 +1,5 @@
 """Records the events that handlers cause: those of nodes, and who changed or removed what."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Literal
 
 from swarmpy.core.model.events import RecordEvent, node_display_name

@@ -10,8 +10,6 @@ A forwarded call is abandoned when Raft has deposed its leader and cannot reach 
 keeps its connections open, so the call would otherwise wait for its deadline.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable
 from functools import partial

@@ -1,7 +1,5 @@
 """Warns the caller of a write about fields that a node's runtime would ignore."""
 
-from __future__ import annotations
-
 from swarmpy.core.auth.pod_security import runs_host_processes
 from swarmpy.core.container.unsupported import RUNTIMES, runtime_of
 from swarmpy.core.findings.catalogue.admission import RUNTIME_IGNORES_FIELDS

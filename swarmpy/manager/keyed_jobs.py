@@ -1,7 +1,5 @@
 """Runs the background jobs that the rows of a table call for, each under a key."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Coroutine, Hashable, Iterable
 from typing import Any, TypeAlias

@@ -3,8 +3,6 @@
 A new leader rebuilds all of it from the store and from agent reports, so nothing is handed over.
 """
 
-from __future__ import annotations
-
 from contextlib import AbstractAsyncContextManager
 from functools import partial
 

@@ -5,8 +5,6 @@ leadership lost   ──> the group is cancelled, and streams end with NotLeader
 a task fails      ──> the same, and leadership is transferred to another manager
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Callable, Mapping

@@ -1,7 +1,5 @@
 """Stores the phases of a planned reboot, and applies the steps of core/cluster/reboot.py."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from swarmpy.core.cluster.reboot import Step, has_working_standby, prepare, ready_tasks, restore

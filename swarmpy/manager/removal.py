@@ -1,7 +1,5 @@
 """Records the removal of a node: for gossip and its keys, and for the host that replaces it."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from swarmpy.core.cluster.keyring import distrust_keys

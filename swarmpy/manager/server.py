@@ -8,8 +8,6 @@ so a slow caller applies backpressure. Methods of node-facing services receive t
 before the request.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable

@@ -1,7 +1,5 @@
 """Warns when a change to one service risks its data or its requests, whichever client makes it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from functools import partial
 

@@ -1,7 +1,5 @@
 """Timeouts, intervals and limits of a manager. The defaults should not need tuning."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 

@@ -10,8 +10,6 @@ leader refuses its session (dispatcher/version_check.py), and its manager stops 
 record (daemon/roles/manager.py).
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 from typing import Any
 

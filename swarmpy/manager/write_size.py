@@ -1,7 +1,5 @@
 """Rejects a large API write that the swarm could not replicate, store or deliver to its nodes."""
 
-from __future__ import annotations
-
 from swarmpy.errors import InvalidInput, WrongState
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View

@@ -1,7 +1,5 @@
 """Finds the service that the address of a forward authentication refers to."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from swarmpy.core.routes.auth_address import AuthAddress

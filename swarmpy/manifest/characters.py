@@ -1,7 +1,5 @@
 """Names invisible and look-alike characters in error messages, where users cannot see them."""
 
-from __future__ import annotations
-
 import re
 import unicodedata
 from collections.abc import Mapping

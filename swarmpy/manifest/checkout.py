@@ -4,8 +4,6 @@ While `CHECKOUT` is set, `text_file.read_bytes` and the readers of bind sources 
 path. A context variable is used so that no reader can forget to pass it on.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Mapping
 from contextlib import suppress
@@ -39,7 +37,7 @@ class Checkout:
             real = _resolved(path)
         except ValueError:
             return ""  # it cannot be opened either
-        except (OSError, RecursionError):
+        except OSError, RecursionError:
             return "is too long, or has too many links"
         if not real.is_relative_to(self.root):
             return "is outside the repository"
@@ -65,7 +63,7 @@ def _resolved(path: Path) -> Path:
     """Without `strict`, `realpath` would skip a link whose own path is too long."""
     try:
         return Path(os.path.realpath(path, strict=True))
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return Path(os.path.realpath(path))
 
 

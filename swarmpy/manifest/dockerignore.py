@@ -3,8 +3,6 @@
 Source: https://docs.docker.com/build/concepts/context/#dockerignore-files
 """
 
-from __future__ import annotations
-
 import os
 import posixpath
 import re

@@ -3,8 +3,6 @@
 Source: https://docs.docker.com/compose/how-tos/environment-variables/variable-interpolation/
 """
 
-from __future__ import annotations
-
 import re
 from collections import ChainMap
 from collections.abc import Callable, Collection, Iterator, Mapping, MutableMapping

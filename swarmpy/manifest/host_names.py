@@ -1,7 +1,5 @@
 """Converts the host names in a manifest to the ASCII form in which routes store them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from swarmpy.core.routes.hosts.idna_names import ascii_host

@@ -5,8 +5,6 @@ Any other dollar sign is literal, as in $(date) and 5$. Substituted text is neve
 Source: https://github.com/compose-spec/compose-spec/blob/main/12-interpolation.md
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping
 from typing import Self

@@ -4,8 +4,6 @@ libyaml implements YAML 1.1, which is not a superset of JSON. It rejects surroga
 \ud83d\ude00 and some raw control characters, and folds U+0085, U+2028 and U+2029 as line breaks.
 """
 
-from __future__ import annotations
-
 import json
 import re
 
@@ -32,7 +30,7 @@ def _is_json(text: str) -> bool:
             return end > 0 and start == len(text)
         try:
             _, end = decoder.raw_decode(text, start)
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             return False
 
 

@@ -1,7 +1,5 @@
 """Limits on manifests, which bound the time and memory that loading can take."""
 
-from __future__ import annotations
-
 import gc
 from collections.abc import Iterator
 from contextlib import contextmanager

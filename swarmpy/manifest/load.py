@@ -1,7 +1,5 @@
 """Loads Compose files into a StackSpec, and reports all of their errors at once."""
 
-from __future__ import annotations
-
 import os
 import posixpath
 import re

@@ -1,7 +1,5 @@
 """Converts between this machine's paths and those in a stack, which are POSIX paths."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path, PurePath
 

@@ -1,7 +1,5 @@
 """Collects the errors and warnings of a manifest, so that all of them are reported at once."""
 
-from __future__ import annotations
-
 import difflib
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager

@@ -3,8 +3,6 @@
 Each accessor marks its key as known, and `done` reports all other keys.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterator, Mapping
 from typing import TypeVar
 

@@ -3,8 +3,6 @@
 22:22 and no are strings; 0o17 and 1e3 are numbers.
 """
 
-from __future__ import annotations
-
 import math
 import re
 

@@ -1,7 +1,5 @@
 """Validates the schedule of a cron job in a manifest."""
 
-from __future__ import annotations
-
 from swarmpy.core.orchestrator.cron import parse
 from swarmpy.errors import InvalidInput
 from swarmpy.manifest.reader import Reader

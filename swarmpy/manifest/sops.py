@@ -6,8 +6,6 @@ A server must not use its own keys, so a checkout is decrypted only with the key
 Source: https://getsops.io/docs/
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re
@@ -93,7 +91,7 @@ def _format_of(text: str, name: str) -> str:
         return found
     try:  # sops stores a file of any other format as one JSON string
         return "binary" if set(json.loads(text)) == {"data", "sops"} else found
-    except (ValueError, TypeError, RecursionError):
+    except ValueError, TypeError, RecursionError:
         return found
 
 

@@ -1,7 +1,5 @@
 """Reads input files with a size limit, independently of the locale. `-` is standard input."""
 
-from __future__ import annotations
-
 import codecs
 import errno
 import os

@@ -3,8 +3,6 @@
 Aliases share nodes, so their fields are `Final`. Frozen dataclasses would be slower to create.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Final, TypeAlias

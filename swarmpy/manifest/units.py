@@ -1,7 +1,5 @@
 """Parses sizes, ratios, budgets and port ranges."""
 
-from __future__ import annotations
-
 import re
 from math import inf
 

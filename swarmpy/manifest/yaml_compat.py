@@ -3,8 +3,6 @@
 Each one replaces characters one for one, so source positions do not change.
 """
 
-from __future__ import annotations
-
 import re
 import string
 

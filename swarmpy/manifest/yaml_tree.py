@@ -3,8 +3,6 @@
 Source: YAML 1.2.2 (https://yaml.org/spec/1.2.2/). The parser events come from PyYAML (libyaml).
 """
 
-from __future__ import annotations
-
 import base64
 from collections import Counter
 from collections.abc import Callable

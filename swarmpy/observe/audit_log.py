@@ -3,8 +3,6 @@
 Denials have files of their own, so that a flood of them cannot push out the record of changes.
 """
 
-from __future__ import annotations
-
 import io
 import json
 import logging
@@ -59,7 +57,7 @@ class _Series(RotatingFileHandler):
         if self.lost.bit_count() == 1:  # the 1st, 2nd, 4th, ... time
             log.error("audit_entries_lost", count=self.lost, error=str(sys.exception()))
 
-    def newest_first(self) -> Generator[bytes, None, None]:
+    def newest_first(self) -> Generator[bytes]:
         """Yield all lines. Files are opened together, so that a rotation repeats no line."""
         paths = [self.path, *(Path(f"{self.path}.{number}") for number in range(1, FILES))]
         with ExitStack() as stack:
@@ -110,7 +108,7 @@ def _search(series: _Series, query: AuditQuery, limit: int) -> AuditEntries:
                 continue
             try:
                 entry = json_format.Parse(line, AuditEntry(), ignore_unknown_fields=True)
-            except (json_format.ParseError, UnicodeDecodeError):
+            except json_format.ParseError, UnicodeDecodeError:
                 damaged += 1
                 continue
             if matches(query, entry):

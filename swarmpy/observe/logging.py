@@ -1,7 +1,5 @@
 """Configures structured logging: colored text on a terminal, and JSON lines otherwise."""
 
-from __future__ import annotations
-
 import io
 import logging
 import os

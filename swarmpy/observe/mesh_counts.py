@@ -1,7 +1,5 @@
 """The mesh routers' counters. The traffic process keeps them, and the daemon exports a copy."""
 
-from __future__ import annotations
-
 import threading
 import time
 from typing import Final

@@ -1,7 +1,5 @@
 """SwarmPy's Prometheus metrics."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from typing import Final

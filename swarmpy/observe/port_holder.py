@@ -1,7 +1,5 @@
 """Finds the program that is using a port, as far as this process's permissions allow."""
 
-from __future__ import annotations
-
 import contextlib
 import functools
 from collections.abc import Iterator

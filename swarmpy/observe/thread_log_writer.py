@@ -1,7 +1,5 @@
 """Writes the daemon's log from a thread, because it may be on a disk that has stalled."""
 
-from __future__ import annotations
-
 import threading
 from concurrent.futures import ThreadPoolExecutor, wait
 from typing import Final, TextIO

@@ -10,8 +10,6 @@ acknowledged. Each append is therefore reduced to its new entries before pysynco
     append           4 5' 6'    5 differs              -> "after 4: 5' 6'";   verified to 6'
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from swarmpy.raft.storage.commands import Entry

@@ -1,7 +1,5 @@
 """Computes the commit index: the highest entry that is durable on a majority of members."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 
 from swarmpy.raft.storage.log import RaftLog

@@ -5,8 +5,6 @@
 - A vote or pre-vote request changes no state before its handler has evaluated it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from swarmpy.pb.raft_pb2 import RaftFrame, RaftReadReply

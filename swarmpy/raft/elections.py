@@ -16,8 +16,6 @@ A member whose disk is full declines a leadership transfer and lets the others c
 campaigns only if they elect no leader, since it may be the only member with a complete log.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """Passes exceptions from event loop callbacks to a task. The loop itself would only log them."""
 
-from __future__ import annotations
-
 import asyncio
 from types import TracebackType
 

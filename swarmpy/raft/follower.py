@@ -1,7 +1,5 @@
 """The follower side of replication: accepts entries and acknowledges them once durable."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """Publishes the current leader and every leadership change to watchers."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import AsyncIterator

@@ -8,8 +8,6 @@ this leader can at least serve reads and refuse writes with a clear error.
 Source: Ongaro 2014, section 3.10.
 """
 
-from __future__ import annotations
-
 import asyncio
 
 import structlog

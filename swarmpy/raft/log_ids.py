@@ -5,8 +5,6 @@ the votes and entries that it acknowledged. Its frames are ignored until it has 
 rejoined.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import structlog

@@ -8,8 +8,6 @@ not block the others. Two concurrent changes could create two disjoint majoritie
 time cannot. Source: Ongaro 2014, chapter 4.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable

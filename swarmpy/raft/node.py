@@ -7,8 +7,6 @@ Received frames trigger a step immediately. Work that benefits from batching wai
 event loop iteration.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence

@@ -6,8 +6,6 @@ propose ──> queued ──(step)──> appended ──(durable on a majority
                  NotLeader           OutcomeUnknown
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from typing import TypeAlias

@@ -4,8 +4,6 @@ pysyncobj decides votes, log matching, commitment and the order of application. 
 replaced: threads, sockets, pickle, its journal and snapshots, replication and membership changes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 from enum import IntEnum
 from typing import Any, NoReturn, Protocol

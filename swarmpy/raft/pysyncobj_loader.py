@@ -5,8 +5,6 @@ each with its own clock and seed, every member executes the module again and set
 copy. `sys.modules` is not modified, so other importers are unaffected.
 """
 
-from __future__ import annotations
-
 import hashlib
 import importlib.util
 from collections.abc import Callable

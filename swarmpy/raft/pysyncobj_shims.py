@@ -1,7 +1,5 @@
 """Replacements for pysyncobj's journal, transport and node classes."""
 
-from __future__ import annotations
-
 import hashlib
 import socket
 from collections.abc import Callable, Mapping

@@ -1,7 +1,5 @@
 """Tracks which peers are reachable. All members ping, as followers exchange no other frames."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from swarmpy.raft.replication import Send

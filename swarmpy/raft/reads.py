@@ -4,8 +4,6 @@ All reads that are pending in one step share one round of probes.
 Source: Ongaro 2014, section 6.4.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from dataclasses import dataclass

@@ -7,8 +7,6 @@
 A step never awaits or starts tasks. `RaftNode` schedules the steps and does the slow work.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections import deque

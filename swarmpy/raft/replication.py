@@ -1,7 +1,5 @@
 """The leader side of replication: per-follower progress, pipelined appends and snapshots."""
 
-from __future__ import annotations
-
 import math
 from collections import deque
 from collections.abc import Callable, Iterable, Mapping

@@ -1,7 +1,5 @@
 """Raft tunables and the trade-off of each."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 

@@ -8,8 +8,6 @@ Every chunk carries the header (index, term, checksum) that identifies its snaps
 therefore resume after a broken link, and also under a new leader that has the same snapshot.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 from swarmpy.pb.raft_pb2 import RaftSnapshotChunk, RaftSnapshotHeader

@@ -4,8 +4,6 @@ Learners receive the log but do not vote. They are new members that are catching
 members that have not received their removal yet.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 import structlog

@@ -1,7 +1,5 @@
 """Parses and formats "host:port" addresses, and finds the local address towards a host."""
 
-from __future__ import annotations
-
 import ipaddress
 import socket
 from contextlib import suppress

@@ -4,8 +4,6 @@ An SDK client is shared by many callers, for example by all requests of the Kube
 these values live in context variables and not in the client.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
@@ -41,7 +39,7 @@ def impersonation_in(metadata: Mapping[str, Any]) -> Impersonation | None:
         return None
     try:
         names = json.loads(metadata[IMPERSONATE])
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         names = None
     if not (isinstance(names, list) and names and all(map(_is_name, names))):
         raise InvalidInput(

@@ -8,8 +8,6 @@ A caller that sends `READS_FINDINGS` gets those with a code appended to the resp
 room for all. The rest are sentences in gRPC trailers, most severe first.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager

@@ -1,7 +1,5 @@
 """Runs a SwarmPy module as a child process that is connected to the daemon by a socket pair."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import subprocess

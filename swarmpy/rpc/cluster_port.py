@@ -4,8 +4,6 @@ Raft requires a certificate from the cluster CA, but a joining node has none yet
 so that a firewall needs one rule and `swarmpy join` needs one address.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import ssl

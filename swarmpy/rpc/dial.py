@@ -1,7 +1,5 @@
 """Opens TLS connections to cluster ports and closes them cleanly."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import ipaddress
@@ -31,7 +29,7 @@ async def connect_error(address: str) -> str:
         host, port = split_address(address)
         async with asyncio.timeout(CONNECT_TEST_TIMEOUT_S):
             (await _connect(str(ipaddress.ip_address(host)), port, safe_mss=False)).close()
-    except (InvalidInput, ValueError):
+    except InvalidInput, ValueError:
         return "invalid address"
     except OSError as error:
         return os.strerror(error.errno) if error.errno else "no response"
@@ -118,7 +116,7 @@ async def close_connection(connection: asyncio.StreamWriter | TlsTransport) -> N
     try:
         async with asyncio.timeout(CLOSE_TIMEOUT_S):
             await connection.wait_closed()
-    except (OSError, TimeoutError):
+    except OSError, TimeoutError:
         if isinstance(connection, asyncio.StreamWriter):
             # Early releases of Python 3.11 raise this if a TLS transport is already closed.
             with contextlib.suppress(AttributeError):

@@ -4,8 +4,6 @@ A SwarmPyError becomes a status with an ErrorDetail, which the client raises aga
 exception is a bug: the client gets a request number, and the traceback is logged with that number.
 """
 
-from __future__ import annotations
-
 import inspect
 import itertools
 from collections.abc import AsyncIterator, Awaitable, Callable

@@ -8,8 +8,6 @@ miss the heartbeats of all nodes, and replace their tasks.
 Source: src/python/grpcio/grpc/_cython/_cygrpc/aio/completion_queue.pyx.pxi in grpc/grpc
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections.abc import Callable

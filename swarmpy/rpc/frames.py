@@ -1,7 +1,5 @@
 """Length-prefixed messages on a byte stream: a 4-byte big-endian length, then protobuf."""
 
-from __future__ import annotations
-
 import asyncio
 import struct
 from typing import Final, TypeVar

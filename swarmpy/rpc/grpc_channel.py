@@ -1,7 +1,5 @@
 """gRPC channels to managers over mutual TLS 1.3, and the limits shared with the server."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final
 
 import grpc

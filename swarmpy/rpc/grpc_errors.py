@@ -3,8 +3,6 @@
 The server sends an ErrorDetail in `grpc-status-details-bin`; see error_interceptor.py.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any, Final

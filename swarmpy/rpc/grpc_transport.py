@@ -1,7 +1,5 @@
 """gRPC servers and channels between nodes: mutual TLS 1.3 with live certificate renewal."""
 
-from __future__ import annotations
-
 import os
 import socket
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """A minimal HTTP GET client for health probes and lifecycle hooks."""
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 from contextlib import closing

@@ -9,8 +9,6 @@ it signed the server's manager certificate
 | <--- JoinResponse: the node's certificate --------- |
 """
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 from typing import Final

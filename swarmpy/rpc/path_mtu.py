@@ -5,8 +5,6 @@ other kernel acknowledges it if it arrives, so the program behind the port takes
 Source: RFC 4821, and linux/tcp.h for struct tcp_info.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket
@@ -89,7 +87,7 @@ async def send_probe(host: str, port: int, mark: int, size_bytes: int) -> Probe 
             async with asyncio.timeout(CONNECT_TIMEOUT_S):
                 await loop.sock_connect(sock, (host, port))
             return await _send_segment(sock, size_bytes, loop.time() - started_s)
-    except (OSError, struct.error):
+    except OSError, struct.error:
         return None
 
 

@@ -1,7 +1,5 @@
 """Probes whether the TCP ports of other nodes are reachable."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 from typing import Final

@@ -1,7 +1,5 @@
 """The authenticated identity of the caller of a gRPC call or a cluster port connection."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from functools import lru_cache

@@ -3,8 +3,6 @@
 It uses asyncio's own TLS, because unlike a joining node, the client may run on any system.
 """
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 from collections.abc import Collection, Sequence

@@ -1,7 +1,5 @@
 """Wraps an asyncio transport in a StreamReader and a StreamWriter."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import TypeAlias
 

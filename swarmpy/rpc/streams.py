@@ -1,7 +1,5 @@
 """Adapts stream-based handlers to the cluster port, for short exchanges such as a join."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from typing import TypeAlias

@@ -7,8 +7,6 @@ than the cryptography.
 A new transport starts with reading paused: set its protocol, then call `resume_reading`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import ssl
@@ -154,7 +152,7 @@ class TlsTransport(asyncio.Transport):
     def _read_ready(self) -> None:
         try:
             count = self._sock.recv_into(self._received)
-        except (BlockingIOError, InterruptedError):
+        except BlockingIOError, InterruptedError:
             return
         except OSError as error:
             self._close_socket(error)
@@ -214,7 +212,7 @@ class TlsTransport(asyncio.Transport):
             return
         try:
             sent = self._sock.send(encrypted)
-        except (BlockingIOError, InterruptedError):
+        except BlockingIOError, InterruptedError:
             sent = 0
         except OSError as error:
             self._close_socket(error)
@@ -227,7 +225,7 @@ class TlsTransport(asyncio.Transport):
     def _write_ready(self) -> None:
         try:
             sent = self._sock.send(self._write_buffer)
-        except (BlockingIOError, InterruptedError):
+        except BlockingIOError, InterruptedError:
             return
         except OSError as error:
             self._close_socket(error)

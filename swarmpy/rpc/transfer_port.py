@@ -4,8 +4,6 @@ It listens only while this node serves a stream that the leader has authorized, 
 of a volume as its standby, or knows of a recovery of the swarm.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import asynccontextmanager, closing, contextmanager, suppress

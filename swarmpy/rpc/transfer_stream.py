@@ -4,8 +4,6 @@ Each side ends with a close frame and disconnects once it has received the other
 nor an error is lost in transit.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine
@@ -99,7 +97,7 @@ class FramedStream:
             first = errors.exceptions[0]
             assert isinstance(first, SwarmPyError)
             self.interrupt(first)
-        except* (OSError, EOFError):
+        except* OSError, EOFError:
             pass  # reported as a lost connection
         finally:
             self.interrupt()

@@ -1,7 +1,5 @@
 """Translates CPU architectures to Go's names, which images and placement constraints use."""
 
-from __future__ import annotations
-
 _ARCHITECTURES = {
     "x86_64": "amd64", "aarch64": "arm64", "armv6l": "arm", "armv7l": "arm", "armv8l": "arm",
     "i386": "386", "i686": "386", "loongarch64": "loong64",

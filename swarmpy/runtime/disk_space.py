@@ -1,7 +1,5 @@
 """Measures the free space of a file system, and the size of files."""
 
-from __future__ import annotations
-
 import contextlib
 import shutil
 from pathlib import Path

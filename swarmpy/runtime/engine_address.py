@@ -1,7 +1,5 @@
 """Resolves the address of a node's Docker Engine."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

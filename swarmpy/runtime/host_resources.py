@@ -1,7 +1,5 @@
 """Detects the host resources that engines do not report: process ids and GPUs."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 PROC = Path("/proc")

@@ -3,8 +3,6 @@
 Source: https://docs.docker.com/engine/security/userns-remap/
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from contextlib import suppress

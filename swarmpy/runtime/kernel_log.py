@@ -3,8 +3,6 @@
 Source: Linux, Documentation/ABI/testing/dev-kmsg.
 """
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Iterable, Iterator

@@ -3,8 +3,6 @@
 Unlike a connection attempt, this is invisible to the program, and it needs no privileges.
 """
 
-from __future__ import annotations
-
 import asyncio
 import struct
 from collections.abc import Iterator

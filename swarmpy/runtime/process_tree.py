@@ -4,8 +4,6 @@ Both runtimes start each command in a session of its own. Its processes stay in 
 their parent exits, and the application's processes are never in it.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal

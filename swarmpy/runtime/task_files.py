@@ -11,8 +11,6 @@ Files are stored on a tmpfs if the host has one; otherwise tasks with secrets ar
 Docker runtime bind-mounts each file, and the process runtime links them into one directory tree.
 """
 
-from __future__ import annotations
-
 import functools
 import hashlib
 import os

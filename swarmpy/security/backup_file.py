@@ -1,7 +1,5 @@
 """The backup file format: the swarm's whole state, encrypted and checksummed."""
 
-from __future__ import annotations
-
 import hashlib
 import random
 from dataclasses import dataclass, field

@@ -4,8 +4,6 @@ They are verified against the trusted roots, so they follow a CA rotation as cer
 signed text is ASCII, so a token's signature can never be valid for a certificate.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 import re

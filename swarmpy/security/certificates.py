@@ -5,8 +5,6 @@ The subject has the node id in CN, the role in OU and the cluster id in O. TLS v
 impersonate one. An account's certificate is valid only for client authentication.
 """
 
-from __future__ import annotations
-
 import datetime as dt
 import ipaddress
 from collections.abc import Iterable

@@ -4,8 +4,6 @@ A ticket is "1.PAYLOAD.MAC". The key is derived from the CA key, so every manage
 ticket without a lookup, and no further secret is stored.
 """
 
-from __future__ import annotations
-
 import base64
 import hmac
 import json

@@ -1,7 +1,5 @@
 """The data keys that encrypt a manager's log and snapshots. They never leave the manager."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Mapping
 from dataclasses import dataclass, field

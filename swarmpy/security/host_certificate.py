@@ -1,7 +1,5 @@
 """Validates user-supplied ingress certificates, and creates ACME challenge certificates."""
 
-from __future__ import annotations
-
 import datetime as dt
 import hashlib
 from dataclasses import dataclass
@@ -39,14 +37,14 @@ def read_host_certificate(chain_pem: bytes, key_pem: bytes, now_s: float) -> Hos
     """
     try:
         certificate = x509.load_pem_x509_certificates(chain_pem)[0]
-    except (ValueError, IndexError):
+    except ValueError, IndexError:
         raise InvalidInput(
             "tls.crt contains no certificate",
             remedy="provide a PEM chain that starts with the leaf certificate",
         ) from None
     try:
         key = serialization.load_pem_private_key(key_pem, password=None)
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         raise InvalidInput(
             "tls.key contains no readable private key",
             remedy="provide it as PEM, without a passphrase",

@@ -6,8 +6,6 @@
 The certificates are never encrypted, so a locked node still knows its id and role.
 """
 
-from __future__ import annotations
-
 import base64
 import re
 from dataclasses import dataclass, field

@@ -7,8 +7,6 @@ AcceptInvitation. Both sides are therefore authenticated by TLS before anything 
 user needs no port other than the API's. The managers store only the certificate's serial number.
 """
 
-from __future__ import annotations
-
 import base64
 import re
 import zlib

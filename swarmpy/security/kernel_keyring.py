@@ -4,8 +4,6 @@ It makes the system calls directly, because `keyctl` and libkeyutils are not ins
 host. Source: keyctl(2), add_key(2), user-keyring(7).
 """
 
-from __future__ import annotations
-
 import ctypes
 import errno
 import sys

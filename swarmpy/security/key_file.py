@@ -1,7 +1,5 @@
 """The key file format: a ring of data keys, each wrapped with a key that is stored elsewhere."""
 
-from __future__ import annotations
-
 import hashlib
 import random
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """Reads and writes ECDSA P-256 keys, the only kind SwarmPy uses."""
 
-from __future__ import annotations
-
 from cryptography import x509
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec

@@ -1,7 +1,5 @@
 """The DNS names in node certificates. This module does not import the cryptography library."""
 
-from __future__ import annotations
-
 from typing import Final
 
 NODES_DOMAIN: Final = ".swarmpy"

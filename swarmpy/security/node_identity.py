@@ -1,7 +1,5 @@
 """The TLS identity of a node or account: a private key and its certificates, stored in one file."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final, Self

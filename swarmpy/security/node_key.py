@@ -1,7 +1,5 @@
 """Finds an existing node key without a prompt, for programs that read a state directory."""
 
-from __future__ import annotations
-
 import os
 import random
 from pathlib import Path
@@ -39,7 +37,7 @@ def key_source_name(state_dir: Path) -> str | None:
     """Return the name of a node's key source, or None if its key file cannot be read."""
     try:
         return source_name(state_dir / NODE_RING_FILE)
-    except (OSError, SwarmPyError):
+    except OSError, SwarmPyError:
         return None
 
 

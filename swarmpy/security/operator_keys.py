@@ -5,8 +5,6 @@
 A key has no spaces, so it is easy to select. The checksum distinguishes a typo from a wrong key.
 """
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import random

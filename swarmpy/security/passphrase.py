@@ -1,7 +1,5 @@
 """Derives a key from a passphrase with scrypt, which makes guessing expensive."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cryptography.hazmat.primitives.kdf.scrypt import Scrypt

@@ -4,8 +4,6 @@ The node signs its new certificate request with the old key. Replaying the proof
 another certificate for the requested key, which only the node holds.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from cryptography.exceptions import InvalidSignature

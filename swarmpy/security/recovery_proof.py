@@ -4,8 +4,6 @@ A host may return after its certificate has expired, or after the recovered swar
 CA. TLS then accepts neither side, so these messages carry signatures, and dates are not checked.
 """
 
-from __future__ import annotations
-
 import hashlib
 from typing import Final
 

@@ -4,8 +4,6 @@ Each write uses its own key, derived with HKDF-SHA256 from a data key and a rand
 nonce is therefore reused under one key, however often files are written.
 """
 
-from __future__ import annotations
-
 import random
 from dataclasses import dataclass, field
 from typing import Final

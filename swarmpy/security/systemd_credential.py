@@ -1,7 +1,5 @@
 """Stores the node key as a systemd credential, which systemd decrypts only for the service."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import random

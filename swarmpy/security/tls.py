@@ -1,7 +1,5 @@
 """Verifies that a joining node is connected to a manager of the swarm that issued its token."""
 
-from __future__ import annotations
-
 import datetime as dt
 
 from cryptography import x509

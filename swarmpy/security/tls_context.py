@@ -4,8 +4,6 @@ They need only a node's three PEM strings, so small processes do not have to imp
 code.
 """
 
-from __future__ import annotations
-
 import ssl
 from collections.abc import Iterable
 from typing import Protocol

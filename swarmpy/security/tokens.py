@@ -7,8 +7,6 @@ secret. Numbers are in base 36, so a token is easy to select and needs no quotin
 informational: the managers store the authoritative role with the token id.
 """
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 import re

@@ -1,7 +1,5 @@
 """Sets of trusted roots: one or, during a CA rotation, two certificates in one PEM string."""
 
-from __future__ import annotations
-
 from functools import lru_cache
 
 from cryptography import x509
@@ -22,7 +20,7 @@ def is_issued_by(certificate: x509.Certificate, roots_pem: bytes) -> bool:
     for root in _parse(roots_pem):
         try:
             certificate.verify_directly_issued_by(root)
-        except (InvalidSignature, UnsupportedAlgorithm, ValueError, TypeError):
+        except InvalidSignature, UnsupportedAlgorithm, ValueError, TypeError:
             continue
         return True
     return False

@@ -1,7 +1,5 @@
 """Applies one transaction to the tables atomically, or drops it if it is stale."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from copy import deepcopy
 from functools import partial

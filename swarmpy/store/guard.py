@@ -1,7 +1,5 @@
 """Test aid that detects writes to rows outside of a transaction."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from swarmpy.store.tables import SCHEMAS

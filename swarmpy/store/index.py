@@ -1,7 +1,5 @@
 """Secondary index: maps a value to the ids of the rows that have it."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import Any
 

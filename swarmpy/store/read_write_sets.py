@@ -3,8 +3,6 @@
 Source: Kung and Robinson 1981, optimistic concurrency control.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Sequence
 from itertools import chain

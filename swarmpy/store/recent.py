@@ -3,8 +3,6 @@
 Changes are tracked by topic: a table's name, and for stored Kubernetes objects also their kind.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Iterable, Iterator

@@ -4,8 +4,6 @@ Stored rows are replaced and never modified, so a list of the rows is a consiste
 copying that list has to be atomic.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import Any, Final
 

@@ -5,8 +5,6 @@ async with store.update() as tx: ...   replicated and committed atomically
 async for commit in store.watch(): ... yields after every commit
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterable, Iterator
 from contextlib import asynccontextmanager, contextmanager
@@ -114,7 +112,7 @@ class Store:
         finally:
             del self._watches[watch]
 
-    async def watch(self, tables: Iterable[str] = ()) -> AsyncGenerator[Commit, None]:
+    async def watch(self, tables: Iterable[str] = ()) -> AsyncGenerator[Commit]:
         """Yield a resync, then every commit that changes the given tables (default: all)."""
         with self.watching(tables) as watch:
             async for commit in watch:

@@ -1,7 +1,5 @@
 """The objects of one kind, with lookup by id and by index. Only `apply` modifies a table."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping
 from itertools import count
 from typing import Generic, TypeVar

@@ -1,7 +1,5 @@
 """The store's schema: its tables, their row types and their secondary indexes."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass
 from typing import Any, TypeAlias

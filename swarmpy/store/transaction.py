@@ -1,7 +1,5 @@
 """A write transaction: reads go to the view, and writes go to copies of the rows."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """A consistent, read-only view of the cluster state."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any
 

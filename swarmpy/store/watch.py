@@ -1,7 +1,5 @@
 """Delivers commits to watchers. A watcher that falls behind gets a resync instead."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Callable, Container, Iterable, Mapping, Sequence

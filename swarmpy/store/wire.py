@@ -4,8 +4,6 @@ Copying a row into another message takes three times as long as serializing it.
 Source: protobuf.dev/programming-guides/encoding, "Submessages" and "Last One Wins".
 """
 
-from __future__ import annotations
-
 from functools import lru_cache
 
 from google.protobuf.message import Message

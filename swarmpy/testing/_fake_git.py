@@ -1,7 +1,5 @@
 """Git repositories in memory, for simulations."""
 
-from __future__ import annotations
-
 import hashlib
 import tempfile
 from collections.abc import AsyncIterator, Collection, Mapping

@@ -2,8 +2,6 @@
 # The other fakes keep private what only this module needs.
 # ruff: noqa: SLF001
 
-from __future__ import annotations
-
 import hashlib
 import json
 import math

@@ -1,7 +1,5 @@
 """Builders for test objects: pass the fields that matter and get defaults for the rest."""
 
-from __future__ import annotations
-
 import hashlib
 import random
 from collections.abc import Iterable, Mapping

@@ -1,7 +1,5 @@
 """A `Clock` on virtual time, with an optional wall-clock skew per node."""
 
-from __future__ import annotations
-
 import asyncio
 
 EPOCH_S = 1_750_000_000.0

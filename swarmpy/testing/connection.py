@@ -1,7 +1,5 @@
 """An in-memory connection that delivers messages reliably and in order until it breaks."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Callable

@@ -31,8 +31,6 @@ fake.dead_after_s        `alive` fails from this time on, in bad runs          n
 There is no background task: the state is computed from the clock on demand.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import math

@@ -1,7 +1,5 @@
 """A fake data plane that records the installed tables and forwards no traffic."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping, Sequence
 

@@ -1,7 +1,5 @@
 """The commands that the fake runtime can execute: echo, cat and sh -c "exit N"."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, AsyncIterator, Sequence
 
 from swarmpy.errors import TaskRefused
@@ -10,7 +8,7 @@ from swarmpy.pb.dispatcher_pb2 import ExecInput, ExecOutput
 
 async def run_fake(
     argv: Sequence[str], stdin: AsyncIterator[ExecInput] | None
-) -> AsyncGenerator[ExecOutput, None]:
+) -> AsyncGenerator[ExecOutput]:
     """Yield the command's output, then its exit code. Raises TaskRefused if unsupported."""
     match list(argv):
         case ["echo", *arguments]:

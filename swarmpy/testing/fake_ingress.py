@@ -1,7 +1,5 @@
 """A fake ingress router that resolves requests from its table, without sockets."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence

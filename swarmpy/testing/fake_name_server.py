@@ -1,7 +1,5 @@
 """A fake DNS server that records its configuration and serves no queries."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from swarmpy.core.dns.zone import DOMAIN, Zone

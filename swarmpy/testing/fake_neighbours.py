@@ -1,7 +1,5 @@
 """Fake gossip without packets: each node's updates are visible to the others immediately."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 from collections.abc import AsyncGenerator, Iterable, Mapping
@@ -107,7 +105,7 @@ class FakeNeighbours:
         gossip = self.gossip
         return GossipSnapshot(gossip.members(), gossip.visible(), gossip.table_hash(), 0, 0, {})
 
-    async def watch(self) -> AsyncGenerator[GossipSnapshot, None]:
+    async def watch(self) -> AsyncGenerator[GossipSnapshot]:
         while True:
             changed = self.gossip.changed
             yield self.picture

@@ -1,7 +1,5 @@
 """A fake overlay that keeps the installed networks in memory instead of in the kernel."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 
 from swarmpy.core.network.overlay import OverlayNetwork

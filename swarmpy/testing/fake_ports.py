@@ -1,7 +1,5 @@
 """Port allocation for the fake runtime: host-mode ports as requested, others sequentially."""
 
-from __future__ import annotations
-
 from itertools import count
 
 from swarmpy.pb.objects_pb2 import Task

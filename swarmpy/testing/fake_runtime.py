@@ -4,8 +4,6 @@ Its state belongs to the host. After an agent crash the containers are still run
 loss (`crash`) they have exited. See fake_container.py for the labels.
 """
 
-from __future__ import annotations
-
 import socket
 from collections import Counter
 from collections.abc import (
@@ -351,7 +349,7 @@ class FakeRuntime:
                 return ended
             await fake.change(self._clock.monotonic())
 
-    async def health(self, task_id: str, container: str = "") -> AsyncGenerator[Container, None]:
+    async def health(self, task_id: str, container: str = "") -> AsyncGenerator[Container]:
         previous: Container | None = None
         while (fake := self._lookup(task_id, container)) is not None:
             self._check_available()
@@ -481,7 +479,7 @@ class FakeRuntime:
         if self.anonymous_slots:
             await self._mounts.anonymous_volumes.remove_all()
 
-    async def logs(self, task_id: str, options: LogOptions) -> AsyncGenerator[LogLine, None]:
+    async def logs(self, task_id: str, options: LogOptions) -> AsyncGenerator[LogLine]:
         container, at_ms = self._require(task_id, options.container), int(self._clock.now() * 1000)
         origin = LogLine(task_id=task_id, node_id=self._node_id, at_ms=at_ms)
         for line in container.printed(options):
@@ -517,7 +515,7 @@ class FakeRuntime:
         kill_on_close: bool = False,
         size: TerminalSize | None = None,
         options: ExecOptions | None = None,
-    ) -> AsyncGenerator[ExecOutput, None]:
+    ) -> AsyncGenerator[ExecOutput]:
         del tty, user, privileged, kill_on_close, size, options
         await self.resumed(task_id)
         self._check_available()

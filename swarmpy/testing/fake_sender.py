@@ -1,7 +1,5 @@
 """A NotificationSender whose destinations are in memory."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from dataclasses import dataclass, field
 

@@ -1,7 +1,5 @@
 """An in-memory `VolumeData`, in which a volume is a mapping of paths to contents."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import io

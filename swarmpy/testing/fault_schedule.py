@@ -1,7 +1,5 @@
 """Seeded fault injection for the cluster simulation: temporary host, network and disk faults."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from typing import TYPE_CHECKING, TypeAlias

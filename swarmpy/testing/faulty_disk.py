@@ -10,8 +10,6 @@ The only guarantee is durability: data covered by a completed `sync` survives. A
 lost under some seed.
 """
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import os

@@ -3,8 +3,6 @@
 Joining by token needs real TLS, which cannot run in virtual time. tests/e2e covers it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 

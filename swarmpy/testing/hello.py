@@ -4,8 +4,6 @@ Reads PORT, VERSION, GREETING and HOSTNAME from the environment. Run it with `py
 swarmpy.testing.hello`.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import socket

@@ -4,8 +4,6 @@ They are checked on every manager after each applied entry. A violation is recor
 instead of being raised inside the code under test; the simulation then stops the run.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping

@@ -9,8 +9,6 @@ Knossos and Athalye's Porcupine.
 An operation with an unknown outcome may take effect at any time after its invocation, or never.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass

@@ -10,8 +10,6 @@ silent for `detection_s` breaks at both ends, as with keepalive.
                  silent for detection_s
 """
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import random

@@ -1,7 +1,5 @@
 """Raft peer links over the in-memory network."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ Each call uses its own connection, fails when that connection breaks, and carrie
 identity in place of a client certificate.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import Any, Self, cast

@@ -1,7 +1,5 @@
 """Invariants for stateful services: at most one running task per name, on its volume's node."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
 

@@ -1,7 +1,5 @@
 """The client side of an in-memory RPC, compatible with grpc.aio's call objects."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Callable, Generator, Iterable
 from dataclasses import dataclass

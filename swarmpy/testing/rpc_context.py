@@ -1,7 +1,5 @@
 """The handler's context for an in-memory RPC, compatible with grpc.aio.ServicerContext."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable, Iterable, Mapping
 from typing import Any, NoReturn

@@ -1,7 +1,5 @@
 """The frames and flow control of in-memory RPCs, modelled on the gRPC call lifecycle."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Callable, Iterable

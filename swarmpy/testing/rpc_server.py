@@ -1,7 +1,5 @@
 """The server side of in-memory RPCs. It accepts unmodified grpc.aio servicers and interceptors."""
 
-from __future__ import annotations
-
 import asyncio
 import functools
 import inspect

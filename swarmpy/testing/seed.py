@@ -1,7 +1,5 @@
 """Runs one seed of the cluster simulation: start, inject faults, heal, and check convergence."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 import time

@@ -1,7 +1,5 @@
 """Convergence checks: after a minute without faults, actual state must match desired state."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator
 from functools import partial

@@ -1,7 +1,5 @@
 """The scripts/sim command: replays one seed and prints its trace, or runs many seeds."""
 
-from __future__ import annotations
-
 import argparse
 import sys
 from collections.abc import Callable, Iterable, Iterator, Sequence

@@ -1,7 +1,5 @@
 """The daemon of a simulated node: real components on fakes, wired as in the real daemon."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable, Sequence

@@ -4,8 +4,6 @@ The disk, its keys, the clock and the containers survive a daemon restart. Conne
 in-memory store and the daemon's asyncio tasks do not.
 """
 
-from __future__ import annotations
-
 import asyncio
 
 from swarmpy.interfaces import PathProber

@@ -9,8 +9,6 @@
 The block raises `Broken` if an invariant is violated or a component crashes.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Callable

@@ -4,8 +4,6 @@ Two runs of the same seed must produce the same trace. The hash verifies this wi
 one.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 from collections import deque

@@ -3,8 +3,6 @@
 It must run once per minute despite leader changes and clock skew.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from swarmpy.core.model.service import is_job_finished

@@ -4,8 +4,6 @@ Sleeping takes no real time, and a run is deterministic for a given seed. Tasks 
 number, so even a set of tasks has a stable iteration order.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextvars
 import gc

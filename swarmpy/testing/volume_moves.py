@@ -4,8 +4,6 @@ One task writes a journal (volume_sim/journal.py). In addition to the journal's 
 one task has the volume at any time, and once the swarm has settled its node has the only copy.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from contextlib import suppress

@@ -4,8 +4,6 @@ Acknowledged writes must be present at the end. A write with an unknown outcome 
 The network may still deliver it, so that service is left alone for DOUBT_S.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable
 from dataclasses import dataclass, field

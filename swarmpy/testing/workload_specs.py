@@ -3,8 +3,6 @@
 They cover every mode, pods, update budgets, jobs and placement. The name selects the features.
 """
 
-from __future__ import annotations
-
 from swarmpy.core.update.strategies import clear_batch_settings
 from swarmpy.pb.specs_pb2 import (
     CONTAINER_RESTART_ALWAYS,

@@ -1,7 +1,5 @@
 """The environment shared by all hosts of a simulated swarm."""
 
-from __future__ import annotations
-
 import random
 from dataclasses import dataclass, field
 

@@ -1,7 +1,5 @@
 """`python -m swarmpy.traffic STATE_DIR`. Its stdin is a socket to the daemon that starts it."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import gc

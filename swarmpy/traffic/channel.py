@@ -1,7 +1,5 @@
 """Owner-only Unix sockets in the state directory, and messages with descriptors on them."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

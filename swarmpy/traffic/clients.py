@@ -3,8 +3,6 @@
 A client changes nothing before its first table, and closes nothing when the agent ends.
 """
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from collections.abc import Callable, Collection, Mapping, Sequence

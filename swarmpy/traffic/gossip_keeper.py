@@ -3,8 +3,6 @@
 That process exits when the daemon's end of its socket is closed, so a copy of this end is enough.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 from contextlib import suppress

@@ -14,8 +14,6 @@ needs a new `GREETING`. Each message is one packet on STATE_DIR/handover.sock:
 If the next one disconnects before DONE, the previous one keeps serving.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket
@@ -69,7 +67,7 @@ class Predecessor:
             try:
                 with short_path(state_dir / SOCKET_NAME) as address:
                     connection.connect(address)
-            except (FileNotFoundError, ConnectionRefusedError):
+            except FileNotFoundError, ConnectionRefusedError:
                 return None
             undo.callback(sockets.close_unused)
             _receive_sockets(connection, sockets)

@@ -1,7 +1,5 @@
 """The daemon's connection to the traffic process, which it starts and replaces as needed."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

@@ -1,7 +1,5 @@
 """The traffic process: executes a daemon's orders, and keeps serving while there is no daemon."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

@@ -5,8 +5,6 @@ daemon whose `Hello` it cannot decode or that differs from the first one, and is
 other messages therefore pass only between processes of one installation.
 """
 
-from __future__ import annotations
-
 import binascii
 import json
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """The servers of the traffic process. Each is imported and started when it is first needed."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import random

@@ -1,7 +1,5 @@
 """Derives the tables that the traffic process serves from what the daemon has sent. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Any

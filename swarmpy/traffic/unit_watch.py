@@ -1,7 +1,5 @@
 """Notices `systemctl stop` while the daemon is down, when systemd has no process to signal."""
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Collection
 from typing import Final
@@ -26,5 +24,5 @@ def read_unit(unit: str) -> list[str]:
     argv = ["systemctl", "show", "--all", "--property=ActiveState,Job,ExecMainStatus", unit]
     try:
         return subprocess.check_output(argv, text=True, timeout=5).split()
-    except (OSError, subprocess.SubprocessError):
+    except OSError, subprocess.SubprocessError:
         return []

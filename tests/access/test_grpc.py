@@ -202,7 +202,7 @@ async def call(channel, method, account_id, fields, retries=20):
     try:
         with convert_grpc_errors():
             return await (sent.read() if method.server_streaming else sent)
-    except (PermissionDenied, TokenRefused):
+    except PermissionDenied, TokenRefused:
         return DENIED
     except SwarmPyError as error:
         # gRPC loses the status of a stream that the server ends during a write.

@@ -1,7 +1,5 @@
 """A fake dispatcher that sends scripted assignments and records what the agent reports."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from typing import Any

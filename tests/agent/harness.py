@@ -1,7 +1,5 @@
 """A test harness: one agent on a simulated host with a fake manager, in virtual time."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Awaitable, Callable, Sequence

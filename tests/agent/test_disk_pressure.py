@@ -1,7 +1,5 @@
 """A node whose disk is nearly full reports disk pressure and receives no new tasks."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

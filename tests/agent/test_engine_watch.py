@@ -1,7 +1,5 @@
 """The agent reports when the engine stops responding and when it recovers."""
 
-from __future__ import annotations
-
 from tests.agent.harness import AgentHarness, agent_test
 
 

@@ -1,7 +1,5 @@
 """An agent follows a task's lines from before its containers start until it has ended."""
 
-from __future__ import annotations
-
 import asyncio
 
 from swarmpy.agent.logs.publish import LineBuffer, publish_logs

@@ -1,7 +1,5 @@
 """Disk and memory pressure are reported at the start of each session and after each change."""
 
-from __future__ import annotations
-
 from swarmpy.agent.disk_pressure import GIB
 from swarmpy.agent.pressure_watch import PressureWatch
 from swarmpy.interfaces import DiskSpace

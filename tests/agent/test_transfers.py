@@ -1,7 +1,5 @@
 """Transfer streams over real gRPC and TLS: from the leader, relayed by it, and between nodes."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from contextlib import AsyncExitStack, suppress

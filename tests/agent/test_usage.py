@@ -1,7 +1,5 @@
 """A node measures its whole host, whether or not it has tasks."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import psutil

@@ -1,7 +1,5 @@
 """A terminal for commands that run in the test's process."""
 
-from __future__ import annotations
-
 import io
 from collections.abc import Iterator
 from contextlib import contextmanager, redirect_stderr, redirect_stdout

@@ -1,7 +1,5 @@
 """`swarmpy docker-context` writes the docker CLI's context store, and keeps what else is in it."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """Start-up time is mostly import time, so common commands must not load what they do not use."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

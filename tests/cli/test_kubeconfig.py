@@ -1,7 +1,5 @@
 """`swarmpy kubeconfig` keeps other contexts, and checks its input before it contacts the swarm."""
 
-from __future__ import annotations
-
 import pytest
 
 from swarmpy.cli.commands.access.kubeconfig import write_kubeconfig

@@ -1,7 +1,5 @@
 """The entry point: fast help, one clear message per error, and the documented exit codes."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

@@ -3,8 +3,6 @@
 This blocks those modules on Linux. It does not replace a run on macOS or Windows.
 """
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """docs/reference/cli.md matches the CLI's help output."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from swarmpy.cli.main import COMMANDS

@@ -5,8 +5,6 @@ The manager m1 and the worker w1 are real, and so are their agents. Their contai
 and skips the time in which it would be idle: a call returns after the swarm has reacted to it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import math

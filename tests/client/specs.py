@@ -1,7 +1,5 @@
 """Small specs for tests."""
 
-from __future__ import annotations
-
 from swarmpy.pb.specs_pb2 import (
     ContainerSpec,
     CronJobSpec,

@@ -1,7 +1,5 @@
 """Parsing of swarm addresses and client identities."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Every RPC of the control API has a client method, and raises swarmpy's error classes."""
 
-from __future__ import annotations
-
 import io
 import json
 import time

@@ -1,7 +1,5 @@
 """Writes are applied at most once, reads are retried, and the client follows the leader."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from pathlib import Path

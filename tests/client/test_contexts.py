@@ -1,7 +1,5 @@
 """The file of contexts, the order of precedence, and the managers that a TLS context learns."""
 
-from __future__ import annotations
-
 import os
 import shutil
 from concurrent.futures import ThreadPoolExecutor

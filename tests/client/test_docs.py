@@ -1,7 +1,5 @@
 """The guide's code runs: each block of docs/reference/sdk.md, in order, against one swarm."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """Clients leave a manager that does not respond, keep one that is busy, and resume log streams."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import time

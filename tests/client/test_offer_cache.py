@@ -1,7 +1,5 @@
 """The cache of image offers is bounded, and its loss or damage is harmless."""
 
-from __future__ import annotations
-
 import os
 
 import pytest

@@ -1,7 +1,5 @@
 """Table-driven tests of how a service's progress is computed from watched state."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 import pytest

@@ -1,7 +1,5 @@
 """A remote client uses mutual TLS with the identity that it is given."""
 
-from __future__ import annotations
-
 import time
 from pathlib import Path
 

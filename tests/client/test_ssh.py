@@ -3,8 +3,6 @@
 tests/e2e/remote uses the real ssh and sshd.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import subprocess

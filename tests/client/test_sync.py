@@ -1,7 +1,5 @@
 """SyncClient has every method of the async client, and leaks no threads or streams."""
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import threading

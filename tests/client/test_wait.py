@@ -1,7 +1,5 @@
 """A wait ends when the services have converged, or raises an error that gives the reason."""
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 

@@ -1,7 +1,5 @@
 """Fixtures for the test engine, and for Docker runtimes that are cleaned up afterwards."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import AsyncIterator, Callable, Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Manager and worker certificates from one CA, for transports that verify them."""
 
-from __future__ import annotations
-
 import time
 
 from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER, NODE_ROLE_WORKER, NodeRole

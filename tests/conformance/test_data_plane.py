@@ -1,7 +1,5 @@
 """Runs the `DataPlane` conformance suite on the real data planes and the fake."""
 
-from __future__ import annotations
-
 import pytest
 
 from swarmpy.core.model.protocol import PROTOCOLS, TCP, UDP

@@ -1,7 +1,5 @@
 """Conformance suite for `Fence`: the host's fence around Docker containers, and the fake."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Runs the `GossipMembership` conformance suite on real gossip processes over loopback."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The real image store and the fake behave alike."""
 
-from __future__ import annotations
-
 import gzip
 import os
 import secrets

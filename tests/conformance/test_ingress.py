@@ -1,7 +1,5 @@
 """Runs the `Ingress` conformance suite on the router and the fake."""
 
-from __future__ import annotations
-
 import pytest
 
 from swarmpy.testing.conformance.ingress import PROMISES, Promise

@@ -1,7 +1,5 @@
 """Conformance suite for `NotificationSender`: child processes with a webhook, and the fake."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import socket

@@ -1,7 +1,5 @@
 """Selects the actions of one type from a decision."""
 
-from __future__ import annotations
-
 from typing import TypeVar
 
 from swarmpy.core.model.actions import Decision

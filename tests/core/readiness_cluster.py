@@ -1,7 +1,5 @@
 """A toy cluster whose tasks can be running without being ready."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator
 from dataclasses import dataclass, field

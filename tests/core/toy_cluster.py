@@ -4,8 +4,6 @@ In each turn, every controller decides once per key and its actions are committe
 act on their tasks. When nothing changes any more, the clock jumps to the next pending deadline.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """A lost address is distinguished from NAT, and a change keeps dependent settings consistent."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

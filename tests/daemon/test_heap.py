@@ -1,7 +1,5 @@
 """The daemon collects old cyclic garbage, which its GC thresholds would keep."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import weakref

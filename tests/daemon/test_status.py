@@ -1,7 +1,5 @@
 """A node reports why it is not ready, and logs that at a bounded rate."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from types import SimpleNamespace

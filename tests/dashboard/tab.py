@@ -1,7 +1,5 @@
 """A browser tab's WebSocket and actions, without a browser."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import socket

@@ -1,7 +1,5 @@
 """What accounts with narrow or changing roles are sent and offered. No view has a secret."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 

@@ -1,7 +1,5 @@
 """The actions and views for everyday changes, through the routes and against real managers."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import json

@@ -1,7 +1,5 @@
 """The stack editor against real managers."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

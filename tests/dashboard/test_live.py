@@ -1,7 +1,5 @@
 """Live views and actions over a real WebSocket and HTTP, against real managers."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

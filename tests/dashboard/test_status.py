@@ -1,7 +1,5 @@
 """The statuses that the dashboard derives from its cache, and when it derives them again."""
 
-from __future__ import annotations
-
 import pytest
 
 from swarmpy.dashboard.cache import SwarmState

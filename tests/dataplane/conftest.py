@@ -1,7 +1,5 @@
 """Fixtures: a mesh router, and hosts simulated by network namespaces."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import AsyncIterator, Iterator
 

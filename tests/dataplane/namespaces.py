@@ -1,7 +1,5 @@
 """Simulates connected hosts with network namespaces. Requires root."""
 
-from __future__ import annotations
-
 import contextlib
 import ctypes
 import itertools

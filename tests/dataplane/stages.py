@@ -1,7 +1,5 @@
 """Stages for the data plane conformance suite: a node with its clients and tasks."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools
@@ -54,7 +52,7 @@ class Client:
                     self._connected = True
                 await loop.sock_sendall(self._sock, b"who?")
                 fields = (await loop.sock_recv(self._sock, 1024)).decode().split()
-        except (OSError, TimeoutError):
+        except OSError, TimeoutError:
             return NOBODY
         if not fields:
             return NOBODY

@@ -1,7 +1,5 @@
 """The relay from pods to the Kubernetes API, on loopback addresses."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from contextlib import closing

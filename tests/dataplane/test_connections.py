@@ -1,7 +1,5 @@
 """The kernel's socket statistics show which side of an accepted connection sent data last."""
 
-from __future__ import annotations
-
 import socket
 import time
 

@@ -1,7 +1,5 @@
 """Connectivity checks sent from a container's network namespace."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import subprocess

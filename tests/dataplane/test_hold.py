@@ -1,7 +1,5 @@
 """New TCP connections to a held entry wait, and then reach the next task or are refused."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from dataclasses import replace

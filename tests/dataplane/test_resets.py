@@ -1,7 +1,5 @@
 """The clients of a lost task get an error without sending anything, and other clients do not."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import socket

@@ -1,7 +1,5 @@
 """What `Rtnetlink` writes is read back with iproute2, and the other way around."""
 
-from __future__ import annotations
-
 import errno
 import json
 import socket

@@ -1,7 +1,5 @@
 """The server on a real socket, in front of a fake engine that records what reaches it."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

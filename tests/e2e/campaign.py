@@ -8,8 +8,6 @@ A key is a transaction id. Each attempt creates a different object, so a key tha
 appears as two objects.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 import signal
@@ -131,7 +129,7 @@ class Clients:
                 response = await self._managers.request(
                     target, "write", RESPONSE_TIMEOUT_S, key=key, row=f"{key}.{tries}"
                 )
-            except (ChildExited, TimeoutError):
+            except ChildExited, TimeoutError:
                 response = {"applied": False, "leader": None}
             if response["applied"]:
                 return

@@ -1,7 +1,5 @@
 """A manager process for the kill campaign: the real store on real Raft."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import json

@@ -4,8 +4,6 @@ parent: Child.start(module, config) ── {"order": "write", "id": 7, ...} ─�
                                     <── {"id": 7, ...} ───────────────────
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import json

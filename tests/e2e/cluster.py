@@ -1,7 +1,5 @@
 """A swarm on test hosts, controlled through the CLI."""
 
-from __future__ import annotations
-
 import json
 import os
 import sys

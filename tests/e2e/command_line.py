@@ -8,8 +8,6 @@ its own process, starting at `main`. Tests of startup itself run the installed e
 A second fork server runs `swarmpy.daemon.wipe`, which removes a node after a test.
 """
 
-from __future__ import annotations
-
 import atexit
 import contextlib
 import gc

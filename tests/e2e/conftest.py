@@ -1,7 +1,5 @@
 """Shared fixtures for end-to-end tests: images, test hosts and loopback swarms."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """HTTP load from curl that lasts as long as a block, with a new connection for each request."""
 
-from __future__ import annotations
-
 import subprocess
 import threading
 from collections import Counter

@@ -9,8 +9,6 @@ Design constraints:
 - Pid files must be removed after kill -9, or dockerd mistakes a zombie containerd for a live one.
 """
 
-from __future__ import annotations
-
 import contextlib
 import glob
 import os

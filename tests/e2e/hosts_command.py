@@ -1,7 +1,5 @@
 """Implements the scripts/hosts command."""
 
-from __future__ import annotations
-
 import os
 import sys
 

@@ -3,8 +3,6 @@
 Prints the result. On failure, keeps the log directory and exits with code 1.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import shutil

@@ -1,7 +1,5 @@
 """A small swarm on loopback addresses that runs its tasks on the test Docker Engine."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import subprocess

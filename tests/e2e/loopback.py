@@ -1,7 +1,5 @@
 """A swarm of real node processes on loopback addresses, controlled through the CLI."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import json

@@ -1,7 +1,5 @@
 """Builds a container image from the PostgreSQL that is installed on this machine."""
 
-from __future__ import annotations
-
 import io
 import re
 import shutil

@@ -1,7 +1,5 @@
 """Builds an image from a program that is installed on this machine."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

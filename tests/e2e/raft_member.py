@@ -1,7 +1,5 @@
 """A Raft member with real TLS, disk and clock, for processes used in fault injection tests."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import AsyncIterator, Iterable, Mapping

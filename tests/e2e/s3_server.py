@@ -4,8 +4,6 @@ SeaweedFS delays requests during its first 15 s, so start it before the swarm. r
 write to a full bucket for about 90 s.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import shlex

@@ -4,8 +4,6 @@ The client of `websockets` reads in a thread of its own. If that thread handles 
 tickets while the request is being written, the request is lost, about once in 150 connections.
 """
 
-from __future__ import annotations
-
 import ssl
 import threading
 

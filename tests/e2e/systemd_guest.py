@@ -106,7 +106,7 @@ def systemd_guest(directory, ports):
         finally:
             try:
                 os.kill(int((directory / "qemu.pid").read_text()), signal.SIGTERM)
-            except (FileNotFoundError, ProcessLookupError):
+            except FileNotFoundError, ProcessLookupError:
                 script.terminate()
             script.wait()
             (directory / "disk").unlink(missing_ok=True)

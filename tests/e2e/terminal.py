@@ -1,7 +1,5 @@
 """Runs a command on a pseudo-terminal, as a user at a keyboard does."""
 
-from __future__ import annotations
-
 import os
 import pty
 import select

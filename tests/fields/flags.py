@@ -1,7 +1,5 @@
 """For each field, the flags of `service update` that set it to its value in samples.py."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from swarmpy.pb import specs_pb2 as specs

@@ -1,7 +1,5 @@
 """The fields that do not round-trip through each front end. `Sample.patterns` has the syntax."""
 
-from __future__ import annotations
-
 
 def names(text: str) -> list[str]:
     return text.split()

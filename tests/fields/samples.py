@@ -4,8 +4,6 @@ A field is named by its path from the task or from its container: "restart.delay
 The fields of mounts are tried with each type of mount: "mounts(bind).propagation".
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 A field that a front end lacks is never lost silently: an export names it, and an update keeps it.
 """
 
-from __future__ import annotations
-
 import copy
 import json
 import shlex

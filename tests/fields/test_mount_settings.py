@@ -1,7 +1,5 @@
 """Data policies and tmpfs options are validated, and follow their mount through updates."""
 
-from __future__ import annotations
-
 import pytest
 import typer
 

@@ -4,8 +4,6 @@ A field acts if it changes the requests to the Docker Engine, or the files and l
 a process. No engine is needed, and no process is started.
 """
 
-from __future__ import annotations
-
 import copy
 import json
 import os

@@ -1,7 +1,5 @@
 """Every field has a valid sample, so that the other tests in this directory cover it."""
 
-from __future__ import annotations
-
 from tests.fields.samples import all_samples, fail_on, is_valid
 
 REFUSED = [

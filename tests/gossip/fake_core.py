@@ -1,7 +1,5 @@
 """A scriptable fake of the SWIM state machine that records its input."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 
 from swarmpy.gossip.swim.context import Datagram, Outbox, StreamRequest

@@ -1,7 +1,5 @@
 """Finds loopback addresses that are free for both UDP and TCP."""
 
-from __future__ import annotations
-
 import itertools
 import os
 import socket

@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from swarmpy.gossip.desired_state import FORGOTTEN_MAX, JOIN_MAX, DesiredState

@@ -1,7 +1,5 @@
 """GossipNode on loopback sockets, with a fake state machine."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import AsyncIterator, Iterator

@@ -1,7 +1,5 @@
 """The real gossip process under its supervisor: imports, privileges, restarts and shutdown."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import random

@@ -1,7 +1,5 @@
 """The reports of the gossip process, and the cache that the daemon builds from them."""
 
-from __future__ import annotations
-
 from swarmpy.gossip.cache import MembershipCache
 from swarmpy.gossip.pipe import ENTRIES_PER_MESSAGE
 from swarmpy.gossip.reporter import RESYNC_INTERVAL_S, Reporter

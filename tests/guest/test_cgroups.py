@@ -1,7 +1,5 @@
 """Usage samples on cgroup v2, compared with the engine's own statistics."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import shutil

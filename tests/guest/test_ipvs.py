@@ -1,7 +1,5 @@
 """IPVS passes the data plane conformance suite with real traffic."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import AsyncExitStack, closing
 

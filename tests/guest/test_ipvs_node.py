@@ -1,7 +1,5 @@
 """A complete node with the IPVS data plane."""
 
-from __future__ import annotations
-
 import contextlib
 import subprocess
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The nftables data plane forwards SCTP like TCP. `test_ipvs` covers IPVS."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import AsyncIterator

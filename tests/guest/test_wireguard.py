@@ -1,7 +1,5 @@
 """Encrypted networks with the kernel's WireGuard."""
 
-from __future__ import annotations
-
 import subprocess
 import time
 from socket import inet_ntoa

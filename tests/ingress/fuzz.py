@@ -6,8 +6,6 @@
 A failing input is written to a file `crash-...`. To replay it, pass that file instead of `-runs`.
 """
 
-from __future__ import annotations
-
 import sys
 import tempfile
 from pathlib import Path

@@ -3,8 +3,6 @@
 The test is single-threaded and seeded. The clock jumps forward so that timeouts expire.
 """
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import os
@@ -145,7 +143,7 @@ class Chaos:
                 self.rng.choices([end.transmit, end.receive, end.sock.close], [20, 20, 1])[0]()
             except BlockingIOError:
                 pass
-            except (OSError, H2Error):
+            except OSError, H2Error:
                 end.sock.close()
                 self.ends.remove(end)
 

@@ -1,7 +1,5 @@
 """A backend receives through the ingress what it receives from Chromium directly."""
 
-from __future__ import annotations
-
 import json
 import ssl
 import string

@@ -1,7 +1,5 @@
 """Responses are compressed without being buffered, and only if that is safe."""
 
-from __future__ import annotations
-
 import gzip
 import http.client
 import random

@@ -1,7 +1,5 @@
 """An exception in the router only affects the connection that triggered it."""
 
-from __future__ import annotations
-
 import socket
 import threading
 from typing import Any

@@ -1,7 +1,5 @@
 """Upstream selection, retries, mirroring, queueing and body limits."""
 
-from __future__ import annotations
-
 import socket
 import threading
 from collections import Counter

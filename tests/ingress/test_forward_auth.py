@@ -1,7 +1,5 @@
 """Forward authentication admits only what its service has approved, and fails closed."""
 
-from __future__ import annotations
-
 import contextlib
 import http.client
 import socket

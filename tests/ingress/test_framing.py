@@ -5,8 +5,6 @@ arrives, or both arrive intact and separate. This is checked against the parsers
 HAProxy and Caddy.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

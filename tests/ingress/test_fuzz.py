@@ -3,8 +3,6 @@
 This tries a few thousand inputs; `fuzz.py` tries millions.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import h11

@@ -1,7 +1,5 @@
 """A worker holds requests while a pool awaits a task, and reports traffic to removed tasks."""
 
-from __future__ import annotations
-
 import socket
 
 import pytest

@@ -1,7 +1,5 @@
 """HTTP/2 clients get the same responses as HTTP/1.1 clients."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """The router survives worker failures and drains requests in flight."""
 
-from __future__ import annotations
-
 import asyncio
 import http.client
 import os

@@ -1,7 +1,5 @@
 """The router's metrics, scraped as Prometheus would."""
 
-from __future__ import annotations
-
 import asyncio
 import urllib.request
 

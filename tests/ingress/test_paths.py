@@ -1,7 +1,5 @@
 """Paths are forwarded as received on request, and no spelling reaches a restricted path."""
 
-from __future__ import annotations
-
 import posixpath
 import re
 from urllib.parse import unquote, urljoin, urlsplit

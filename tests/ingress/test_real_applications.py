@@ -1,7 +1,5 @@
 """A real Prometheus and a real Gitea work through a route, in Chromium and with Git."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import random

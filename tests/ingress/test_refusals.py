@@ -1,7 +1,5 @@
 """A refusal names its cause on the page, in the log and in the counters, and explain agrees."""
 
-from __future__ import annotations
-
 import contextlib
 import ssl
 

@@ -1,7 +1,5 @@
 """Responses reach the client intact, and connections are reused on both sides."""
 
-from __future__ import annotations
-
 import os
 import socket
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """A worker applies table updates while it serves."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from swarmpy.core.routes.table import IngressTable

@@ -1,7 +1,5 @@
 """TLS termination and certificate selection by SNI."""
 
-from __future__ import annotations
-
 import socket
 import ssl
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The same labels have the same effect in the ingress and in Traefik."""
 
-from __future__ import annotations
-
 import gzip
 import http.client
 import json

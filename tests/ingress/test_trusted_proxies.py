@@ -1,7 +1,5 @@
 """The ingress behind another proxy or a load balancer: client addresses and the health path."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Third-party WebSocket clients and servers work through the router."""
 
-from __future__ import annotations
-
 import ssl
 import threading
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """A steady client on another machine of the hosts' network. It retries nothing."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import threading

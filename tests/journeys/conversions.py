@@ -1,7 +1,5 @@
 """Releases that change the format of their data."""
 
-from __future__ import annotations
-
 import re
 import time
 

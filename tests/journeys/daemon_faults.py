@@ -1,7 +1,5 @@
 """Events in which the daemon fails while the traffic process serves."""
 
-from __future__ import annotations
-
 import fcntl
 import os
 import signal

@@ -1,7 +1,5 @@
 """The events of the journeys. One that takes a `Site` runs under both SwarmPy and Compose."""
 
-from __future__ import annotations
-
 import signal
 import time
 from collections.abc import Callable

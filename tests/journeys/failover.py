@@ -1,7 +1,5 @@
 """The event in which the database's host is lost, and its standby takes over."""
 
-from __future__ import annotations
-
 import time
 from datetime import datetime
 

@@ -3,8 +3,6 @@
 Their names have a loopback registry, so that no lookup leaves a test host. Nothing listens there.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import sys

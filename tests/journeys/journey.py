@@ -1,7 +1,5 @@
 """Defines a journey, and runs it under SwarmPy and Compose at the same time on separate hosts."""
 
-from __future__ import annotations
-
 import contextlib
 import time
 from collections.abc import Callable, Iterator, Sequence

@@ -3,8 +3,6 @@
 This module does no I/O, imports nothing from SwarmPy, and never sees a command's messages.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from enum import Enum, IntEnum, auto

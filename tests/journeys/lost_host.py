@@ -1,7 +1,5 @@
 """The event in which the only host is destroyed, with a database in a project directory."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import time

@@ -1,7 +1,5 @@
 """The events of a file that was written for one host: a second host, and the way back."""
 
-from __future__ import annotations
-
 import itertools
 import re
 import shlex

@@ -1,7 +1,5 @@
 """Edits to the mounted configuration that arrive through Git, or after a drain."""
 
-from __future__ import annotations
-
 import shutil
 
 from swarmpy.core.model.binds import PROJECTS_DIRECTORY

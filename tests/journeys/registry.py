@@ -1,7 +1,5 @@
 """Writes images into the storage directory of a docker-registry, and serves it on a test host."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import shutil

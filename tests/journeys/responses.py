@@ -1,7 +1,5 @@
 """Releases that are judged by their responses."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import json

@@ -1,7 +1,5 @@
 """Crashes and reboots with files outside the volumes, or without a registry, space or a VPN."""
 
-from __future__ import annotations
-
 import os
 import signal
 

@@ -1,7 +1,5 @@
 """The application on test hosts, under Docker Compose or SwarmPy, with the same operations."""
 
-from __future__ import annotations
-
 import itertools
 import json
 import os

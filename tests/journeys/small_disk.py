@@ -1,7 +1,5 @@
 """A test host's own ext4 disk, which holds the engine's data, the state directory and /tmp."""
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import os

@@ -1,7 +1,5 @@
 """Faults in SwarmPy's own files before a boot. Compose has no such files, and only reboots."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import shlex

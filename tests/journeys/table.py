@@ -1,7 +1,5 @@
 """The journeys. A row says what should happen; `known_violations` says where SwarmPy differs."""
 
-from __future__ import annotations
-
 from tests.journeys import (
     conversions,
     events,

@@ -1,7 +1,5 @@
 """Runs each row of the table on its own hosts."""
 
-from __future__ import annotations
-
 import os
 import tempfile
 from pathlib import Path

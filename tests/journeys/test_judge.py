@@ -1,7 +1,5 @@
 """Shows that each verdict can fail, and checks the table of journeys without running it."""
 
-from __future__ import annotations
-
 import ast
 import sys
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Events in which the site's host restarts while the other manager is off."""
 
-from __future__ import annotations
-
 import json
 import signal
 import time

@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 import pytest
 
 from swarmpy.kubernetes.encode.metadata import human_duration

@@ -1,7 +1,5 @@
 """Endpoints and EndpointSlices follow the pods that a Service selects."""
 
-from __future__ import annotations
-
 from swarmpy.client.cache import ObjectCache
 from swarmpy.kubernetes.encode.cluster import ClusterView
 from swarmpy.kubernetes.encode.endpoints import endpoint_slices, endpoints

@@ -1,7 +1,5 @@
 """An encoded Ingress expresses everything that its routes do, or else cannot be applied."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The backend protocols and the hosts of an Ingress."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

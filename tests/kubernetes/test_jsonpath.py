@@ -1,7 +1,5 @@
 """The examples from Kubernetes' "JSONPath Support", and other common templates."""
 
-from __future__ import annotations
-
 import pytest
 
 from swarmpy.errors import InvalidInput

@@ -1,7 +1,5 @@
 """The calls that a manager makes for native objects do not load the Kubernetes backend."""
 
-from __future__ import annotations
-
 from swarmpy.kubernetes.lazy import LazyBackend, load_backend
 from swarmpy.pb.objects_pb2 import Service
 from swarmpy.store.transaction import Transaction

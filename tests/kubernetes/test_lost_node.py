@@ -1,7 +1,5 @@
 """Kubernetes clients see the state of pods on a down node as unknown."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """The three-way merge copies only the edited fields to the stored spec."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

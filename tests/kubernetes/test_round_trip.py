@@ -1,7 +1,5 @@
 """The output of `get -o yaml` is a valid manifest for the same object."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

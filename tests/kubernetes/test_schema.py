@@ -1,7 +1,5 @@
 """Encoded objects pass the required-field checks of the official Kubernetes client."""
 
-from __future__ import annotations
-
 import pytest
 from kubernetes.client import models
 

@@ -1,7 +1,5 @@
 """Fixture: a running leader with two workers in its store and a manually advanced clock."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 
 import pytest

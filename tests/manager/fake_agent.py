@@ -1,7 +1,5 @@
 """A fake agent without gRPC: it sends what a test specifies and records what it receives."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Coroutine
 from typing import Any

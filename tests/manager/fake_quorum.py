@@ -1,7 +1,5 @@
 """Fake consensus: one in-memory log that commits immediately, and a leader that the test picks."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Mapping
 

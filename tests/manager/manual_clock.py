@@ -1,7 +1,5 @@
 """A clock that tests advance manually. Sleepers wake in order, without any real waiting."""
 
-from __future__ import annotations
-
 import asyncio
 import heapq
 from itertools import count

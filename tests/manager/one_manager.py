@@ -1,7 +1,5 @@
 """Test helpers for a single manager without Raft, a network or real time."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterable
 from typing import Any

@@ -1,7 +1,5 @@
 """A clock that stands still until a test advances it. Sleepers wake one at a time."""
 
-from __future__ import annotations
-
 import asyncio
 import heapq
 import itertools

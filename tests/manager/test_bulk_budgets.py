@@ -3,8 +3,6 @@
 Each has about 10% of headroom. Raising one takes a reason in the commit message.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Awaitable, Callable

@@ -1,7 +1,5 @@
 """A cancel scope aborts its block with the given error, and does not hide other cancellations."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Deploys, scales and removes a stack with all controllers and real sessions, without a network."""
 
-from __future__ import annotations
-
 import asyncio
 
 from swarmpy.manager.api.stack.stacks import Stacks

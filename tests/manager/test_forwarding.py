@@ -1,7 +1,5 @@
 """Over real gRPC: any manager serves the control API, and only the leader serves agents."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A write warns of the fields that the runtime of a possible node would ignore."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable
 
 import pytest

@@ -1,7 +1,5 @@
 """Background tasks run only while the manager is the leader."""
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import random

@@ -1,7 +1,5 @@
 """The cluster keeps a bounded list of removed nodes."""
 
-from __future__ import annotations
-
 from swarmpy.core.cluster.keyring import first_ring
 from swarmpy.manager.removal import REMOVED_MAX, record_node_removal
 from swarmpy.pb.objects_pb2 import Cluster

@@ -1,7 +1,5 @@
 """The leader's work for one change has a budget, and does not grow with the number of services."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable

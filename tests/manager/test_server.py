@@ -1,7 +1,5 @@
 """Cancellation never truncates a response, and never looks like the end of a request stream."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A task's templates can read the labels of its service, including the name of its stack."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

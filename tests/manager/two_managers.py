@@ -1,7 +1,5 @@
 """Two managers behind real gRPC servers on loopback, sharing a fake quorum."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 import time

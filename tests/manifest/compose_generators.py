@@ -3,8 +3,6 @@
 They avoid only the differences that docs/reference/compose.md lists.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field

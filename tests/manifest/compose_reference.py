@@ -3,8 +3,6 @@
 SWARMPY_TEST_DOCKER_COMPOSE is the path of the program. It needs no engine.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import posixpath

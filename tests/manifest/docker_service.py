@@ -3,8 +3,6 @@
 Source: https://docs.docker.com/engine/api/v1.41/#tag/Service
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any, TypeAlias
 

@@ -1,7 +1,5 @@
 """Runs `docker stack deploy` against a fake engine that records the requests."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

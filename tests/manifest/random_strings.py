@@ -1,7 +1,5 @@
 """Random strings built from fragments that parsers and typo tolerances treat specially."""
 
-from __future__ import annotations
-
 import random
 
 FRAGMENTS = (

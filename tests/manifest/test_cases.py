@@ -7,8 +7,6 @@ subdirectory, such as `cases/compose/files`.
     python -m tests.manifest.test_cases      records the outputs again; review the diff
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from pathlib import Path

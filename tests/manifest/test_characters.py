@@ -1,7 +1,5 @@
 """An error that an invisible or look-alike character causes names that character."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """`build` is converted to a `docker build` call, and containers use the resulting image."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

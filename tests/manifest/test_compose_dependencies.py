@@ -1,7 +1,5 @@
 """`depends_on`, and the restart policy of services whose completion is awaited."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

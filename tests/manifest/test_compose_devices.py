@@ -1,7 +1,5 @@
 """Devices, GPUs and logging of a Compose file."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

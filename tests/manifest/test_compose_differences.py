@@ -1,7 +1,5 @@
 """Each difference in the reference is reported for the files that meet it, and no others."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 from typing import NamedTuple

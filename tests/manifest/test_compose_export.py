@@ -1,7 +1,5 @@
 """An exported stack loads to the same spec."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Configs and secrets of a Compose file: keys, update policy, environment, templates."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

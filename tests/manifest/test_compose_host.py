@@ -1,7 +1,5 @@
 """Host-level keys reach the engine in the form that Docker's own tools send."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

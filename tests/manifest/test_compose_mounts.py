@@ -1,7 +1,5 @@
 """The options of a tmpfs, data policies, and the ways in which services share mounts."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Networks of a Compose file."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Projects of several files: overrides, `include`, `extends` and profiles."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

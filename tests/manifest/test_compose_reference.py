@@ -3,8 +3,6 @@
 SWARMPY_TEST_COMPOSE_SEEDS=N runs N batches of each kind instead of one.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Callable, Mapping

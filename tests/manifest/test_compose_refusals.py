@@ -1,7 +1,5 @@
 """Rejected input in the Compose reference: each refusal has a line, a cause and a remedy."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

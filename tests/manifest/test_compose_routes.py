@@ -1,7 +1,5 @@
 """The routes that the services of a Compose file ask for."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

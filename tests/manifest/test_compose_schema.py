@@ -1,7 +1,5 @@
 """Compose's official schema and our reader agree on which keys there are."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Services that join a namespace of another service become containers of its pod."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.manifest.test_compose_placement import loaded

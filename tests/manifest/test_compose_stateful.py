@@ -1,7 +1,5 @@
 """Stateful and bare services, and top-level volumes."""
 
-from __future__ import annotations
-
 import pytest
 
 from swarmpy.errors import InvalidManifest

@@ -1,7 +1,5 @@
 """Templates in Compose files reach the spec, and invalid ones are reported when it is validated."""
 
-from __future__ import annotations
-
 import pytest
 
 from swarmpy.core.validation.stack import validate_stack

@@ -1,7 +1,5 @@
 """Compose semantics that `docker-compose config` cannot check, or in which we are more lenient."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """The loader produces the same services as `docker stack deploy`, field by field."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """The schema that `stack schema` prints agrees with the loader, in both directions."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections import defaultdict

@@ -1,7 +1,5 @@
 """Large input within the limits is accepted, and input past them is rejected."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

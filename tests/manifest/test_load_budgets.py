@@ -3,8 +3,6 @@
 Each budget has about 10 % of headroom. Raising one takes a reason in the commit.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

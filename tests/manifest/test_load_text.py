@@ -1,7 +1,5 @@
 """A Compose text from a remote user never makes the loader use this host's files or variables."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """What is read from the sources of a project's bind mounts."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

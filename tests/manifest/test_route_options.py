@@ -1,7 +1,5 @@
 """Forward authentication, compression and preserved paths in a Compose file."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

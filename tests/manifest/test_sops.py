@@ -1,7 +1,5 @@
 """Files that sops encrypted are decrypted or refused, and never deployed as ciphertext."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import socket

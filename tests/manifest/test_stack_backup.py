@@ -1,7 +1,5 @@
 """The top-level `x-swarmpy.backup` of a Compose file."""
 
-from __future__ import annotations
-
 import pytest
 
 from swarmpy.errors import InvalidInput

@@ -1,7 +1,5 @@
 """String values reach the spec unchanged, whatever their characters and notation."""
 
-from __future__ import annotations
-
 import json
 import random
 

@@ -1,7 +1,5 @@
 """Traefik labels never fail a deployment, and never lose an access restriction."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """Traefik rules are translated to equivalent matches."""
 
-from __future__ import annotations
-
 import pytest
 
 from swarmpy.core.routes.matcher import Matcher, Rule

@@ -1,7 +1,5 @@
 """Finding the program that is using a port."""
 
-from __future__ import annotations
-
 import os
 import socket
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A real OpenID Connect provider on loopback: npm's oidc-provider, which requires PKCE."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """scripts/sim --operator: runs seeds, and compares their violations with the known failures."""
 
-from __future__ import annotations
-
 import argparse
 import gc
 import itertools

@@ -1,7 +1,5 @@
 """The command line of each step. The driver runs it, and a printed script contains it."""
 
-from __future__ import annotations
-
 from tests.operator_sim.scenario import OTHER_STACK, SECRET, STACK, Step, data_name
 
 MEMBER = "alice"

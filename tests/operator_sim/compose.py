@@ -1,7 +1,5 @@
 """Writes a scenario's files as text. Every service runs app.sh, which its variables control."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import yaml

@@ -1,7 +1,5 @@
 """Runs a scenario on a swarm, while it sends requests and asks for the status."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 from pathlib import Path

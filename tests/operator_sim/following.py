@@ -1,7 +1,5 @@
 """Deploys a step's file as a commit, and reports its recorded outcome as a command would."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 from typing import TYPE_CHECKING

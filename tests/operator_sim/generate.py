@@ -4,8 +4,6 @@ Each seed first chooses the kinds of mounts and of steps that it uses, so that a
 repeats and combines a few of them. Nothing here looks at what the swarm can handle.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 from dataclasses import replace

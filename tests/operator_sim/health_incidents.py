@@ -1,7 +1,5 @@
 """Draws an incident with a health check, and the command or fault that comes during it."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator
 from dataclasses import replace

@@ -4,8 +4,6 @@ Every entry has a shrunk scenario, examples/NAME.json. Its test fails once that 
 failure: then delete it from both lists, and keep the example.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from tests.operator_sim.oracle import Violation

@@ -3,8 +3,6 @@
 Times are seconds on the clock of the run.
 """
 
-from __future__ import annotations
-
 import json
 import math
 from dataclasses import dataclass, field

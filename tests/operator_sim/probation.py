@@ -1,7 +1,5 @@
 """The edits that a bad release makes, and the commands that come before it has failed."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator, Sequence
 from dataclasses import replace

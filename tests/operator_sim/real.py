@@ -4,8 +4,6 @@ The client is on the hosts' bridge. It sees the tasks only through the engines, 
 swarm. This needs root and belongs in scripts/sandbox.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

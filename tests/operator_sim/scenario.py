@@ -4,8 +4,6 @@ A scenario is plain data. It can be stored as JSON, shrunk, printed as a shell s
 simulated swarm or on real hosts.
 """
 
-from __future__ import annotations
-
 import json
 from dataclasses import MISSING, dataclass, fields, is_dataclass, replace
 

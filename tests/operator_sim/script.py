@@ -1,7 +1,5 @@
 """Prints a run as a shell script that repeats it on a real swarm."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterable, Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Draws short network cuts of the nodes that run a scheduler, a cron job and replicas."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator
 from dataclasses import replace

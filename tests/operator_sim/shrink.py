@@ -1,7 +1,5 @@
 """Makes a failing scenario smaller, one simplification at a time."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from dataclasses import MISSING, fields, replace
 

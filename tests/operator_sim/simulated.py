@@ -1,7 +1,5 @@
 """The driver's swarm in virtual time: real managers, agents and CLI, and a model of app.sh."""
 
-from __future__ import annotations
-
 import asyncio
 import functools
 import math

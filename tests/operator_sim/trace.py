@@ -1,7 +1,5 @@
 """Formats a run as a timeline."""
 
-from __future__ import annotations
-
 import itertools
 import math
 import re

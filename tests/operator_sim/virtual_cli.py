@@ -5,8 +5,6 @@ program makes an SDK call, and the program blocks until the loop has completed t
 is deterministic, and no virtual time passes inside a program.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import contextvars

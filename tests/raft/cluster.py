@@ -2,8 +2,6 @@
 time.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Callable, Coroutine, Iterable, Iterator

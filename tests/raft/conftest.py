@@ -1,7 +1,5 @@
 """Fails any Raft test that unpickles data."""
 
-from __future__ import annotations
-
 from typing import NoReturn
 
 import swarmpy.raft.pysyncobj_shims  # noqa: F401  first: it undoes what pysyncobj does to `socket`

@@ -6,8 +6,6 @@ and fixed salts. The version 2 files were written by the code of that version. N
 files of a released version: a difference means that the format is broken.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 import struct

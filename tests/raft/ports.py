@@ -1,7 +1,5 @@
 """Finds unused local addresses."""
 
-from __future__ import annotations
-
 import socket
 
 

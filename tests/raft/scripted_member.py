@@ -1,7 +1,5 @@
 """A single Raft member whose peers are scripted by the test. Its outgoing frames are recorded."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Callable, Coroutine, Mapping, Sequence

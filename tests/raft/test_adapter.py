@@ -2,8 +2,6 @@
 disabled.
 """
 
-from __future__ import annotations
-
 import sys
 
 import pysyncobj.syncobj

@@ -1,7 +1,5 @@
 """An append adds missing entries and replaces conflicting ones, but keeps matching ones."""
 
-from __future__ import annotations
-
 import random
 from pathlib import Path
 

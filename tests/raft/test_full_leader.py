@@ -1,7 +1,5 @@
 """A leader whose disk is full transfers leadership if, and only if, that lets writes resume."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Files from earlier versions stay readable, and the formats do not change by accident."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """An entry that takes longer than an election timeout to reach the followers."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """A member that lost its disk is ignored until it is removed and rejoins."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest
@@ -38,7 +36,7 @@ async def is_accepted(leader: Manager, word: bytes) -> bool:
     try:
         async with asyncio.timeout(5):
             await leader.node.propose(word)
-    except (SwarmPyError, TimeoutError):
+    except SwarmPyError, TimeoutError:
         return False
     return True
 

@@ -1,7 +1,5 @@
 """Single-server membership changes."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

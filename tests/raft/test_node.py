@@ -1,7 +1,5 @@
 """The safety and liveness guarantees of a Raft cluster under faults."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 

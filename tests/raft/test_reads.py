@@ -1,7 +1,5 @@
 """Reads see every write that was acknowledged before them, or are refused."""
 
-from __future__ import annotations
-
 import asyncio
 
 from tests.raft.cluster import Cluster, simulate

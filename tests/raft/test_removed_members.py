@@ -1,7 +1,5 @@
 """A removed member does not count toward the quorum, even if it is unaware of its removal."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Snapshots are sent in chunks, and interrupted transfers resume."""
 
-from __future__ import annotations
-
 import asyncio
 
 import google_crc32c

@@ -1,7 +1,5 @@
 """Steps run one at a time and stop after the first failure."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 

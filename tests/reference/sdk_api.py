@@ -1,7 +1,5 @@
 """Generates docs/reference/sdk-api.md: `python -m tests.reference.sdk_api`."""
 
-from __future__ import annotations
-
 import dataclasses
 import inspect
 import re

@@ -4,8 +4,6 @@ The template has the headings and the examples. Each key of swarmpy/manifest/sch
 described below the first example that uses it.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from pathlib import Path

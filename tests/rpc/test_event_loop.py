@@ -1,7 +1,5 @@
 """The daemon's event loop receives a burst of gRPC messages in a few iterations."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 

@@ -1,7 +1,5 @@
 """Port probes on the loopback interface."""
 
-from __future__ import annotations
-
 import socket
 
 from swarmpy.pb.dispatcher_pb2 import ProbeTarget

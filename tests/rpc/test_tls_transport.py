@@ -1,7 +1,5 @@
 """The TLS transport delivers data in order and reports every disconnect."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import ssl

@@ -1,7 +1,5 @@
 """Builds that need buildx and a current engine: other services' images, and several platforms."""
 
-from __future__ import annotations
-
 import pytest
 
 from swarmpy.client import _image_export

@@ -1,7 +1,5 @@
 """A check that times out is killed with its children, and other processes keep running."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import aclosing

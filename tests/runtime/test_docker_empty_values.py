@@ -1,7 +1,5 @@
 """Empty and zero values in a Compose file reach the container, and differ from unset ones."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Every part of a node uses the same engine, and connects to it directly."""
 
-from __future__ import annotations
-
 import json
 from http.server import BaseHTTPRequestHandler
 

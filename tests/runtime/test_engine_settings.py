@@ -3,8 +3,6 @@
 The registry is docker-registry with token authentication. Only the proxy can resolve its name.
 """
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import json

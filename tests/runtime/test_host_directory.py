@@ -1,7 +1,5 @@
 """Backups and restores of host paths touch only the directory itself."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import tarfile

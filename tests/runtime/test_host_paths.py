@@ -1,7 +1,5 @@
 """The sources of bind mounts on a real file system, and the directories of a project."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """A node detects its process id and GPU capacity."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """A task's files are stored in memory and updated atomically."""
 
-from __future__ import annotations
-
 import threading
 from pathlib import Path
 

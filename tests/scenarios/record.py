@@ -1,7 +1,5 @@
 """Records how tasks and services change over time in the orchestrator's test environment."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from swarmpy.core.model.task import is_terminated

@@ -11,8 +11,6 @@ suspend | resume SERVICE      suspend or resume its updates
 run S                         advance time and record the changes
 """
 
-from __future__ import annotations
-
 import tempfile
 from collections.abc import Callable, Iterable
 from functools import partial

@@ -12,8 +12,6 @@ A manifest is indented below its command. Lines that start with "|" are recorded
 they are rewritten when a scenario is recorded again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
 

@@ -4,8 +4,6 @@ A mismatch is either a regression or an intended change. For an intended change,
 `SWARMPY_RECORD=1 pytest tests/scenarios` and review the diff.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from pathlib import Path

@@ -7,8 +7,6 @@ in a simulated swarm with fake containers. Objects that it references are provid
 and variables that a Compose file needs.
 """
 
-from __future__ import annotations
-
 import copy
 import json
 import re

@@ -1,7 +1,5 @@
 """Runs scenarios on a simulated swarm whose workload has a standby copy."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 

@@ -1,7 +1,5 @@
 """Addresses in a small subnet are reused without duplicates or leaks."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 

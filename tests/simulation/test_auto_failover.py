@@ -3,8 +3,6 @@
 `StandbyWorkload` fails a run as soon as two tasks can acknowledge writes.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import random

@@ -1,7 +1,5 @@
 """Backups to repositories in a whole swarm: schedules, retention, and failures at every step."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Bind directories and project files through the life of a stack, in a whole swarm."""
 
-from __future__ import annotations
-
 import grpc
 import pytest
 

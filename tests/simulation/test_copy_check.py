@@ -1,7 +1,5 @@
 """A restored state that is older than a move starts no task on the copy that the move left."""
 
-from __future__ import annotations
-
 import pytest
 
 from swarmpy.core.model.volumes import engine_name

@@ -1,7 +1,5 @@
 """A cron job runs once per scheduled time despite leader changes and clock skew."""
 
-from __future__ import annotations
-
 import pytest
 
 from swarmpy.pb.objects_pb2 import JOB_STATE_COMPLETE, CronJob, JobStatus, Service

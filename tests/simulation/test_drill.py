@@ -1,7 +1,5 @@
 """What a drill reports and what a restore chooses, for the repository of a simulated swarm."""
 
-from __future__ import annotations
-
 import asyncio
 import copy
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Global services in a simulated swarm: a task stays with its node through outages."""
 
-from __future__ import annotations
-
 from swarmpy.pb.control_pb2 import CreateServiceRequest, ListServicesRequest
 from swarmpy.pb.types_pb2 import PortConfig
 from swarmpy.testing.builders import service_spec

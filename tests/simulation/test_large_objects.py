@@ -1,7 +1,5 @@
 """Large tasks and large stacks are deployed without a loss of leadership."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 

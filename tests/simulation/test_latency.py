@@ -1,7 +1,5 @@
 """Latency added by managers and agents, measured with containers that start instantly."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 

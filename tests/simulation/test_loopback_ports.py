@@ -1,7 +1,5 @@
 """A loopback port opens only where its service's tasks run, and never keeps one from running."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 

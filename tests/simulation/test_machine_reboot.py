@@ -1,7 +1,5 @@
 """The real `machine reboot` and `node drain --wait` on a simulated swarm. No script is executed."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from types import SimpleNamespace

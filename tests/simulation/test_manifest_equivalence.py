@@ -1,7 +1,5 @@
 """A Compose file and the equivalent Kubernetes manifests produce equal tasks."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """All workloads in the sample Kubernetes manifests start in a simulated swarm."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -4,8 +4,6 @@ A cycle creates objects under new names, uses them and removes them. The live ob
 after a warm-up, and again after N and 2N cycles. bench/soak does the same with real processes.
 """
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """What restores, the drill and retention take for the newest backup of a simulated swarm."""
 
-from __future__ import annotations
-
 import pytest
 
 from swarmpy.core.storage.backups.order import position

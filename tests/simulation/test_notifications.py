@@ -1,7 +1,5 @@
 """Notifications in a whole swarm: grouping, leader changes, loss of quorum, failing receivers."""
 
-from __future__ import annotations
-
 import pytest
 
 from swarmpy.core.notifications.receivers import failure_of

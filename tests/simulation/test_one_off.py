@@ -1,7 +1,5 @@
 """A one-off task runs once, beside its service's data, and lasts only as long as its call."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 

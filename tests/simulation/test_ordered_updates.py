@@ -1,7 +1,5 @@
 """Deployments with a migration, and failed updates, in a whole swarm. No client waits for them."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

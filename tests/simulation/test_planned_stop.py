@@ -1,7 +1,5 @@
 """Deliberate stops and restarts of nodes with standby volumes, and failovers during an update."""
 
-from __future__ import annotations
-
 import pytest
 
 from swarmpy.core.model.standby import is_fenced

@@ -1,7 +1,5 @@
 """The Raft simulation detects bugs: disabling any one safeguard makes some seed fail."""
 
-from __future__ import annotations
-
 import pytest
 
 from swarmpy.raft import follower, reads

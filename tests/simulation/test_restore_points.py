@@ -1,7 +1,5 @@
 """Restore points in a whole swarm: one instant on several nodes, faults, and retention."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """A short loss of a node starts no second scheduler, and its replicas return afterwards."""
 
-from __future__ import annotations
-
 import contextlib
 import tempfile
 from pathlib import Path

@@ -1,7 +1,5 @@
 """One backup setting for a whole stack, in a whole swarm."""
 
-from __future__ import annotations
-
 import pytest
 
 from swarmpy.pb import backups_pb2 as pb

@@ -1,7 +1,5 @@
 """Revision outcomes and rollbacks in a whole swarm. No client waits for any deployment."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

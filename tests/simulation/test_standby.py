@@ -1,7 +1,5 @@
 """Standby copies in the simulated swarm. `StandbyWorkload` checks the invariants throughout."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Every fault at every step of rounds, conversions and failovers, and seeds that mix them."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from contextlib import nullcontext, suppress

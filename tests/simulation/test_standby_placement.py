@@ -1,7 +1,5 @@
 """A new volume with a standby is placed only on a node that can use btrfs."""
 
-from __future__ import annotations
-
 from tests.simulation.standby_scene import Scene, simulate
 
 REASON = "btrfs for a volume with a standby (missing on 1 of 5)"

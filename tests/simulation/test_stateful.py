@@ -1,7 +1,5 @@
 """Stateful services in a simulated swarm keep their names and data, and never run a name twice."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """Pruning, automatic image clean-up and the removal of task files, in a simulated swarm."""
 
-from __future__ import annotations
-
 import asyncio
 
 from swarmpy.manager.auth.rbac import required_permissions

@@ -1,7 +1,5 @@
 """The state that a restore on a surviving node produces from a simulated swarm's repository."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from pathlib import Path
 

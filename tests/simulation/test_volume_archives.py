@@ -1,7 +1,5 @@
 """Backups and restores in a whole swarm: the choice of the node, and failures at every step."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """Conversions and manual failovers in the simulated swarm; test_standby.py adds random faults."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 import pytest

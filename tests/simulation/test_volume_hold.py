@@ -1,7 +1,5 @@
 """A hold stops the tasks of a volume without counting as a failure, and always ends."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

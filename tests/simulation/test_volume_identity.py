@@ -1,7 +1,5 @@
 """A task starts on the data that its predecessor wrote, or waits: vanished and namesake volumes."""
 
-from __future__ import annotations
-
 import pytest
 
 from swarmpy.core.model.task import has_failed, should_run

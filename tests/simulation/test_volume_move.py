@@ -1,7 +1,5 @@
 """Volume moves in the simulated swarm. `MovingVolume` checks for lost writes and second writers."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 

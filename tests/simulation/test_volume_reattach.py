@@ -1,7 +1,5 @@
 """A volume follows its data to a new node, and is never written by two nodes or started empty."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """Restores from repositories, and backups of the swarm's state, in a whole swarm."""
 
-from __future__ import annotations
-
 import pytest
 
 from swarmpy.core.status.backup import state_backup_problems

@@ -1,7 +1,5 @@
 """`node what-if` is compared with a real loss: the host is destroyed, and its commands are run."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re

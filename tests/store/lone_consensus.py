@@ -1,7 +1,5 @@
 """A single-member consensus for store tests, which applies each proposal immediately."""
 
-from __future__ import annotations
-
 import random
 
 from swarmpy.ids import IdSource

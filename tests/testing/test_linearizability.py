@@ -1,7 +1,5 @@
 """The linearizability checker, tested on histories with known results."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import permutations
 

@@ -40,13 +40,13 @@ def while_serving(test: Test) -> None:
     run(main, seed=1)
 
 
-async def read_to_the_end(stub: "ControlAsyncStub") -> None:
+async def read_to_the_end(stub: ControlAsyncStub) -> None:
     async for _ in stub.Watch(WatchRequest(service="forever")):
         pass
 
 
 def test_a_partition_breaks_a_stream_on_both_sides_after_detection() -> None:
-    async def test(network: MemoryNetwork, servicer: Servicer, stub: "ControlAsyncStub") -> None:
+    async def test(network: MemoryNetwork, servicer: Servicer, stub: ControlAsyncStub) -> None:
         loop = asyncio.get_running_loop()
         async with asyncio.TaskGroup() as group:
             reading = group.create_task(raised_by(read_to_the_end(stub)))
@@ -61,7 +61,7 @@ def test_a_partition_breaks_a_stream_on_both_sides_after_detection() -> None:
 
 
 def test_a_call_fails_during_a_partition_and_succeeds_after_it_heals() -> None:
-    async def test(network: MemoryNetwork, _servicer: Servicer, stub: "ControlAsyncStub") -> None:
+    async def test(network: MemoryNetwork, _servicer: Servicer, stub: ControlAsyncStub) -> None:
         network.partition("m1", "w1", one_way=True)
         async with asyncio.TaskGroup() as group:
             pending_call = group.create_task(raised_by(stub.GetNode(GetNodeRequest(), timeout=60)))
@@ -75,7 +75,7 @@ def test_a_call_fails_during_a_partition_and_succeeds_after_it_heals() -> None:
 
 
 def test_a_server_power_loss_is_detected_by_keepalive() -> None:
-    async def test(network: MemoryNetwork, _servicer: Servicer, stub: "ControlAsyncStub") -> None:
+    async def test(network: MemoryNetwork, _servicer: Servicer, stub: ControlAsyncStub) -> None:
         loop = asyncio.get_running_loop()
         async with asyncio.TaskGroup() as group:
             reading = group.create_task(raised_by(read_to_the_end(stub)))
@@ -89,7 +89,7 @@ def test_a_server_power_loss_is_detected_by_keepalive() -> None:
 
 
 def test_a_daemon_exit_is_detected_immediately() -> None:
-    async def test(network: MemoryNetwork, _servicer: Servicer, stub: "ControlAsyncStub") -> None:
+    async def test(network: MemoryNetwork, _servicer: Servicer, stub: ControlAsyncStub) -> None:
         loop = asyncio.get_running_loop()
         async with asyncio.TaskGroup() as group:
             reading = group.create_task(raised_by(read_to_the_end(stub)))
@@ -103,7 +103,7 @@ def test_a_daemon_exit_is_detected_immediately() -> None:
 
 
 def test_a_deadline_expires_while_connecting() -> None:
-    async def test(network: MemoryNetwork, _servicer: Servicer, stub: "ControlAsyncStub") -> None:
+    async def test(network: MemoryNetwork, _servicer: Servicer, stub: ControlAsyncStub) -> None:
         network.partition("m1", "w1")
         error = await raised_by(stub.GetNode(GetNodeRequest(), timeout=GRPC_CONNECT_S / 2))
         assert isinstance(error, TimedOut)
@@ -112,7 +112,7 @@ def test_a_deadline_expires_while_connecting() -> None:
 
 
 def test_a_writer_waits_for_a_reader_that_lags() -> None:
-    async def test(_network: MemoryNetwork, servicer: Servicer, stub: "ControlAsyncStub") -> None:
+    async def test(_network: MemoryNetwork, servicer: Servicer, stub: ControlAsyncStub) -> None:
         call = stub.Watch(WatchRequest(service="endless"))
         await asyncio.sleep(10)
         assert servicer.written == WINDOW

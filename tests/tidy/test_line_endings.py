@@ -1,7 +1,5 @@
 """A checkout has the committed line endings, whatever the user's git configuration is."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 

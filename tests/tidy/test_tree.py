@@ -1,7 +1,5 @@
 """Project conventions that can be checked automatically."""
 
-from __future__ import annotations
-
 import ast
 import graphlib
 import re

@@ -1,7 +1,5 @@
 """The command line of scripts/test."""
 
-from __future__ import annotations
-
 import argparse
 import fnmatch
 import os

@@ -1,7 +1,5 @@
 """Remembers which stages passed on a working tree, for --resume."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import subprocess
@@ -54,7 +52,7 @@ def _tree_hash(root: Path) -> str:
     command = ["git", "ls-files", "-z", "--cached", "--others", "--exclude-standard"]
     try:
         names = subprocess.run(command, cwd=root, capture_output=True, check=True).stdout
-    except (OSError, subprocess.CalledProcessError):
+    except OSError, subprocess.CalledProcessError:
         return ""
     if not names:  # the checkout is an ignored directory of another repository
         return ""

@@ -1,7 +1,5 @@
 """Runs each stage once, and reports what passed, failed and did not run."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

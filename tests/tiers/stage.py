@@ -1,7 +1,5 @@
 """What a stage runs, and the command lines that run it on this machine."""
 
-from __future__ import annotations
-
 import functools
 import os
 import shutil

@@ -1,7 +1,5 @@
 """The stages of each tier, cheapest first. tests/README.md says where a test belongs."""
 
-from __future__ import annotations
-
 import os
 import tomllib
 from collections.abc import Iterator

@@ -3,8 +3,6 @@
 The soak puts this directory on the nodes' PYTHONPATH. Other processes ignore both signals.
 """
 
-from __future__ import annotations
-
 import ctypes
 import gc
 import json

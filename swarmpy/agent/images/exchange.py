@@ -1,7 +1,5 @@
 """The two sides of the layer exchange that images.proto describes."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 from collections.abc import Callable, Iterator

@@ -11,8 +11,6 @@ Namespaces share no files, so that one cannot use another's layer by naming its 
 its name only after it was verified and flushed.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 import shutil
@@ -132,7 +130,7 @@ class LayerDirectory:
         try:
             data = self._path(subject, "config").read_bytes()
             return data if parse_config(data).content_id == split_subject(subject)[1] else None
-        except (FileNotFoundError, InvalidInput):
+        except FileNotFoundError, InvalidInput:
             return None
 
     def is_unexported(self, subject: str) -> bool:

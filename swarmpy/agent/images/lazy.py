@@ -1,7 +1,5 @@
 """Creates a node's `NodeImages` on first use, so that swarms with a registry do not load it."""
 
-from __future__ import annotations
-
 import random
 from functools import cached_property, partial
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Serves the `image.*` transfers of a node, and provides pushed images to its tasks."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections import Counter

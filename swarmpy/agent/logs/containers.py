@@ -1,7 +1,5 @@
 """Reads the log of one of a task's containers in batches."""
 
-from __future__ import annotations
-
 from contextlib import aclosing
 
 from swarmpy.core.container.logs.cursor import REORDER_MS

@@ -7,8 +7,6 @@ A file's modification time is when it was retained. The names carry what the lim
 is no index in memory or on disk. All methods block, and one thread must make all changes.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 import re
@@ -95,7 +93,7 @@ class LogDirectory:
         try:
             data = self._disk.read(self._directory(owner_id) / GAPS_FILE)
             return list(LogGaps.FromString(data).gaps)
-        except (FileNotFoundError, DecodeError):
+        except FileNotFoundError, DecodeError:
             return []
 
     def has_space(self) -> bool:

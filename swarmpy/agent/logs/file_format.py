@@ -7,8 +7,6 @@
 i64 for each line: twice its time in ms, plus 1 for stderr. It is read only if a line matches.
 """
 
-from __future__ import annotations
-
 import os
 import struct
 import zlib

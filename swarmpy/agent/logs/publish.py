@@ -4,8 +4,6 @@ A followed task is read until it has ended: containers that start later, later r
 containers, and lines written while the engine was unavailable are all included.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Callable
 from contextlib import aclosing
@@ -107,7 +105,7 @@ async def publish_logs(stub: DispatcherAsyncStub, source: LogSource, request: Lo
 
 async def local_logs(
     source: LogSource, hostname: str, request: LocalLogsRequest
-) -> AsyncGenerator[LocalLogsResponse, None]:
+) -> AsyncGenerator[LocalLogsResponse]:
     """Yield the logs of those of the node's tasks that a request names. Raises NotFound."""
     target, tasks = request.target, source.tasks()
     found = [one for one in tasks if target in {one.service_name, task_name(one)}] or [
@@ -271,7 +269,7 @@ async def _follow(source: LogSource, task_id: str, options: LogOptions, lines: L
                     finished_run = container.run_id
         except TaskRefused:
             raise
-        except (SwarmPyError, OSError):
+        except SwarmPyError, OSError:
             if is_last_check:
                 raise
             if cursor.has_lines:

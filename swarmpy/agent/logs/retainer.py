@@ -5,8 +5,6 @@ again. Only the removal of a volume that it mounts and a restart within a pod wa
 container. They allow the copy `URGENT_S`, and the rest of the log is then recorded as missing.
 """
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import shutil

@@ -5,8 +5,6 @@ which are complete by then. So no line appears twice while a log is being retain
 runs of a pod's container are only in files.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Awaitable, Sequence
 from contextlib import aclosing
@@ -172,7 +170,7 @@ class LogSearch:
                     origin = read_origin(directory.path_of(file))
                 except FileNotFoundError:  # it was just deleted, which leaves a gap
                     continue
-                except (OSError, StorageCorrupt):
+                except OSError, StorageCorrupt:
                     unreadable += 1
                     continue
                 if selects(selection, origin) and self._is_wanted(origin):

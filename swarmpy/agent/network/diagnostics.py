@@ -4,8 +4,6 @@ It probes the path to every gossip member, and checks DNS, VIPs and published po
 containers and clients use them. core/network/connectivity.py plans those checks.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import defaultdict
 from collections.abc import Mapping
@@ -90,7 +88,7 @@ def add_failures(report: ProbeReport, failures: Mapping[tuple[str, str], PortPro
 async def _ping(membership: GossipMembership, node_id: str, probed: NodeProbe) -> None:
     try:
         found = await membership.probe(node_id)
-    except (NotFound, Unavailable):
+    except NotFound, Unavailable:
         return
     if found.datagram_s is not None:
         probed.datagram_s = found.datagram_s
@@ -162,7 +160,7 @@ class ConnectivityChecker:
             async with asyncio.timeout(ENGINE_TIMEOUT_S):
                 pod = await self.runtime.inspect_pod(end.task_id)
                 alone = None if pod else await self.runtime.inspect(end.task_id)
-        except (SwarmPyError, TimeoutError):
+        except SwarmPyError, TimeoutError:
             return 0
         return max((item.pid for item in (*pod.values(), alone) if item is not None), default=0)
 

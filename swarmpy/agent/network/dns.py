@@ -1,7 +1,5 @@
 """Keeps the node's DNS server up to date, and listening on the networks of local tasks."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import ipaddress

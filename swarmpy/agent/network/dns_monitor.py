@@ -1,7 +1,5 @@
 """Reports that the node's containers get no answer from its DNS server, as behind a firewall."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Final
@@ -64,6 +62,6 @@ class DnsMonitor:
                 await self.prober.look_up(origin, check.host, check.port, check.name)
         except TimedOut:
             return True
-        except (NotFound, Unavailable):  # an error in response, or a container that we cannot enter
+        except NotFound, Unavailable:  # an error in response, or a container that we cannot enter
             return False
         return False

@@ -1,7 +1,5 @@
 """Incrementally merges the managers' service endpoints with those learned through gossip."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 from typing import Final

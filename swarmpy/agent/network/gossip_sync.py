@@ -1,7 +1,5 @@
 """Announces local task endpoints through gossip, and applies those of other nodes."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Collection, Mapping
 

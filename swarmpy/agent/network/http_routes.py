@@ -1,7 +1,5 @@
 """Builds the ingress table from the assigned HTTP routes and installs it in the router."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 

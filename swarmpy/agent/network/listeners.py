@@ -1,7 +1,5 @@
 """Keeps published ports away from the node's own listeners, and retries those that fail to bind."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 from collections.abc import Callable, Collection, Iterator, Mapping

@@ -1,7 +1,5 @@
 """Listens on the loopback ports of this node's tasks."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 

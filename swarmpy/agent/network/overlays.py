@@ -4,8 +4,6 @@ This works without managers, except that only they define networks. Until the ag
 first full assignment set, it leaves existing overlay networks unchanged.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterable, Mapping
 from ipaddress import IPv4Network

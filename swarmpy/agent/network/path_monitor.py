@@ -4,8 +4,6 @@ Each round covers the next few peers and the paths that have failed, so a large 
 probes than a small one. core/network/paths/broken.py decides which reports are problems.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import dataclass, field

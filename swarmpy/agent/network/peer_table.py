@@ -12,8 +12,6 @@ locations are kept.
 In every case, a new announcement of the same address takes precedence.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Container, Iterable, Mapping
 from typing import NamedTuple, TypeAlias

@@ -1,7 +1,5 @@
 """Resets this node's connections to each lost task, once its routes lead to the replacement."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterable, Mapping
 from copy import deepcopy

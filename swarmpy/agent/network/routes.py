@@ -1,7 +1,5 @@
 """Builds this node's routing table from the assigned load balancers and installs it."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable, Iterable, Mapping, Sequence

@@ -4,8 +4,6 @@ IPv6 nodes have no tunnels, and admit other nodes by address. The advertised one
 host often has several IPv6 addresses, or advertises the other family. IPv4 swarms announce nothing.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress

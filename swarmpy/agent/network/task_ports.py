@@ -1,7 +1,5 @@
 """Firewalls this node's task ports, and tunnels traffic to the task ports of other nodes."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable, Iterable, Mapping

@@ -5,8 +5,6 @@ A network policy, a task that has just stopped and a broken path fail both ways,
 reported here.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field

@@ -6,8 +6,6 @@
 The tasks themselves are in their checkpoints.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Collection, Mapping
 from pathlib import Path

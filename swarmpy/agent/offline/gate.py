@@ -1,7 +1,5 @@
 """Tracks whether a node has a leader, and which of its tasks may start while it has none."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterable, Iterator
 from typing import Final

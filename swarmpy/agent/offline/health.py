@@ -4,8 +4,6 @@ Such nodes announce a summary of each task by gossip, as an endpoint without an 
 that announces none, only the ready tasks are known, and they count as healthy.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from typing import Final
 

@@ -7,8 +7,6 @@ A change that forbids a start, or the storing of secrets, is on disk before the 
 If it cannot be written, the record is erased. Other changes are written within about a second.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterable
 from contextlib import suppress

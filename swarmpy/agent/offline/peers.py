@@ -5,8 +5,6 @@ leader announces a question for each task that it would start, and any node that
 announces an answer. Both are endpoints without an address, which no router uses.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

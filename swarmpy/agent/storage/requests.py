@@ -1,7 +1,5 @@
 """Reports what this node stores, and removes or creates what the leader selects."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from contextlib import suppress

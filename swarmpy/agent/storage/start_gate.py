@@ -1,7 +1,5 @@
 """Keeps a task from starting while an earlier container of its slot uses the same data."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import Protocol
 

@@ -1,7 +1,5 @@
 """Keeps a container from being created or started on a volume that has lost its data."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping
 from typing import Final

@@ -1,7 +1,5 @@
 """Fails the tasks whose ports are bound to an address that the node no longer advertises."""
 
-from __future__ import annotations
-
 import structlog
 
 from swarmpy.agent.tasks.checkpoint import TaskCheckpoints

@@ -5,8 +5,6 @@ agent can resume without a manager. The files are encrypted because a task's env
 sensitive. Secrets are referenced only by id.
 """
 
-from __future__ import annotations
-
 import errno
 from pathlib import Path
 
@@ -56,7 +54,7 @@ class TaskCheckpoints:
         data = self._disk.read(path)
         try:
             return Task.FromString(self._seal.decrypt(data, path.name))
-        except (DecodeError, StorageCorrupt):
+        except DecodeError, StorageCorrupt:
             log.warning("local_task_unreadable", path=str(path))
             self._disk.remove(path)
             return None
@@ -75,7 +73,7 @@ class TaskCheckpoints:
         path = self._path(task_id, BASELINE_SUFFIX)
         try:
             return self._seal.decrypt(self._disk.read(path), path.name)
-        except (OSError, StorageCorrupt):
+        except OSError, StorageCorrupt:
             return b""
 
     def remove(self, task_id: str, suffix: str = SUFFIX) -> None:

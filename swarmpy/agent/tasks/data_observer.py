@@ -1,7 +1,5 @@
 """Observes whether a task of a new version changes its data (core/status/fallback.py)."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterable
 from functools import partial

@@ -1,7 +1,5 @@
 """Caches the configs, secrets, networks and volumes of this node's tasks."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any

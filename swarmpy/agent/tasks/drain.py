@@ -1,7 +1,5 @@
 """Finds out whether a stopping task's own connections have requests in flight."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import NamedTuple
 

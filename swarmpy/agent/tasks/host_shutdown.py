@@ -7,8 +7,6 @@ The mark is checkpointed before the stop signal, so the next daemon counts any e
 The task is then restarted in place (core/container/restarts/reuse.py), or else replaced.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Collection
 from typing import Final, Protocol

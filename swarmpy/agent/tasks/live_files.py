@@ -1,7 +1,5 @@
 """Updates the live configs and secrets of running tasks in place."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import TYPE_CHECKING
 

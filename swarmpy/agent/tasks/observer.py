@@ -4,8 +4,6 @@ Failed engine calls are retried with exponential back-off. Meanwhile the contain
 unknown, which is different from the container being gone.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Coroutine
 from contextlib import aclosing

@@ -4,8 +4,6 @@ Operations in progress are listed in `PodObservation.busy`. When one finishes, t
 the next step.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Builds a pod's status reports: the task state, the container statuses and readiness."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from swarmpy.core.container.messages import describe_exit

@@ -9,8 +9,6 @@ An init container must complete, and a sidecar must have started, before the nex
 Sidecars do not count for the outcome, and are stopped last, in reverse order.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 
 from swarmpy.agent.tasks import pod_status

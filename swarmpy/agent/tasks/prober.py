@@ -3,8 +3,6 @@
 core/container/probe.py applies the thresholds to the results.
 """
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import aclosing
 from dataclasses import dataclass

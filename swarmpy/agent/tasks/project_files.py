@@ -4,8 +4,6 @@ When that task ends, the directory returns to the version of the newest task tha
 failed migration or start-first update therefore leaves no files behind for the previous version.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Collection, Iterable, Iterator
 

@@ -1,7 +1,5 @@
 """Reports image pull progress to the managers, at most every two seconds."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from swarmpy.pb.objects_pb2 import TaskStatus

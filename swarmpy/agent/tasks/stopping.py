@@ -1,7 +1,5 @@
 """Stops containers gracefully: pre-stop hook, stop signal, grace period, then SIGKILL."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """Runs one task by repeatedly executing the step that `next_step` returns."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import suppress

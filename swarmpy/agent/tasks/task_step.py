@@ -15,8 +15,6 @@ Without a leader or after a reboot, an exit may lead to a restart in place inste
 state (core/container/restarts/).
 """
 
-from __future__ import annotations
-
 from swarmpy.agent.tasks.pod_step import next_pod_step
 from swarmpy.core.container.messages import describe_exit, describe_stop
 from swarmpy.core.container.pod_container import is_done

@@ -4,8 +4,6 @@ full set   unassigns the tasks that it does not list, and removes orphaned conta
 diff       applies only to the current version; otherwise the session is restarted
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Collection, Iterable
 from typing import Any

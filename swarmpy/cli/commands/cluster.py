@@ -1,7 +1,5 @@
 """`swarmpy cluster`: inspects and updates swarm-wide settings."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import dataclass
 from typing import Annotated

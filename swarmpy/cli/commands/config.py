@@ -1,7 +1,5 @@
 """`swarmpy config`: manages configs, which services use as files or environment variables."""
 
-from __future__ import annotations
-
 from swarmpy import SyncClient
 from swarmpy.cli.config_secret import FileResource, add_commands
 from swarmpy.cli.lazy import group_app

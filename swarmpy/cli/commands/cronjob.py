@@ -1,7 +1,5 @@
 """`swarmpy cronjob`: manages jobs that run on a schedule."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import Annotated

@@ -1,7 +1,5 @@
 """`swarmpy image`: sends local images to the swarm, so that no registry is needed."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Annotated

@@ -1,7 +1,5 @@
 """`swarmpy import`: writes Compose files for the services of a running Docker Swarm."""
 
-from __future__ import annotations
-
 import asyncio
 import shlex
 from pathlib import Path

@@ -1,7 +1,5 @@
 """`swarmpy node`: manages the nodes of the swarm."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import Annotated

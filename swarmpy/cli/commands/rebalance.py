@@ -1,7 +1,5 @@
 """`swarmpy rebalance`: moves tasks to spread services more evenly."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

@@ -1,7 +1,5 @@
 """`swarmpy registry`: manages the credentials that nodes use to pull images."""
 
-from __future__ import annotations
-
 import sys
 from typing import Annotated
 

@@ -1,7 +1,5 @@
 """`swarmpy secret`: manages secrets, which services use as files or environment variables."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from swarmpy import SyncClient

@@ -1,7 +1,5 @@
 """`swarmpy service`: manages services and their rolling updates."""
 
-from __future__ import annotations
-
 import sys
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass

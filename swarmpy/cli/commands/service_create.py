@@ -1,7 +1,5 @@
 """`swarmpy service create` and `update`, whose many flags the other subcommands need not load."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Annotated
 

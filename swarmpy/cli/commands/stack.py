@@ -1,7 +1,5 @@
 """`swarmpy stack`: lists, stops, rolls back and removes stacks."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from functools import partial

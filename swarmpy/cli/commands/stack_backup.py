@@ -1,7 +1,5 @@
 """`swarmpy stack backup`: makes and lists restore points."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Annotated
 

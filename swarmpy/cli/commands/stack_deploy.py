@@ -3,8 +3,6 @@
 A deployment has four steps: resolve, plan, confirm and execute. `plan` and `diff` end after two.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from concurrent.futures import Future, ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """`swarmpy stack env`: lists, stores, removes and applies the variables of a stack."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from functools import partial

@@ -1,7 +1,5 @@
 """`swarmpy stack follow`: lets a stack follow a Git repository, and shows its commits."""
 
-from __future__ import annotations
-
 import math
 import posixpath
 from dataclasses import dataclass

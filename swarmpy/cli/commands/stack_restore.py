@@ -1,7 +1,5 @@
 """The `swarmpy stack restore` command."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import aclosing
 from dataclasses import dataclass

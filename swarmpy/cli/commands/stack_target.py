@@ -1,7 +1,5 @@
 """Notices Compose files that are deployed to the wrong context or under the wrong name."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """`swarmpy swarm`: the subcommands of `docker swarm`, under the same names."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import typer

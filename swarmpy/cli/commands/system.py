@@ -1,7 +1,5 @@
 """`swarmpy system`: shows and frees the disk space of nodes."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Sequence
 from typing import Annotated

@@ -1,7 +1,5 @@
 """`swarmpy task`: inspects tasks, fetches their logs and runs commands in them."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

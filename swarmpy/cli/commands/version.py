@@ -1,7 +1,5 @@
 """`swarmpy version`: prints the version."""
 
-from __future__ import annotations
-
 import sys
 
 import swarmpy

@@ -4,8 +4,6 @@ Any message can quote a command, a variable or a container's output. Text is the
 from the fields that are listed here, which hold names, codes and addresses.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import platform

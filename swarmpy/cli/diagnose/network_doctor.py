@@ -1,7 +1,5 @@
 """`swarmpy network doctor`: checks connectivity between nodes and within each node."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from itertools import chain
 

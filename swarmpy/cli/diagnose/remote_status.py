@@ -1,7 +1,5 @@
 """Asks a node over SSH for its own conditions, when the swarm cannot report its health."""
 
-from __future__ import annotations
-
 import asyncio
 
 from swarmpy.client.address import selected_target

@@ -1,7 +1,5 @@
 """The flags of `swarmpy cluster update` that configure the DNS provider for ACME."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 from typing import Annotated

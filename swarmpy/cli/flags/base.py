@@ -3,8 +3,6 @@
 `with_flags` lets a command take its flags as one dataclass, so that commands can share them.
 """
 
-from __future__ import annotations
-
 import functools
 import inspect
 from collections.abc import Callable, Iterable, Mapping, MutableSequence

@@ -1,7 +1,5 @@
 """Flags for swarm-wide settings, shared by `init` and `cluster update`."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Annotated
 

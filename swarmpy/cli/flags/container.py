@@ -1,7 +1,5 @@
 """Container flags, named as in Docker, and how they are applied to a container spec."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Annotated
 

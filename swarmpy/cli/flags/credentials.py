@@ -6,8 +6,6 @@ are pasted without quotes. Compose's format (manifest/dotenv.py) has other escap
 No message quotes the file.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from collections import ChainMap

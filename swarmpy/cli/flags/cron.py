@@ -1,7 +1,5 @@
 """Flags for a cron job's schedule, concurrency and history."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Annotated
 

@@ -1,7 +1,5 @@
 """Flags for the content of configs and secrets, and parsers for references to them."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Sequence
 from dataclasses import dataclass

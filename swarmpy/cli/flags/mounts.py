@@ -1,7 +1,5 @@
 """Parses the value of --mount."""
 
-from __future__ import annotations
-
 from itertools import filterfalse
 from pathlib import PurePosixPath
 

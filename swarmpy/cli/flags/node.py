@@ -1,7 +1,5 @@
 """Flags that configure the local node, shared by `init`, `join` and `restore`."""
 
-from __future__ import annotations
-
 import os
 import re
 import socket

@@ -3,8 +3,6 @@
 An invalid value raises typer.BadParameter, which the CLI reports as a usage error.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

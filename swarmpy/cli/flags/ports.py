@@ -1,7 +1,5 @@
 """Parses and formats published ports."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Sequence
 

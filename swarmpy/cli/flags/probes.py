@@ -4,8 +4,6 @@ The action comes last because a command can contain any character. Invalid input
 typer.BadParameter.
 """
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Callable
 from typing import Any

@@ -1,7 +1,5 @@
 """The `--resolve-image` option, and the registry lookups of the commands that deploy."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

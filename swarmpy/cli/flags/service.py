@@ -1,7 +1,5 @@
 """Service flags, named as in Docker. Cron jobs use them to describe each run."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Annotated
 

@@ -1,7 +1,5 @@
 """Applies service and cron job flags to a new or existing service spec."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, MutableMapping
 from typing import Any, TypeVar
 

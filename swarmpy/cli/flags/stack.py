@@ -1,7 +1,5 @@
 """Arguments and flags of the stack commands, and loading of their Compose files."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Callable, Mapping

@@ -4,8 +4,6 @@ A value that cannot change the outcome gets a warning. Any other value is refuse
 line is parsed, before anything is changed.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 from typing import Any

@@ -4,8 +4,6 @@ With `alias kubectl='swarmpy kubectl'`, scripts written for kubectl run unchange
 module of the same name in one of the subpackages; the modules in this package hold shared code.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from typing import Any

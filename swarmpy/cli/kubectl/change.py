@@ -1,7 +1,5 @@
 """Applies an in-place change to the Kubernetes form of objects and stores the result."""
 
-from __future__ import annotations
-
 import copy
 from collections.abc import Callable, Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Flags and arguments that most verbs share."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

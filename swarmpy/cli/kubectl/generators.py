@@ -1,7 +1,5 @@
 """Generates objects from command-line flags, for `create`, `run`, `expose` and `autoscale`."""
 
-from __future__ import annotations
-
 import base64
 import json
 import re

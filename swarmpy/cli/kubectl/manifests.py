@@ -1,7 +1,5 @@
 """Manifest handling shared by `apply`, `create`, `replace`, `diff` and `delete`."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 from functools import partial

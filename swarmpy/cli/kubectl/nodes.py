@@ -1,7 +1,5 @@
 """Shared code for the verbs that act on nodes."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Annotated
 

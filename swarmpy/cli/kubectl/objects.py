@@ -3,8 +3,6 @@
 Arguments have the forms `pods`, `pod a b`, `pod/a deploy/b`, `po,svc` and `all`.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import aclosing, suppress

@@ -1,7 +1,5 @@
 """Prints objects as tables, in the formats of `-o`, or in the layout of `describe`."""
 
-from __future__ import annotations
-
 import json
 import re
 import sys

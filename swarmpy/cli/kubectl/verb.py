@@ -4,8 +4,6 @@ Go accepts -o=json and --watch=true, but typer does not. In addition, a command 
 document may have a typographic dash in place of two hyphens.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Container, Iterable, Iterator
 from itertools import islice

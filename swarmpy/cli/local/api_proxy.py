@@ -1,7 +1,5 @@
 """Serves the Kubernetes API on the loopback interface, with the calling user's permissions."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """`swarmpy backup`: writes the swarm's state to one encrypted file."""
 
-from __future__ import annotations
-
 import random
 import sys
 import time

@@ -1,7 +1,5 @@
 """`swarmpy daemon`: shows the local daemon's log and settings."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """`swarmpy dev`: runs a multi-node development swarm on this host."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Annotated
 

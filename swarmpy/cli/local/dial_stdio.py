@@ -4,8 +4,6 @@ Clients run it through ssh for every command (see client/ssh.py), so it must sta
 only the standard library. Its name, argument and greeting must keep working for older clients.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os
@@ -78,7 +76,7 @@ def _advertised_address(path: Path) -> str:
     state_dir = SYSTEM_STATE_DIR if path == SYSTEM_SOCKET else path.parent
     try:
         return str(json.loads((state_dir / "node.json").read_bytes())["advertise_address"])
-    except (OSError, ValueError, KeyError):
+    except OSError, ValueError, KeyError:
         return ""
 
 

@@ -1,7 +1,5 @@
 """`swarmpy doctor`: checks this host for problems and suggests fixes."""
 
-from __future__ import annotations
-
 from dataclasses import asdict
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated

@@ -1,7 +1,5 @@
 """`swarmpy init`: creates a swarm, or recovers one from quorum loss with --force-new-cluster."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Annotated
 

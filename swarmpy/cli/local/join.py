@@ -1,7 +1,5 @@
 """`swarmpy join`: adds this host to a swarm."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

@@ -1,7 +1,5 @@
 """`swarmpy leave`: removes this host from its swarm."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

@@ -3,8 +3,6 @@
 Listings import this module, so the daemon's modules are imported only where they are needed.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from swarmpy import SyncClient

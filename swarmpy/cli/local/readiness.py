@@ -1,7 +1,5 @@
 """Starts an existing node if necessary, waits until it is ready, and reports the outcome."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """`swarmpy rejoin`: gets an existing node a new certificate."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

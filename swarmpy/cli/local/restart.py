@@ -1,7 +1,5 @@
 """`swarmpy restart`: restarts the local node's daemon without touching its tasks."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

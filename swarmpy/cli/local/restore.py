@@ -2,8 +2,6 @@
 
 # ruff: noqa: PLC0415  the imports in functions keep --help fast
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterable
 from contextlib import suppress

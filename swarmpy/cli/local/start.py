@@ -3,8 +3,6 @@
 `init`, `join` and `restore` also use this module to start the node that they have prepared.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """`swarmpy status`: shows the state of the local node and the health of the swarm."""
 
-from __future__ import annotations
-
 import os
 import sys
 from collections import defaultdict

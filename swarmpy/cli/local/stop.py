@@ -1,7 +1,5 @@
 """`swarmpy stop`: stops the local node's daemon."""
 
-from __future__ import annotations
-
 from swarmpy.cli.flags.node import StateDirOption, settings_of
 from swarmpy.cli.lazy import command_app
 from swarmpy.cli.output import render

@@ -1,7 +1,5 @@
 """`swarmpy uninstall`: removes what install.sh has installed."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

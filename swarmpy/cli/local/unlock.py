@@ -1,7 +1,5 @@
 """`swarmpy unlock`: unlocks the local node, prompting for each key that it needs."""
 
-from __future__ import annotations
-
 from swarmpy.cli.flags.node import StateDirOption
 from swarmpy.cli.lazy import command_app
 from swarmpy.cli.local.locate import local_socket_path, local_state_dir

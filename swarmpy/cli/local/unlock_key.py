@@ -1,7 +1,5 @@
 """`swarmpy unlock-key`: displays or rotates the key that unlocks managers."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator
 from contextlib import contextmanager

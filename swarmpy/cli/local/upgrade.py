@@ -1,7 +1,5 @@
 """`swarmpy upgrade`: installs another version and moves the local node to it."""
 
-from __future__ import annotations
-
 import contextlib
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """`swarmpy machine`: sets up, upgrades, reboots and removes hosts over SSH."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Removes the local manager from the quorum before it leaves the swarm."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 
@@ -45,7 +43,7 @@ def demote(settings: Settings, node: Node) -> None:
     try:
         with SyncClient.connect(f"unix://{settings.socket_path}") as client:
             client.update_node(node.id, role=NODE_ROLE_WORKER)
-    except (Unavailable, TimedOut):  # the demotion itself can also end the connection
+    except Unavailable, TimedOut:  # the demotion itself can also end the connection
         if demotable_node(settings) is None:
             return
     except WrongState:  # too few of the others are up

@@ -1,7 +1,5 @@
 """Checks a drain and waits for its end, for `node drain --wait` and `machine rm`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from swarmpy import SyncClient

@@ -1,7 +1,5 @@
 """An SSH login to one host, on which shell scripts run as root."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 import shlex

@@ -1,7 +1,5 @@
 """Finds the SSH address of a node, and records it in the selected context."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Sequence
 from dataclasses import replace
@@ -127,7 +125,7 @@ def wait_until(
         try:
             if is_done():
                 return
-        except (Unavailable, TimedOut, Locked):
+        except Unavailable, TimedOut, Locked:
             if time.monotonic() > deadline_s:
                 raise
         if time.monotonic() > deadline_s:

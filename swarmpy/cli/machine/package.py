@@ -3,8 +3,6 @@
 The wheel is written from the package's own files, so it needs neither a build backend nor an index.
 """
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import io

@@ -1,7 +1,5 @@
 """The steps of `machine init` and `machine add`."""
 
-from __future__ import annotations
-
 import json
 import shlex
 from collections.abc import Sequence

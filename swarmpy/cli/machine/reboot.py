@@ -1,7 +1,5 @@
 """The steps of `machine reboot`. The leader moves the tasks; see core/cluster/reboot.py."""
 
-from __future__ import annotations
-
 import shlex
 import sys
 from collections.abc import Collection, Iterator, Sequence

@@ -3,8 +3,6 @@
 The host only prints facts, so it may run any version of SwarmPy.
 """
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections import defaultdict

@@ -1,7 +1,5 @@
 """The steps of `machine rm`: drain, demote, leave and remove."""
 
-from __future__ import annotations
-
 from contextlib import ExitStack
 
 from swarmpy import SyncClient

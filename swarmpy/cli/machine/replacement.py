@@ -6,8 +6,6 @@ Each step follows from the state of the host and the swarm, so the command can b
 swarm remembers a removed node in `Cluster.former_nodes`, and its volumes keep its id.
 """
 
-from __future__ import annotations
-
 import json
 import shlex
 from collections.abc import Collection, Iterable, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Changes hosts one at a time, for `machine upgrade --all` and `machine reboot`."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping
 from contextlib import ExitStack
 

@@ -3,8 +3,6 @@
 The client resolves them, because its view of DNS is closer to a visitor's than a node's is.
 """
 
-from __future__ import annotations
-
 import socket
 import threading
 import time

@@ -1,7 +1,5 @@
 """The steps of `machine upgrade`: the rolling upgrade of docs/operations/upgrades.md."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Collection, Sequence
 from contextlib import ExitStack

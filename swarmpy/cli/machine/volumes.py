@@ -1,7 +1,5 @@
 """Keeps `machine rm` from taking the data of volumes out of the swarm unnoticed."""
 
-from __future__ import annotations
-
 from swarmpy import SyncClient
 from swarmpy.cli.machine import inventory
 from swarmpy.cli.output.what_if import paths_only_on, report_loss, volumes_on

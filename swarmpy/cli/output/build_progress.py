@@ -1,7 +1,5 @@
 """Shows the output of a deployment's image builds on stderr."""
 
-from __future__ import annotations
-
 import re
 import sys
 import threading

@@ -1,7 +1,5 @@
 """Prints the object and field changes of a plan or deployment."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Sequence
 

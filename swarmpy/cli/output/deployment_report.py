@@ -1,7 +1,5 @@
 """Prints what a stack runs after a failed deployment, and the next step."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
 

@@ -1,7 +1,5 @@
 """Prints risks, warnings and notes."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Collection, Iterable, Sequence
 from copy import deepcopy

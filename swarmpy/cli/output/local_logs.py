@@ -1,7 +1,5 @@
 """Reads the logs of the local node's tasks from its daemon, while the swarm has no leader."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Iterator
 
 from swarmpy import SyncClient

@@ -1,7 +1,5 @@
 """Puts the lines of several log streams in time order, and applies --tail and --until."""
 
-from __future__ import annotations
-
 import queue
 import threading
 import time

@@ -1,7 +1,5 @@
 """Prints the logs of many tasks, merged in time order."""
 
-from __future__ import annotations
-
 import re
 import sys
 from collections.abc import Callable, Iterable, Mapping, Sequence

@@ -4,8 +4,6 @@ All human-readable output goes through `write`, which escapes control characters
 and the output of containers use `write_verbatim`. This module imports nothing that is slow.
 """
 
-from __future__ import annotations
-
 import re
 import sys
 from typing import TextIO

@@ -4,8 +4,6 @@
 error, so that scripts can distinguish the three.
 """
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterator
 from contextlib import contextmanager

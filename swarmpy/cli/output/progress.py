@@ -1,7 +1,5 @@
 """Shows the progress of a service or stack until it converges or fails."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 

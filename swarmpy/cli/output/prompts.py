@@ -3,8 +3,6 @@
 Keys and passphrases are typed or piped in, because they must not appear on a command line.
 """
 
-from __future__ import annotations
-
 import getpass
 import sys
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """Pushes an image and shows the progress on stderr."""
 
-from __future__ import annotations
-
 import sys
 import time
 from collections.abc import Sequence

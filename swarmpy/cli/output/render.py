@@ -1,7 +1,5 @@
 """Prints results in the requested format, warnings and errors."""
 
-from __future__ import annotations
-
 import json
 import os
 import sys

@@ -1,7 +1,5 @@
 """Tables that fit a terminal. This is the only module that uses rich, which is slow to import."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager

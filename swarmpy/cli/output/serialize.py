@@ -3,8 +3,6 @@
 Numbers stay numbers, and enum values become lowercase names.
 """
 
-from __future__ import annotations
-
 import base64
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Lists services with their task counts."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from swarmpy import SyncClient

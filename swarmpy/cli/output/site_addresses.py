@@ -1,7 +1,5 @@
 """Prints where this client reaches a deployed stack: at its routes and its published ports."""
 
-from __future__ import annotations
-
 import asyncio
 import ipaddress
 from collections.abc import Iterator, Sequence

@@ -4,8 +4,6 @@ All output of the CLI goes through `STATUS_LINE.write_above`. So a message from 
 the line, and the line never replaces a message or a question.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 import threading

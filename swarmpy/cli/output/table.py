@@ -3,8 +3,6 @@
 A table can have tens of thousands of rows, so the only work per cell is measuring and padding.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import sys

@@ -1,7 +1,5 @@
 """Lists tasks by slot, with the tasks they replaced and the reason why a task is not running."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 from itertools import groupby

@@ -3,8 +3,6 @@
 Stdin is read on the event loop, because a reader thread would outlive the command.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import select

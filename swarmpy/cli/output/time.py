@@ -1,7 +1,5 @@
 """Formats and parses timestamps, ages and durations."""
 
-from __future__ import annotations
-
 import math
 import re
 from datetime import UTC, datetime, timedelta

@@ -1,7 +1,5 @@
 """Prints the past usage of services and nodes, with a row for each step."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterator, Mapping
 from datetime import datetime

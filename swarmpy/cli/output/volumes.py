@@ -1,7 +1,5 @@
 """Reports on stderr which data a command removes or leaves behind."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 

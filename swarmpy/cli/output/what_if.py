@@ -1,7 +1,5 @@
 """Prints what the loss of a node would cost: in full, or briefly for a command that stops it."""
 
-from __future__ import annotations
-
 import asyncio
 import shlex
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """Writes readable YAML."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import yaml

@@ -1,7 +1,5 @@
 """IP address management: tracks the free and the used addresses of each subnet."""
 
-from __future__ import annotations
-
 import ipaddress
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterable, Iterator

@@ -4,8 +4,6 @@ This is a single decision because each stage needs the results of the previous o
 its first tasks are allocated in one transaction.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from ipaddress import IPv4Interface

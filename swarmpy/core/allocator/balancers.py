@@ -1,7 +1,5 @@
 """Allocates each load balancer's published ports and its VIP on each of its networks."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from swarmpy.core.allocator.ports import (

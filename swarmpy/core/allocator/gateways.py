@@ -5,8 +5,6 @@ The leader settles the proposal for each deployment, before it records the revis
 that itself for a leader that is too old. Afterwards, no static address is a gateway.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Iterator
 from copy import deepcopy
 from dataclasses import dataclass

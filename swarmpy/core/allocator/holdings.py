@@ -3,8 +3,6 @@
 This is derived state. Without it, every allocation would read every service in the swarm.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import TypeAlias
 

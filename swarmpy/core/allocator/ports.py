@@ -7,8 +7,6 @@ A loopback port conflicts with nothing here, because each node decides who gets 
 is held for its stack: only another service of that stack may publish it too.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from itertools import chain
 from typing import NamedTuple, TypeAlias

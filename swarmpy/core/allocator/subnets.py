@@ -1,7 +1,5 @@
 """Allocates each network a subnet that overlaps with no other in the swarm."""
 
-from __future__ import annotations
-
 import ipaddress
 from collections.abc import Iterable, Sequence
 

@@ -4,8 +4,6 @@ Ports are not handled here: a task is created after its service's ports are allo
 them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence
 
 from swarmpy.core.allocator.addresses import AddressPool, HeldAddresses

@@ -4,8 +4,6 @@ The VIP is in the network's own subnet, so it is reachable without a route, even
 networks and from containers whose default gateway is on another network.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from swarmpy.core.allocator.tasks import AddressPools, NetworkIndex, no_address_message

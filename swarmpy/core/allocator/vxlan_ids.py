@@ -1,7 +1,5 @@
 """Allocates each overlay network a VXLAN id (VNI)."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from swarmpy.core.model.actions import Action, AllocateVxlanId

@@ -1,7 +1,5 @@
 """Decides which control API calls are audited, describes them, and filters audit entries."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable, Iterator
 from itertools import islice

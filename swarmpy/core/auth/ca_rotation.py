@@ -9,8 +9,6 @@ A phase ends when every node has reported its state. Nodes are therefore never m
 apart, and any two of them accept each other's certificates at all times.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from swarmpy.pb.dispatcher_pb2 import CaUpdate

@@ -1,7 +1,5 @@
 """The records of an account's credentials: which are kept, and which are revoked."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from typing import Final

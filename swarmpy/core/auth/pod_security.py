@@ -9,8 +9,6 @@ of the workload's own stack. The node keeps symbolic links from leading out of t
 Source: https://kubernetes.io/docs/concepts/security/pod-security-standards/
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 

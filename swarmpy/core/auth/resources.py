@@ -1,7 +1,5 @@
 """The Kubernetes resources that RBAC rules refer to, and the store tables behind each."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 

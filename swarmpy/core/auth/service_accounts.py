@@ -3,8 +3,6 @@
 Source: https://kubernetes.io/docs/tasks/run-application/access-api-from-pod/
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

@@ -4,8 +4,6 @@ Every name from a provider gets `PREFIX`. No setting removes it, so a provider c
 service account, an administrator or a built-in group.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import re
 from collections.abc import Collection, Mapping

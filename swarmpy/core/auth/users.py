@@ -4,8 +4,6 @@ A user is an account of one namespace, with a role binding there. Users of the s
 namespaces are unrelated, so the admin of one namespace can never obtain the rights of the other.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator
 from itertools import product

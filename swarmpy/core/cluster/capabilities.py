@@ -13,8 +13,6 @@ older nodes that advertise the name would not know: an extension is a new capabi
 when every supported release has it (`MINIMUM`), because older nodes and stored state still name it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any, Final

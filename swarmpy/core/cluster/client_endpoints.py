@@ -1,7 +1,5 @@
 """Lists the addresses at which clients can reach the managers."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from swarmpy.pb.objects_pb2 import ManagerStatus, Node

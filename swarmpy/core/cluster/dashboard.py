@@ -1,7 +1,5 @@
 """The settings of the dashboard that the managers serve: validation, addresses and its route."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

@@ -4,8 +4,6 @@ A swarm that was restored from a backup has the CA and the gossip keys of the or
 only the leader can tell their members apart: a node is stored before it gets the keys.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 from typing import Final
 

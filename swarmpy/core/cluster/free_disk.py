@@ -1,7 +1,5 @@
 """The free space below which a node's disk is under pressure."""
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 GIB: Final = 1 << 30

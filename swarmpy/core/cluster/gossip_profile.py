@@ -5,8 +5,6 @@ all nodes: the first member to declare a death decides for all, so a few members
 would override the longer timeouts of the others.
 """
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass, replace
 from typing import Final

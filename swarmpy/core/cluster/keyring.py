@@ -16,8 +16,6 @@ A node that is disconnected for longer can gossip again once it reaches a manage
 removed repeatedly, pending steps come before new keys, so that each rotation completes.
 """
 
-from __future__ import annotations
-
 import hmac
 from collections.abc import Iterable
 from enum import Enum, auto

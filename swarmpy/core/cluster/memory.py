@@ -1,7 +1,5 @@
 """A host's memory: the reserve that tasks cannot claim, and memory pressure."""
 
-from __future__ import annotations
-
 from collections import Counter
 from typing import Final
 

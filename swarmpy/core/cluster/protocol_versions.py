@@ -11,8 +11,6 @@ connects, and those of gossip and tunnel also against every connected node.
     tunnel      a node announces version 2 by gossip; it adds the tunnels for task ports
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import Final, NamedTuple, TypeAlias
 

@@ -4,8 +4,6 @@ The forecast and the steps use the same plan. `Node.reboot` closes the node to n
 change of its availability, so nothing has to be undone if the command is interrupted.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field

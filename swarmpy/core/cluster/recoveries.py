@@ -6,8 +6,6 @@ A history is named after the recovery that began it, and each recovery names the
       └─────> R2            R1 and R2 compete, so neither stops the other.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from enum import Enum, auto

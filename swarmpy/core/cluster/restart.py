@@ -1,7 +1,5 @@
 """Tracks the grace periods of nodes that have announced a planned restart."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Final

@@ -1,7 +1,5 @@
 """Validation and merging of cluster settings."""
 
-from __future__ import annotations
-
 import ipaddress
 from itertools import combinations
 

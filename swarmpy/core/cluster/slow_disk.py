@@ -3,8 +3,6 @@
 Nodes announce a slow disk by gossip too, because it can keep the managers from storing anything.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import Final
 

@@ -12,8 +12,6 @@ members were refused as it takes to confirm a suspicion.
 Source: Lifeguard (arXiv 1707.00788) and hashicorp/memberlist. Neither uses refused connections.
 """
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """Decides which images and containers a node removes."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Determines the devices, GPUs and engine plugins (log and volume drivers) that a task needs."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Which socket a container gets when it mounts the Docker socket."""
 
-from __future__ import annotations
-
 import posixpath
 
 SOCKET_PATHS = frozenset({"/var/run/docker.sock", "/run/docker.sock"})

@@ -7,8 +7,6 @@
 Source: https://kubernetes.io/docs/concepts/workloads/pods/downward-api/
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 

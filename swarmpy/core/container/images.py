@@ -6,8 +6,6 @@ from the first node that pulled the image.
 Source for the reference syntax: https://pkg.go.dev/github.com/distribution/reference
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field

@@ -3,8 +3,6 @@
 A login has a prefix, "HOST[:PORT][/PATH]", and belongs to one namespace or to the whole swarm.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from swarmpy.core.container.images import canonical_repository, images_of, registry_name

@@ -7,8 +7,6 @@ Sources: moby daemon/errors.go (translateContainerdStartErr); opencontainers/run
 POSIX.1, 2.8.2 Exit Status for Commands; signal(7).
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

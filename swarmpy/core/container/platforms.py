@@ -1,7 +1,5 @@
 """Decides which nodes can run an image, given the platforms that it was built for."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 from swarmpy.core.container.images import digests_for

@@ -7,8 +7,6 @@ A restart is recorded before it is performed, so an agent that crashes in betwee
 exactly once when it returns. Each run has an id, so that exits of different runs are not confused.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 

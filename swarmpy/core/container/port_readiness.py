@@ -20,8 +20,6 @@ A task with a migration time (update/migrations.py) waits without a limit while 
 port. The manager ends that wait.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 from copy import deepcopy
 from dataclasses import dataclass, replace

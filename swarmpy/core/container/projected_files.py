@@ -1,7 +1,5 @@
 """Projects configs and secrets into a container as files and environment variables."""
 
-from __future__ import annotations
-
 import posixpath
 from collections.abc import Callable, Iterator, Mapping
 from copy import deepcopy

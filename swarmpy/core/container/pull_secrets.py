@@ -3,8 +3,6 @@
 Source: https://kubernetes.io/docs/concepts/containers/images/#config-json
 """
 
-from __future__ import annotations
-
 import base64
 import json
 from collections.abc import Iterable, Iterator
@@ -39,7 +37,7 @@ def _entries(secret: ConfigSpec | SecretSpec) -> Iterator[tuple[str, dict[str, A
     key = CONFIG_KEY if CONFIG_KEY in secret.entries else LEGACY_KEY
     try:
         servers = json.loads(secret.entries.get(key, b""))
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return
     if key == CONFIG_KEY and isinstance(servers, dict):
         servers = servers.get("auths")
@@ -55,7 +53,7 @@ def _login(entry: dict[str, Any]) -> tuple[str, str]:
             return username, password
         # Encoding rejects values that are not text, and unpaired surrogates.
         return entry["username"].encode().decode(), entry["password"].encode().decode()
-    except (ValueError, TypeError, KeyError, AttributeError):
+    except ValueError, TypeError, KeyError, AttributeError:
         return "", ""
 
 

@@ -6,8 +6,6 @@ the uncompressed layers, so the id covers all content and is the same with both 
 Source: https://github.com/opencontainers/image-spec/blob/main/config.md
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import re

@@ -12,8 +12,6 @@ task's node therefore reads the statistics of the task's own sockets, which say 
 The ingress parses HTTP, so it reports its requests and streams exactly (`TaskTraffic`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 

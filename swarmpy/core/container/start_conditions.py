@@ -3,8 +3,6 @@
 As in Compose, a condition delays only the first start of a container.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 from swarmpy.pb.health_pb2 import FailingCheck

@@ -1,7 +1,5 @@
 """The state of a container, as a runtime reports it."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 from swarmpy.core.findings.causes import coded

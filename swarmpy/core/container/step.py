@@ -1,7 +1,5 @@
 """The inputs and outputs of the agent's task state machine: observed state and steps."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import TypeAlias
 

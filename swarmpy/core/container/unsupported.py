@@ -4,8 +4,6 @@ They are not refused, because one file may be deployed to nodes of both runtimes
 tests/fields/test_runtimes.py checks these lists against what the runtimes do.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 

@@ -7,8 +7,6 @@ is local to each engine, although it has the same subnet everywhere. Nodes with 
 run on one host and share its engine.
 """
 
-from __future__ import annotations
-
 import ipaddress
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import suppress

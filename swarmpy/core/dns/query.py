@@ -15,8 +15,6 @@ Sources: https://github.com/kubernetes/dns/blob/master/docs/specification.md;
 RFC 1035, 3.5 (in-addr.arpa); RFC 3596, 2.5 (ip6.arpa).
 """
 
-from __future__ import annotations
-
 import ipaddress
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace

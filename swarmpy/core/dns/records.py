@@ -1,7 +1,5 @@
 """Value types for DNS resolution: the client's scope, records and answers."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import NamedTuple, TypeAlias
 

@@ -1,7 +1,5 @@
 """The DNS zone of one node: the services and tasks known to it, indexed by name and address."""
 
-from __future__ import annotations
-
 import ipaddress
 from collections import defaultdict
 from collections.abc import Iterable, Iterator

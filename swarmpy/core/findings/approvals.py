@@ -1,7 +1,5 @@
 """Decides which findings hold a Git commit, and which of them a user has approved."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Sequence
 from typing import Final, NamedTuple
 

@@ -3,8 +3,6 @@
 A producer returns `coded(cause, text)`, a writer calls `set_message`, and a reader `cause_of`.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from typing import Final

@@ -1,7 +1,5 @@
 """Declares the kinds of findings, and renders, merges and compares their instances."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from copy import deepcopy
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Applies a user's choices to findings: the codes that are silenced, refused or accepted."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Sequence
 
 from swarmpy.core.findings.finding import is_risk

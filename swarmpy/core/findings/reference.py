@@ -1,7 +1,5 @@
 """Generates docs/reference/codes.md from the catalogue."""
 
-from __future__ import annotations
-
 import re
 import sys
 

@@ -3,8 +3,6 @@
 Source: https://docs.docker.com/reference/dockerfile/#healthcheck
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 
 from swarmpy.core.container.probe import HEALTH_RETRIES

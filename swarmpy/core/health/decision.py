@@ -10,8 +10,6 @@
 It gets traffic while no task of its service is healthy.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from copy import deepcopy
 from typing import Final, NamedTuple, TypeAlias

@@ -1,7 +1,5 @@
 """Decides when a task that keeps running with a failing health check fails its deployment."""
 
-from __future__ import annotations
-
 from copy import deepcopy
 from math import inf
 from typing import Final

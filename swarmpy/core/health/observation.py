@@ -4,8 +4,6 @@ The task's state machine stops an unhealthy container. So until the rule says to
 the state machine is shown a container without a check, and the failure goes into the status.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 from copy import deepcopy

@@ -1,7 +1,5 @@
 """Derives the parts of a task's health rule that depend on its service, its stack and its past."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from copy import deepcopy
 

@@ -1,7 +1,5 @@
 """The actions that a decision can return. manager/controllers/apply_actions.py applies them."""
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterable, Iterator
 from dataclasses import dataclass, field
 from typing import TypeAlias

@@ -1,7 +1,5 @@
 """What a task's bind mounts, devices and project files require of its node."""
 
-from __future__ import annotations
-
 import posixpath
 from collections.abc import Iterable, Iterator
 from copy import deepcopy

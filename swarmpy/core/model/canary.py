@@ -1,7 +1,5 @@
 """Predicates on a service's canary, and its description for users."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from swarmpy.core.model.events import format_ms_as_seconds

@@ -4,8 +4,6 @@ They come from a clock that was ahead and has been corrected, or from an earlier
 was ahead. A schedule that counted from such a time would stop until the clock has reached it.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from swarmpy.pb.objects_pb2 import Task

@@ -4,8 +4,6 @@ A node always receives the complete desired state, so a missed change does no ha
 values are the same objects as before, and the identity check that skips them takes nanoseconds.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Mapping
 from itertools import compress, filterfalse
 from operator import is_not

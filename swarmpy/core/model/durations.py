@@ -1,7 +1,5 @@
 """Parses and formats durations in the syntax of Go, with days and weeks."""
 
-from __future__ import annotations
-
 import re
 from math import inf
 

@@ -1,7 +1,5 @@
 """Formats protobuf enum values for display."""
 
-from __future__ import annotations
-
 from typing import Any
 
 

@@ -1,7 +1,5 @@
 """Builds user-facing events, and formats the names, durations and times that appear in them."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Mapping
 from dataclasses import dataclass

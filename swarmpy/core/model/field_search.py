@@ -4,8 +4,6 @@ Only the fields that can lead to one of them are visited, so a message of an unr
 one cache lookup.
 """
 
-from __future__ import annotations
-
 from functools import cache
 from typing import Any, NamedTuple
 

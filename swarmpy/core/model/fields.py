@@ -1,7 +1,5 @@
 """Lists the fields that a spec sets."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping
 from typing import Any
 

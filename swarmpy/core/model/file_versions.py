@@ -12,8 +12,6 @@ The spec of a Kubernetes workload does not follow. Each of its pods records the 
 the newest when it is assigned to a node.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Iterator
 from typing import Any, TypeAlias, TypeVar
 

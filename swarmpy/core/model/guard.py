@@ -1,7 +1,5 @@
 """Says what is guarded: a stack with `fail_on`, and what its removal has kept of it."""
 
-from __future__ import annotations
-
 from swarmpy.core.model.volumes import describe
 from swarmpy.pb.effects_pb2 import EFFECT_KIND_DELETES_DATA, Effect, EffectKind
 from swarmpy.pb.objects_pb2 import Stack, Volume

@@ -8,8 +8,6 @@ only a new version of the service runs again. COMPLETE is also final, except tha
 runs on nodes that join later.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from swarmpy.core.findings.causes import cause_in, coded

@@ -1,7 +1,5 @@
 """Label selector matching, and the "key=value" strings that the store indexes labels by."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any
 

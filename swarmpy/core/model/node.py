@@ -1,7 +1,5 @@
 """Predicates on a node's state and availability."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from swarmpy.pb.objects_pb2 import Node, NodeFault

@@ -4,8 +4,6 @@ A plain task is a single container, and starts, exits and is replaced together w
 containers of a pod share a sandbox (network and IPC namespaces) that outlives each of them.
 """
 
-from __future__ import annotations
-
 import posixpath
 import re
 from collections.abc import Callable, Iterable, Iterator

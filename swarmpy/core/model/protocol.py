@@ -1,7 +1,5 @@
 """The transport protocols that a port can use, with their names and numbers."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

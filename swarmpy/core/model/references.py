@@ -1,7 +1,5 @@
 """Resolves the config, secret and network names in a service spec to ids."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 

@@ -1,7 +1,5 @@
 """Computes the resource reservations of a task and the limits of its containers."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from swarmpy.core.container.devices import GPU, gpus_of

@@ -12,8 +12,6 @@ range and adds slots at the other.
 Source: Kubernetes, StatefulSet, stable network identity and spec.ordinals.start.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from functools import cache
 from math import ceil, floor

@@ -5,8 +5,6 @@ that replace each other share a slot. During a restart or an update a slot may h
 the size of a service is always counted in slots and never in tasks.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import NamedTuple, TypeAlias

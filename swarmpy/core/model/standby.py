@@ -1,7 +1,5 @@
 """The settings of a volume's standby copy, with their defaults."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

@@ -14,8 +14,6 @@ decision. That matters because a service with 10,000 tasks changes 10,000 times 
 and each decision reads all of its tasks.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 
 from swarmpy.core.findings.causes import cause_of

@@ -16,8 +16,6 @@ When a node is drained, its bound plain volumes move with their tasks (volumes/r
 with pinned or slot volumes wait for the node, and those with per-node volumes use another copy.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass

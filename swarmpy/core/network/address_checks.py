@@ -1,7 +1,5 @@
 """Checks for addresses that NAT or a proxy makes ambiguous: those of nodes and of IPv6 clients."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from swarmpy.core.model.events import node_display_name

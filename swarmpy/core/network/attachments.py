@@ -5,8 +5,6 @@ a placeholder without a network of its own. The standalone container uses the ta
 overlays, DNS and network policies treat it like any other task.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from ipaddress import IPv4Address, IPv4Network
 

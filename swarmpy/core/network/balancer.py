@@ -3,8 +3,6 @@
 Also explains why a load balancer has no working endpoints.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
 from swarmpy.core.model.events import port_name, task_name

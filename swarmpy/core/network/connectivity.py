@@ -4,8 +4,6 @@ The checks take the same paths as containers and clients. Their number is capped
 node reports as quickly as any other.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property

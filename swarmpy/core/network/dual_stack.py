@@ -4,8 +4,6 @@ IPv6 addresses therefore need not be allocated, distributed or stored. 10.20.0.7
 maps to fd00:5::7 in fd00:5::/64, whether it belongs to a task, a VIP or the gateway.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass
 from functools import cached_property

@@ -1,7 +1,5 @@
 """Builds the service endpoints that managers send to nodes: ports, networks and ready tasks."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 
 from swarmpy.core.model.canary import has_active_canary

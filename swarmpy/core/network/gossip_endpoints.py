@@ -5,8 +5,6 @@ two converge quickly. Otherwise, only gossip reports that a task has exited or t
 A node with a leader passes only the tasks that the leader lists (agent/network/endpoint_merger.py).
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field

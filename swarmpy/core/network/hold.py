@@ -8,8 +8,6 @@ The leader marks the service's endpoints with `hold_s`. Each node ends the hold 
 its own clock, so a hold also ends without a leader.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping
 from math import inf
 

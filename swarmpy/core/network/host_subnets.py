@@ -3,8 +3,6 @@
 An overlapping network makes such a subnet unreachable from the node.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from swarmpy.core.allocator.subnets import overlap

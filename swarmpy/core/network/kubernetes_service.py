@@ -5,8 +5,6 @@
 It is not stored. Each node adds it to the services of the pod network.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from ipaddress import IPv4Network
 from typing import Final

@@ -8,8 +8,6 @@ A port that is published in any other way comes first. Of several services, the 
 port on that node first gets it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from ipaddress import ip_address

@@ -8,8 +8,6 @@ A host that fails closes no connection. Nothing is reset before the replacement 
 old task may continue after a short outage, and still serves if only its daemon has failed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Container, Iterable, Iterator, Mapping
 from typing import Final, NamedTuple, TypeAlias
 

@@ -9,8 +9,6 @@ network or node changes:
     any other IPv4 address ─▶ an external endpoint
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Looks up the node port to which a pod's port is bound."""
 
-from __future__ import annotations
-
 from swarmpy.errors import NotFound
 from swarmpy.pb.objects_pb2 import Task
 from swarmpy.pb.types_pb2 import PROTOCOL_TCP

@@ -1,7 +1,5 @@
 """Describes the network problems that a node reports about itself."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 

@@ -7,8 +7,6 @@ An attachment connects containers that are not tasks. It is a pause task whose n
 they share. They get its address, DNS names and network policies, and no node has to track them.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field

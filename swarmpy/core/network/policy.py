@@ -7,8 +7,6 @@ Tasks are indexed in groups that no policy can distinguish. There is roughly one
 so the number of selector matches does not depend on the number of tasks.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import itertools
 from collections.abc import Iterable, Iterator, Mapping

@@ -1,7 +1,5 @@
 """Says how to free a port that a service needs, depending on what holds it."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from swarmpy.core.network import reserved_ports as reserved

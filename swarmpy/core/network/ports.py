@@ -1,7 +1,5 @@
 """Port diagnostics: the ports that a node must reach, and how published ports are described."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 

@@ -3,8 +3,6 @@
 Source: https://www.haproxy.org/download/3.0/doc/proxy-protocol.txt
 """
 
-from __future__ import annotations
-
 import struct
 from ipaddress import IPv4Address, IPv6Address, ip_address
 from typing import Final
@@ -55,7 +53,7 @@ def parse_proxy_header(data: bytes) -> tuple[str, int, int] | None:
         _, _, client, _, port, _ = fields
         _PORTS.pack(int(port), 0)  # raises if the port is out of range
         return str(ip_address(client.partition("%")[0])), int(port), end + 2
-    except (ValueError, struct.error):
+    except ValueError, struct.error:
         raise MalformedMessage("invalid address in the PROXY header") from None
 
 

@@ -1,7 +1,5 @@
 """Sliding anti-replay window: detects duplicate packets while tolerating reordering."""
 
-from __future__ import annotations
-
 from typing import Final
 
 WIDTH: Final = 1024

@@ -1,7 +1,5 @@
 """The ports on which nodes listen, and the ports that only a cluster administrator may publish."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator
 from functools import cached_property

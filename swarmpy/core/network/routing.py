@@ -1,7 +1,5 @@
 """Builds a node's routing table: its published ports and VIPs, and the endpoints of each."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 

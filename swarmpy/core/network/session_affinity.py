@@ -5,8 +5,6 @@ its clients move. When one is added, only the clients that it takes over move.
 Source: Thaler, Ravishankar, "A Name-Based Mapping Scheme for Rendezvous", 1996.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
 from hashlib import blake2b
 from typing import Final, TypeVar

@@ -3,8 +3,6 @@
 None of this applies to Kubernetes pods, whose Services say whether unready pods have names.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator
 

@@ -10,8 +10,6 @@ member that is not ready (it runs the first release, or cannot create tunnels) k
 ports directly, and is allowed to by its address.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple

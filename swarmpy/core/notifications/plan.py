@@ -1,7 +1,5 @@
 """Decides which messages a receiver gets, from the tracked problems and what it has been sent."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Sequence
 from copy import copy
 from functools import partial

@@ -1,7 +1,5 @@
 """Validates receivers, and applies their filters."""
 
-from __future__ import annotations
-
 from copy import copy
 from typing import Final
 from urllib.parse import urlsplit

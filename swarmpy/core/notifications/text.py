@@ -4,8 +4,6 @@ Names and causes come from users and containers. Each stays on its line in a bod
 only characters that mean nothing in mail headers, HTML or chat.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 from collections.abc import Callable, Iterable, Sequence

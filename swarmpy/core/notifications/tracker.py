@@ -8,8 +8,6 @@ The timers are in memory only. A new leader starts them again, which delays a me
 repeats nor drops it, because what was announced is in the receiver's row.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from typing import Final, TypeAlias

@@ -13,8 +13,6 @@
 Source: Kubernetes, HorizontalPodAutoscaler v2, algorithm details.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from math import ceil

@@ -20,8 +20,6 @@ Sources: Kubernetes, CronJob v1, except that a resumed cron job does not make up
 crontab(5); robfig/cron, for seconds, `?` and `@every`; cronsim, which does the date arithmetic.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime

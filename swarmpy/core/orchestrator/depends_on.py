@@ -9,8 +9,6 @@ is not interrupted, and a new leader continues the wait. A version that a rollba
 wait. After a stop, every version waits again.
 """
 
-from __future__ import annotations
-
 import graphlib
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from math import inf

@@ -8,8 +8,6 @@ to the same surge limit as an update.
 Source: Kubernetes, PodDisruptionBudget v1.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from dataclasses import dataclass
 

@@ -22,8 +22,6 @@ The agent of a stopped task reports its termination. If the agent cannot, the ta
 once its node is removed or has been down for a day.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 

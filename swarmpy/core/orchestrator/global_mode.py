@@ -4,8 +4,6 @@ A task on a down node is left alone, because no other node can replace it and it
 running. When the node returns, its agent reports the task's state.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from itertools import chain
 

@@ -9,8 +9,6 @@ more. A new version of the service is a new run, and the old run's tasks are rem
 services wait for the job, a version that a rollback restores counts as completed and does not run.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from itertools import chain, islice
 

@@ -1,7 +1,5 @@
 """Opens and closes a node's maintenance window, and marks its planned reboot as overdue."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from swarmpy.core.model.actions import Decision, EndReboot, SetMaintenance

@@ -7,8 +7,6 @@ A node that is only cut off still runs its tasks, so a replacement is a second i
 a server, whose clients need one that they can reach. A scheduler would do its work twice.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import Final
 

@@ -5,8 +5,6 @@ allocated, scheduled and removed like any other, and is never an endpoint of the
 That service exists only as long as its RunTask call (manager/brokers/one_off.py).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Derives events about a task's containers from the status that its agent reports."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from swarmpy.core.model.events import RecordEvent, describe_failing_check, task_event

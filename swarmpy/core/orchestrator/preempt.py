@@ -8,8 +8,6 @@ Nothing is evicted for a task that will fit once the tasks that are already stop
 Source: Kubernetes, pod priority and preemption.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 

@@ -6,8 +6,6 @@ update because the service's `previous_spec` and its proven revision refer to th
 keeps a task of the proven version for as long as an update or its tasks fail.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 from swarmpy.core.model.canary import awaits_canary

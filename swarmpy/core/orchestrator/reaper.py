@@ -12,8 +12,6 @@ A volume is only removed on request, or if its retention policy says so:
     deleted   no node that is still in the swarm has it
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import TypeAlias
 

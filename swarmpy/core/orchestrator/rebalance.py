@@ -12,8 +12,6 @@ task of a colocated service moves only to the node of its stack, and with its da
 Only `spread_displaced` runs by default. It undoes the effect of a node's failure.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress

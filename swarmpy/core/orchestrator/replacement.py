@@ -10,8 +10,6 @@ unchanged (status/fallback.py), both before the new tasks are stopped and after 
 Kubernetes workload is left to its operator, because its clients expect its failing pod to stay.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 
 from swarmpy.core.model import events

@@ -6,8 +6,6 @@ from evictions, other controllers decide what happens within a filled slot (see 
 Source: moby/swarmkit design/orchestrators.md.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from itertools import chain, count, islice

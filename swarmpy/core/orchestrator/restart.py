@@ -21,8 +21,6 @@ A terminated task either gets a replacement and the desired state SHUTDOWN, or g
 that case it keeps its slot, and only an update fills the slot again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from math import ceil, log2

@@ -9,8 +9,6 @@ The pods of a workload that was deleted without them are treated the same way.
 Source: Kubernetes, Pod lifecycle: a Pod that no controller owns.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 
 from swarmpy.core.model import events

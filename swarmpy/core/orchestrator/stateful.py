@@ -14,8 +14,6 @@ it may still be running.
 Source: Kubernetes, StatefulSet, deployment and scaling guarantees.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 
 from swarmpy.core.model.actions import (

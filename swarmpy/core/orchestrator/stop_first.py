@@ -21,8 +21,6 @@ wait, for one task of a slot at a time. A task that is still held cannot be runn
 task waits for it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 
 from swarmpy.core.model.actions import Action, StartAt

@@ -3,8 +3,6 @@
 The id, sequence number and timestamps are left empty and are set when the task is stored.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from swarmpy.core.allocator.ports import is_allocated

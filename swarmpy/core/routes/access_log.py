@@ -1,7 +1,5 @@
 """What the ingress workers, the nodes and the leader have in common for the access log."""
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterable
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The address of a forward authentication service, and the swarm's service that it names."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

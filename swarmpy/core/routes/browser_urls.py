@@ -1,7 +1,5 @@
 """Builds the URLs at which a browser reaches a route or a port."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from urllib.parse import quote
 

@@ -1,7 +1,5 @@
 """Converts a route to routing table entries, with the upstream pools behind it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from copy import deepcopy
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """The errors for HTTP messages that are invalid or exceed a limit."""
 
-from __future__ import annotations
-
 from swarmpy.core.routes.refusals import Refusal
 
 

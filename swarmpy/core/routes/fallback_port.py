@@ -8,8 +8,6 @@ an image may listen there without exposing it.
       -> Listening.fallback_port, while only that port listens -> Backend.target
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

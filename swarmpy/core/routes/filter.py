@@ -1,7 +1,5 @@
 """The base class of request filters, and the local replies that they can return."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

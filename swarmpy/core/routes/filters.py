@@ -1,7 +1,5 @@
 """The request filters of a route. Each modifies the request or returns a local reply."""
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Callable, Iterable, Mapping

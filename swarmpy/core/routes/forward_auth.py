@@ -5,8 +5,6 @@ other response goes to the client. This is the protocol of Traefik's forwardAuth
 Authentik and oauth2-proxy implement. `ingress/worker/auth_request.py` does the I/O.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from typing import Final

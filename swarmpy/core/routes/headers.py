@@ -6,8 +6,6 @@ tenth of parsing.
 Forwarding headers sent by the client are dropped, so upstreams can trust the router's.
 """
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from functools import lru_cache

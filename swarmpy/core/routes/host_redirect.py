@@ -3,8 +3,6 @@
 It is an ordinary route without backends, so its hosts get certificates and owners like any other.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Compares matches by the requests that they select, however they are written."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from swarmpy.pb.http_pb2 import (

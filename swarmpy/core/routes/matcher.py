@@ -5,8 +5,6 @@ claim. A route with several hosts or paths has a rank for each. Rules are indexe
 so a lookup does not scan them all.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import lru_cache
 from operator import attrgetter

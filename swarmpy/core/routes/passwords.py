@@ -1,7 +1,5 @@
 """HTTP basic authentication. Hashing is slow by design, so it runs off the loop and is cached."""
 
-from __future__ import annotations
-
 import base64
 import binascii
 from collections.abc import Callable

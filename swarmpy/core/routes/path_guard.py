@@ -4,8 +4,6 @@ It matters if a reading belongs to another route that restricts access, or leave
 route adds.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 
 from swarmpy.core.routes.filter import Filter, restrictions

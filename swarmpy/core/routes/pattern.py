@@ -6,8 +6,6 @@ patterns that compile too large (`((a{99}){99}){99}`) are rejected.
 Source: https://github.com/google/re2/wiki/Syntax
 """
 
-from __future__ import annotations
-
 from importlib.util import find_spec
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Matches client addresses against CIDR ranges."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from functools import lru_cache
 from ipaddress import (

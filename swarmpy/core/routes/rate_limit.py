@@ -1,7 +1,5 @@
 """Token buckets for the retry budget and for per-client rate limits."""
 
-from __future__ import annotations
-
 from typing import Final
 
 RETRY_RESERVE: Final = 10.0

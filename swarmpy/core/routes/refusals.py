@@ -3,8 +3,6 @@
 A reason is shown on the error page, so it never contains a part of the request.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 HEAD_MAX_BYTES: Final = 1 << 20

@@ -1,7 +1,5 @@
 """A parsed request, including the changes that filters make to it."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

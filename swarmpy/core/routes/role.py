@@ -1,7 +1,5 @@
 """Decides which nodes run an ingress router."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from swarmpy.pb.objects_pb2 import Node

@@ -3,8 +3,6 @@
 Kubernetes names cannot contain "_", so these names never collide with another object's.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 

@@ -1,7 +1,5 @@
 """Builds a node's routing table: the routes in match order, their pools and the certificates."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence

@@ -4,8 +4,6 @@ Each proxy appends its peer to X-Forwarded-For, and the client can write anythin
 the list is read from the right, and the first address that is not a trusted proxy is the client.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from functools import lru_cache

@@ -4,8 +4,6 @@ An upstream may treat `/%61dmin`, `//admin` and `/x/../admin` as `/admin`. Route
 or a client could bypass the route that protects that path.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from typing import Final

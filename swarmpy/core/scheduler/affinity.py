@@ -1,7 +1,5 @@
 """Inter-service affinity terms and topology spread rules, in hashable form."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import NamedTuple
 

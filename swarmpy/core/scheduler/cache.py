@@ -13,8 +13,6 @@ next commits do not confirm it. A decision that does not fit in one transaction 
 next, unless something other than its own placements has changed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from typing import TypeAlias

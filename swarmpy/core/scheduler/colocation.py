@@ -4,8 +4,6 @@ The stack's node is derived from its data and its tasks. A stack that has neithe
 suits all its services, so the result does not depend on which of them starts first.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
 from functools import cached_property

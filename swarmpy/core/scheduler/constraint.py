@@ -11,8 +11,6 @@ accept the node, while numeric comparisons and patterns reject it. A pattern mus
 value. All constraints must hold; within one constraint, any `||` alternative is enough.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import re
 from collections.abc import Callable, Mapping, Sequence

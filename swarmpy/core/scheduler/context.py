@@ -1,7 +1,5 @@
 """The inputs to scheduling other than nodes and tasks: services and cluster settings."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 

@@ -4,8 +4,6 @@ A pending task gets the result of every filter on every node, and a suggested fi
 gets a one-sentence description of what it is doing or waiting for.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 

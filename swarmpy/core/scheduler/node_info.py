@@ -1,7 +1,5 @@
 """Per-node accounting: reserved resources, host ports, tasks by service and recent failures."""
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Iterable
 from dataclasses import dataclass
 from typing import TypeAlias, TypeVar

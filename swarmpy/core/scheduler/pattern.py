@@ -22,8 +22,6 @@ Translating these needs a parser at least as large as this one. Possessive quant
 be dropped either: `a*+a` matches nothing, whereas `a*a` matches "aa".
 """
 
-from __future__ import annotations
-
 import re
 from functools import lru_cache
 

@@ -8,8 +8,6 @@ A task that is bound to a node by its volumes can run nowhere else. Its reason s
 that node, reattaching the volumes if the host has rejoined as a new node, or recovering them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import TypeAlias
 

@@ -11,8 +11,6 @@ Groups with a required affinity are placed last, because their options depend on
 went. They are retried as long as a round places any task, and each round has the cost of a group.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace

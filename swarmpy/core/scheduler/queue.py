@@ -6,8 +6,6 @@ decision therefore does not depend on the number of unschedulable tasks.
 Source: Kubernetes, the scheduler's active queue and unschedulable pods.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from enum import Enum, auto
 from itertools import count

@@ -15,8 +15,6 @@ order is a lower bound on any such group's rank, because the other criteria only
 therefore ranks only the first few nodes, until no remaining node can beat the best one.
 """
 
-from __future__ import annotations
-
 import heapq
 from collections.abc import Callable, Iterable, Sequence
 from typing import TypeAlias

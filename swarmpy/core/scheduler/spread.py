@@ -14,8 +14,6 @@ count at which it becomes eligible again. A node is only parked again after it h
 so this adds one heap operation per task.
 """
 
-from __future__ import annotations
-
 import heapq
 from collections.abc import Callable, Iterable, Sequence
 

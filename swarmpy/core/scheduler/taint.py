@@ -4,8 +4,6 @@ A time-limited toleration lets a running task stay, counted from when the taint 
 not admit new tasks, because they would soon be evicted again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import NamedTuple
 

@@ -16,8 +16,6 @@ If every domain is a single node, a preference only changes for the node just ch
 parks that node until the minimum count is high enough. See spread.py.
 """
 
-from __future__ import annotations
-
 import sys
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence

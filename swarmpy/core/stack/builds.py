@@ -1,7 +1,5 @@
 """Plans the builds of a stack: their platforms, which are shared, and which wait for others."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Builds the events that say who deployed what. They outlast the revisions in a history."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

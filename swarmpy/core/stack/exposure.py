@@ -1,7 +1,5 @@
 """Finds the routes that a deployment opens to everyone, or serves without TLS."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 
 from swarmpy.core.findings.catalogue.traffic import ROUTE_EXPOSED

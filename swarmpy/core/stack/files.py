@@ -1,7 +1,5 @@
 """Plans the changes to a stack's configs and secrets. See model/file_versions.py for versioning."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from typing import Generic, TypeVar

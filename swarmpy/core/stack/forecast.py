@@ -5,8 +5,6 @@ Before that, the first replacement of each service is placed as in the update: w
 still use their resources.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from copy import deepcopy

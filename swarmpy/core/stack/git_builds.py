@@ -1,7 +1,5 @@
 """Decisions about the build of a Git commit: its node, its request, and what its log may show."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Collection, Iterable, Sequence

@@ -1,7 +1,5 @@
 """Validates the settings of a stack that follows a Git repository, and names its commits."""
 
-from __future__ import annotations
-
 import hashlib
 import posixpath
 import re

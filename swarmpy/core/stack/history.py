@@ -3,8 +3,6 @@
 A revision does not copy file contents. It refers to the config and secret versions that hold them.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from copy import deepcopy

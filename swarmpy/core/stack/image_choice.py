@@ -1,7 +1,5 @@
 """Decides which images of a stack follow their tags, and finds the moved tags that affect data."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Adds the services whose image digests change to a stack's plan."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
 

@@ -3,8 +3,6 @@
 A change is manual if the stored object differs from the previous deployment's spec.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from copy import deepcopy
 

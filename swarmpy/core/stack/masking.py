@@ -3,8 +3,6 @@
 A user can ask for the values of variables. The passwords of routes are always hidden.
 """
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Callable, Iterable

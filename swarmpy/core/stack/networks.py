@@ -1,7 +1,5 @@
 """Plans which networks of a stack to create, update and remove."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 

@@ -3,8 +3,6 @@
 These objects hold no data, so they can be updated in place and deleted immediately.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, TypeAlias

@@ -1,7 +1,5 @@
 """Describes where a revision came from. The client states its origin, so it grants nothing."""
 
-from __future__ import annotations
-
 import posixpath
 import re
 from collections.abc import Iterable, Sequence

@@ -12,8 +12,6 @@ A failed revision can still succeed, for example after `service resume`. A revis
 succeeded fails only if the verdict of one of its services is revoked (core/update/verdict.py).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import TypeAlias

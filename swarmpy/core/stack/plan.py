@@ -5,8 +5,6 @@ deleted last, and a network's subnet is not reallocated while tasks still have a
 empty manifest removes the stack.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Container, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial

@@ -1,7 +1,5 @@
 """Predicts the ports that services will get, and on which nodes their loopback ports will open."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """The words in which the CLI and the dashboard show the report of a failed deployment."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from swarmpy.core.findings.finding import sentence

@@ -3,8 +3,6 @@
 Deploying again is the remedy for a failure, so it retries whatever has stopped trying.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from typing import Final, NamedTuple

@@ -3,8 +3,6 @@
 A restart is a new version, so it waits until the dependency's update has finished.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from copy import deepcopy
 from dataclasses import replace

@@ -11,8 +11,6 @@ address or its reserved resources.
 allocator asks `wait_reason` before it lets any task of either side go to the scheduler.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property

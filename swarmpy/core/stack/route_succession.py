@@ -6,8 +6,6 @@ takes over a match or a part of it remembers the old backends. With the same hos
 keeps the precedence over other routes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from itertools import dropwhile
 

@@ -1,7 +1,5 @@
 """What a swarm knows of a stack in place of its checkout, to apply its stored variables."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 

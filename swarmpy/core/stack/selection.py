@@ -1,7 +1,5 @@
 """Selects some services of a stack, for commands that leave the others as they are."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 from copy import deepcopy
 

@@ -5,8 +5,6 @@ It also merges autoscalers and disruption budgets that are defined as separate o
 not mention them, is applied again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Literal, TypeAlias

@@ -1,7 +1,5 @@
 """Lists the fields that differ between two specs, with their old and new values."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import Any
 

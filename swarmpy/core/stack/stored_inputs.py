@@ -1,7 +1,5 @@
 """Validates a stack's stored variables, and refuses a deployment that would lack a stored value."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from posixpath import dirname, join, normpath

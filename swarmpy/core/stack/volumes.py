@@ -1,7 +1,5 @@
 """Plans which volumes of a stack to declare. A deployment never removes a volume or its data."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Container, Iterable, Sequence
 from dataclasses import dataclass
 

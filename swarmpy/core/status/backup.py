@@ -1,7 +1,5 @@
 """The problems of scheduled backups, and of restores that have not finished."""
 
-from __future__ import annotations
-
 import math
 import shlex
 from collections.abc import Collection, Iterator

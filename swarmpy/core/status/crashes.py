@@ -4,8 +4,6 @@ The history is in the service's row, so it depends neither on the restart delay 
 of old tasks that are kept. A new version starts with an empty one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """The status of a cron job, from the runs that it has retained."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """Finds the other services whose outage would explain why a service fails."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import Final
 

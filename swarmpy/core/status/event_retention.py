@@ -5,8 +5,6 @@ frequent cron job displaces only itself. After that, the stack with the most eve
 oldest.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict, deque
 from collections.abc import Container, Iterator, Sequence
 from itertools import islice, pairwise

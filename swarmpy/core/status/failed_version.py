@@ -1,7 +1,5 @@
 """Says in a few words how a version of a service has failed, and what to do about it."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from swarmpy.core.health.deployment import cannot_start_check, time_setting

@@ -5,8 +5,6 @@ files of each new task with their state before its start: when the task ends, an
 while it runs. A missing result counts as a change. core/orchestrator/replacement.py acts on this.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Mapping
 from typing import NamedTuple
 

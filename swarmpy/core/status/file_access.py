@@ -1,7 +1,5 @@
 """Finds the configs and secrets that a container cannot read, or has failed to change."""
 
-from __future__ import annotations
-
 import posixpath
 import re
 import stat

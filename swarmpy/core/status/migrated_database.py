@@ -8,8 +8,6 @@ The remedy is a restore, which loses writes. So all of these must be true:
 - It has failed while the services that it needs were ready.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 

@@ -3,8 +3,6 @@
 core/update/migrations.py decides for which versions that is possible.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import Final
 

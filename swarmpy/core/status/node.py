@@ -1,7 +1,5 @@
 """The problems of one node. Those between nodes are in core/network/paths/broken.py."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from swarmpy.core.model.events import format_utc_time, lost_node_hint, node_name, start_hint

@@ -1,7 +1,5 @@
 """A problem: something that needs an operator. findings/catalogue/status.py lists the reasons."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from swarmpy.pb.monitoring_pb2 import Severity

@@ -8,8 +8,6 @@
 The stored events are the only lasting state, so a new leader continues from them.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable
 from typing import Final, TypeAlias

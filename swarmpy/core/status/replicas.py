@@ -6,8 +6,6 @@ that has exited with code 0 and is not restarted has completed: it is neither re
 Every command imports this module through the SDK, so it imports little.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from enum import Enum, auto

@@ -1,7 +1,5 @@
 """Names the command that undoes a failed upgrade together with its data."""
 
-from __future__ import annotations
-
 from swarmpy.core.findings.catalogue.fallback import RESTORE_POINT_AVAILABLE
 from swarmpy.core.findings.finding import sentence
 from swarmpy.core.model.events import format_utc_time

@@ -1,7 +1,5 @@
 """Describes a service whose removal waits for its stack's deployment."""
 
-from __future__ import annotations
-
 from swarmpy.core.status.problem import Problem
 from swarmpy.core.status.replicas import Replicas
 from swarmpy.pb.monitoring_pb2 import SEVERITY_WARNING

@@ -4,8 +4,6 @@ A service that lacks a replica is never healthy. It has a problem as soon as it 
 replica will not become ready by itself, and otherwise after `STARTUP_GRACE_MS`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from enum import StrEnum

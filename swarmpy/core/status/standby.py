@@ -1,7 +1,5 @@
 """The problems of a volume's standby copy, its pools and its automatic failover."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import Final
 

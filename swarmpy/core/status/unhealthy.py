@@ -1,7 +1,5 @@
 """Tells the user about tasks that keep running with a failing health check."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from swarmpy.core.health.decision import replacement_wait_ms

@@ -1,7 +1,5 @@
 """Tells the user what an update does before it replaces tasks."""
 
-from __future__ import annotations
-
 from swarmpy.core.container.images import new_images
 from swarmpy.core.model.canary import describe_canary, has_active_canary
 from swarmpy.core.model.service import is_pulling

@@ -1,7 +1,5 @@
 """The problems of a volume: its data, its backups and its standby copy."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterator, Mapping, Sequence
 

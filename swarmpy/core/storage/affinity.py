@@ -5,8 +5,6 @@ scheduled at a time, and the others wait until that task has a node. All data of
 (`data_group`) must end up on one node, so their first tasks also take turns.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from itertools import islice

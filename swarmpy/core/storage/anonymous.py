@@ -13,8 +13,6 @@ its predecessor, as in a start-first update or an overlapping cron run, starts e
 pods and one-off tasks take no part.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from copy import deepcopy

@@ -1,7 +1,5 @@
 """Warns when a deployment makes a mount start empty, or on other data than before."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple, TypeAlias

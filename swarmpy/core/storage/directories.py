@@ -1,7 +1,5 @@
 """Recognizes databases, and the variables and arguments that say where a program's data is."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from typing import Final

@@ -13,8 +13,6 @@ already ran on different ones. The first rule that matches gives a user its row:
 Global services, Kubernetes pods and services of the Docker API keep their own model and get no row.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property

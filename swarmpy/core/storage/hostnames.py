@@ -12,8 +12,6 @@ Only the node knows an image's VOLUME. If that is all the data, the first task t
 engine's default hostname, and passes it on.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 from collections.abc import Iterable, Mapping

@@ -3,8 +3,6 @@
 `may_start` in affinity.py completes it. README.md describes the model.
 """
 
-from __future__ import annotations
-
 import posixpath
 import re
 from collections.abc import Callable, Collection, Iterable, Iterator

@@ -1,7 +1,5 @@
 """Explains where the data of a deployment will be, or why that cannot be decided."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Finds the host paths and volumes that a deployment would share with another stack."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator
 from itertools import product
 

@@ -1,7 +1,5 @@
 """Finds changes to the passwords that a database's image applies only to an empty directory."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """Lists the data on a node, and says which data no copy protects. what_if.py builds on it."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from typing import Final, NamedTuple
 

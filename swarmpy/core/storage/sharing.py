@@ -1,7 +1,5 @@
 """Finds the changes that let several tasks of one service write to the same data at once."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from enum import IntEnum
 

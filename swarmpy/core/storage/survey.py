@@ -1,7 +1,5 @@
 """What the nodes have reported about host paths and volume names, for deciding where data is."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 

@@ -11,8 +11,6 @@ If failovers are all that the tasks need, they come before the removal. `status`
 have no steps of their own for a lost node; they print these, or refer to them.
 """
 
-from __future__ import annotations
-
 import shlex
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence

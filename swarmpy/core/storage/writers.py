@@ -5,8 +5,6 @@ when their node is down, so a node that comes back can hold both an old containe
 replacement. That node keeps them apart itself, with `wait_reason`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass
 from functools import cached_property

@@ -13,8 +13,6 @@ No old task is stopped before the canary has ended. Its time counts only while t
 it, so it cannot expire while the swarm has no leader. A rollback has no canary.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from math import ceil

@@ -9,8 +9,6 @@ The test assumes that requests fail independently. Finding no difference is evid
 `MIN_REQUESTS` on both sides.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from enum import StrEnum
 from math import exp, lgamma

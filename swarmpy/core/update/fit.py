@@ -8,8 +8,6 @@ The scheduler runs on a model of the nodes, without stopping, retiring and preem
 nodes of the old tasks are tried first, so the usual cost does not depend on the size of the swarm.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple

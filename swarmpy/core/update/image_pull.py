@@ -13,8 +13,6 @@ sources and devices, and is not preferred if it lacks one. A node refuses an ima
 VOLUME of files that it has (`Task.required_volumes`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from typing import TypeAlias
 

@@ -9,8 +9,6 @@ another service, so the comparison of a task's own files (status/fallback.py) do
 The node reports the first stage (health/observation.py), and status/migrations.py explains it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import Final
 

@@ -16,8 +16,6 @@ and every node have crashed, and the managers have had time to notice another ca
 update waits meanwhile, and fails as soon as one replica has failed the deployment.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import cached_property

@@ -15,8 +15,6 @@ Exit code 0 fails it if the predecessor listened on a published port or a route.
 Failures from before the update was resumed are ignored, and their slots are OUTDATED again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 from enum import StrEnum

@@ -1,7 +1,5 @@
 """Decides whether the errors that responses.py finds are the fault of a service's new version."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from math import inf
 from typing import Final

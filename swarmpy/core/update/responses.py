@@ -8,8 +8,6 @@ rates, not shares: the successes must be gone, and new errors must have taken th
 start and until now. Any doubt leaves the version running, and `lasting_errors` still reports it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import accumulate, pairwise, takewhile
 from math import sqrt

@@ -29,8 +29,6 @@ waits for a restart does not wait for its batch. A rollback happens only once: i
 rollout pauses. Jobs have no rollout; a new version is a new run.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import NamedTuple

@@ -3,8 +3,6 @@
 A failed update only rolls back to a revision that is known to be good.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 from swarmpy.core.findings.causes import coded, set_message

@@ -17,8 +17,6 @@ unready. Otherwise a broken version would take the place of each old pod that is
 Source: Kubernetes, Deployment v1, strategy.rollingUpdate.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 

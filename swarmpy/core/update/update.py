@@ -1,7 +1,5 @@
 """A snapshot of one service's update: its status, configuration and progress."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 

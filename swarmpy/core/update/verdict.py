@@ -11,8 +11,6 @@ rollback's target all follow from it. probation.py decides which late crashes co
 response_verdict.py which 5xx responses do.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from copy import deepcopy
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """Validates registry logins, accounts, roles and role bindings."""
 
-from __future__ import annotations
-
 import re
 
 from swarmpy.core.container.images import has_registry

@@ -1,7 +1,5 @@
 """Validates a container spec: process, mounts, health check, devices and host options."""
 
-from __future__ import annotations
-
 import functools
 import ipaddress
 import re

@@ -1,7 +1,5 @@
 """Collects all validation errors of a spec, so that the user can correct them in one pass."""
 
-from __future__ import annotations
-
 import ipaddress
 import re
 from collections.abc import Callable, Iterable

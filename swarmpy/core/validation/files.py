@@ -1,7 +1,5 @@
 """Validates configs, secrets, and a container's references to configs and secrets."""
 
-from __future__ import annotations
-
 import posixpath
 import re
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """Validates the options of a tmpfs and the data policies of a container's mount paths."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterable
 

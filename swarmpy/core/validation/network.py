@@ -1,7 +1,5 @@
 """Validates network policies, networks and load balancers."""
 
-from __future__ import annotations
-
 import ipaddress
 import re
 

@@ -1,7 +1,5 @@
 """Validates placement rules (constraints, spread, affinity, tolerations) and node taints."""
 
-from __future__ import annotations
-
 import re
 
 from swarmpy.core.scheduler.constraint import KEYS, is_key, parse

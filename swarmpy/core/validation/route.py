@@ -1,7 +1,5 @@
 """Validates ingress routes: matches, filters, backends, TLS and ACME settings."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping, Sequence
 

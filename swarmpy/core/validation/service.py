@@ -1,7 +1,5 @@
 """Validates service and cron job specs: mode, autoscaling, ports and dependencies."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Sequence
 from graphlib import CycleError, TopologicalSorter

@@ -3,8 +3,6 @@
 Each `validate_*` function raises one InvalidInput that lists all errors, one per line.
 """
 
-from __future__ import annotations
-
 import ipaddress
 from collections.abc import Sequence
 

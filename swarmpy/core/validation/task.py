@@ -1,7 +1,5 @@
 """Validates a task spec: containers, probes, hooks, resources, restart policy and placement."""
 
-from __future__ import annotations
-
 from ipaddress import IPv4Address
 
 from swarmpy.core.auth.service_accounts import (

@@ -1,7 +1,5 @@
 """Validates update and rollback settings, disruption budgets, maintenance and rebalancing."""
 
-from __future__ import annotations
-
 from swarmpy.core.model.events import port_name
 from swarmpy.core.model.service import GLOBAL, REPLICATED
 from swarmpy.core.storage.model import written_keys

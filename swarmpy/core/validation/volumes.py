@@ -3,8 +3,6 @@
 Errors in those settings name the keys of manifests, such as `every`, which all front ends share.
 """
 
-from __future__ import annotations
-
 from functools import partial
 
 from swarmpy.core.container.templates.template import check_template

@@ -1,7 +1,5 @@
 """Combines the dashboard with the Kubernetes package, which it may not import itself."""
 
-from __future__ import annotations
-
 from starlette.applications import Starlette
 from starlette.routing import Mount, Router
 from starlette.types import ASGIApp, Receive, Scope, Send

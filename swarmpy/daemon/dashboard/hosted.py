@@ -1,7 +1,5 @@
 """Serves the dashboard on a manager's HTTPS port. It is imported on the first connection."""
 
-from __future__ import annotations
-
 import socket
 import ssl
 from collections.abc import Collection

@@ -1,7 +1,5 @@
 """Serves the dashboard on the loopback interface for `swarmpy dev`."""
 
-from __future__ import annotations
-
 import contextlib
 import secrets
 import socket

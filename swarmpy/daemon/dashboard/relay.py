@@ -5,8 +5,6 @@
 The router has no node certificate and speaks plain HTTP to its upstreams, so it needs this hop.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Sequence
 

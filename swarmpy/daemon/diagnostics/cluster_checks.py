@@ -1,7 +1,5 @@
 """Cluster-wide checks of `swarmpy doctor`: protocol versions and Pod Security Standards."""
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 from contextlib import aclosing
@@ -30,7 +28,7 @@ def incompatibilities(socket_path: Path) -> list[str]:
     """
     try:
         return asyncio.run(_list(socket_path))
-    except (SwarmPyError, TimeoutError):
+    except SwarmPyError, TimeoutError:
         return []
 
 
@@ -49,7 +47,7 @@ def missing_programs(socket_path: Path) -> list[tuple[str, str]]:
         return []
     try:
         return asyncio.run(_missing_programs(socket_path))
-    except (SwarmPyError, TimeoutError):
+    except SwarmPyError, TimeoutError:
         return []
 
 
@@ -82,7 +80,7 @@ def pod_security_warnings(settings: Settings) -> list[str]:
         return []
     try:
         users = unconfined_accounts(asyncio.run(_read(f"unix://{settings.socket_path}")))
-    except (SwarmPyError, TimeoutError):
+    except SwarmPyError, TimeoutError:
         return []
     if not users:
         return []

@@ -1,7 +1,5 @@
 """The reasons why a node is not ready. Scripts match on them; see docs/operations/recovery.md."""
 
-from __future__ import annotations
-
 from enum import StrEnum
 
 from swarmpy.pb.local_pb2 import NodeCondition

@@ -1,7 +1,5 @@
 """Measures how long the disk of the state directory takes to store a write."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import tempfile

@@ -1,7 +1,5 @@
 """`swarmpy doctor`: checks this host for problems and suggests fixes."""
 
-from __future__ import annotations
-
 import errno
 import os
 import shutil

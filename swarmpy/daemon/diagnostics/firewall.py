@@ -1,7 +1,5 @@
 """Reads the host's firewall for `swarmpy doctor`. Nothing is changed."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import shutil

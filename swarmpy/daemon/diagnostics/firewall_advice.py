@@ -1,7 +1,5 @@
 """Decides what a host's firewall blocks that a node needs, and which commands allow it. Pure."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, replace

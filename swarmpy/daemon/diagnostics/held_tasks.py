@@ -1,7 +1,5 @@
 """Describes the tasks that a node without a leader does not start."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping
 from pathlib import Path
 

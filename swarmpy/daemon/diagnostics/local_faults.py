@@ -1,7 +1,5 @@
 """Finds the faults of a node's disk and files, for its daemon or in place of one."""
 
-from __future__ import annotations
-
 import errno
 import os
 import tempfile

@@ -4,8 +4,6 @@ It understands the matches that host firewalls commonly use. A rule with any oth
 if it accepts the packet's port by number: the administrator has then opened the port to someone.
 """
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field

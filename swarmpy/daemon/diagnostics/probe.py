@@ -4,8 +4,6 @@ They run the pods' generated image and the host's shell, so no registry is neede
 their bridge for a swarm network's, and gives it the same filtering and firewall rules.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import socket

@@ -1,7 +1,5 @@
 """Waits for the local daemon to report that its node is ready."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 
@@ -38,7 +36,7 @@ def wait_until_ready(
 def _status(settings: Settings) -> GetStatusResponse | None:
     try:
         return LocalClient(settings.socket_path).status()
-    except (Unavailable, TimedOut):  # also for a moment after an unlock or a change of role
+    except Unavailable, TimedOut:  # also for a moment after an unlock or a change of role
         where = log_location(settings.state_dir)
         starting = condition(Reason.STARTING, "the daemon is not responding", f"check {where}")
         return GetStatusResponse(conditions=[starting])

@@ -1,7 +1,5 @@
 """Collects the conditions that keep a node from being ready, and logs them."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Explains why a node's daemon does not run, or does not respond."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path

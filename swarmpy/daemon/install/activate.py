@@ -3,8 +3,6 @@
 It makes the version that runs it the current one, and links the command and its completions.
 """
 
-from __future__ import annotations
-
 import shutil
 import sys
 from pathlib import Path

@@ -5,8 +5,6 @@ packages that it lists with `--requirements`. This module imports only the stand
 it also runs while a wheel is built.
 """
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Writes the completion scripts: `python -m swarmpy.daemon.install.completion ENVIRONMENT`."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -7,8 +7,6 @@ PREFIX/links             the paths of the symlinks into `current`: the command a
 PREFIX/uv-python/        the Python that uv has downloaded, if the host has no suitable one
 """
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import os

@@ -1,7 +1,5 @@
 """The node on this host, as `swarmpy upgrade` sees it. Its daemon may run any version."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

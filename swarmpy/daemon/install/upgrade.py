@@ -1,7 +1,5 @@
 """Moves a node to another installed version, and back if it does not become healthy."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from pathlib import Path

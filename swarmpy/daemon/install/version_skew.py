@@ -1,7 +1,5 @@
 """The version skew policy: the nodes of a swarm are at most one minor version apart."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 

@@ -4,8 +4,6 @@ The node key wraps both. With autolock enabled, the swarm's unlock key wraps the
 unlock key is never stored unencrypted.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 from dataclasses import dataclass, replace

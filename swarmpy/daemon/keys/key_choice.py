@@ -1,7 +1,5 @@
 """Selects the key source for a new node, and restores that of an existing node."""
 
-from __future__ import annotations
-
 import os
 from dataclasses import dataclass, field
 from pathlib import Path

@@ -8,8 +8,6 @@
 | passphrase | derived from a passphrase | the same, unless SWARMPY_PASSPHRASE names a file |
 """
 
-from __future__ import annotations
-
 import random
 from dataclasses import dataclass, field
 from pathlib import Path

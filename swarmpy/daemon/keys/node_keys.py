@@ -1,7 +1,5 @@
 """Opens the node key and the TLS identity of a starting daemon."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Opens a manager's files without a running manager, for backups and disaster recovery."""
 
-from __future__ import annotations
-
 import random
 from dataclasses import dataclass
 

@@ -9,8 +9,6 @@ A certificate is invalid once it has expired, and also before its validity begin
 been issued while the clock was wrong.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Awaitable, Callable, Iterator, Sequence
@@ -234,7 +232,7 @@ class Renewal:
             return True
         try:
             saved = NodeIdentity.load(self._disk, self._settings.state_dir, self._seal)
-        except (SwarmPyError, OSError):
+        except SwarmPyError, OSError:
             return False
         if saved is None or saved.node_id != self.identity.node_id or not saved.is_valid_at(now_s):
             return False

@@ -1,7 +1,5 @@
 """Rewraps a manager's data keys whenever the swarm's unlock key changes."""
 
-from __future__ import annotations
-
 import structlog
 
 from swarmpy.daemon.keys.data_key_file import RaftKeys

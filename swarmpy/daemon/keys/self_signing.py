@@ -5,8 +5,6 @@ The stored state may be out of date: a manager that was removed while it was off
 That gains it nothing, because the other managers check membership, not only the certificate.
 """
 
-from __future__ import annotations
-
 from swarmpy.daemon.keys.offline import new_store
 from swarmpy.errors import StorageCorrupt, WrongState
 from swarmpy.manager.auth.join import CERTIFICATE_TTL_S

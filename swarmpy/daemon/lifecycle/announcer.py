@@ -1,7 +1,5 @@
 """Announces a restart from the command line, for a daemon that is too old to do it itself."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import threading

@@ -4,8 +4,6 @@ Otherwise the node's containers would be fenced, and the standbys would take ove
 writes, as soon as the next daemon is late.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from pathlib import Path

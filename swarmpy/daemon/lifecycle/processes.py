@@ -1,7 +1,5 @@
 """Finds and stops the processes of a node's daemon."""
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import os

@@ -1,7 +1,5 @@
 """`swarmpy restart`: replaces a node's daemon with one that runs this process's code."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal

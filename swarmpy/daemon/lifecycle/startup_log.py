@@ -1,7 +1,5 @@
 """Finds out from the daemon's log why it failed to start."""
 
-from __future__ import annotations
-
 import contextlib
 import time
 from collections.abc import Sequence

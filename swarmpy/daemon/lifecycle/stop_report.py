@@ -4,8 +4,6 @@ The file holds lines of text for a person, and is removed once it has been read.
 precedes the part that does not apply to a node that leaves the swarm.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path

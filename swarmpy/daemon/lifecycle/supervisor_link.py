@@ -1,7 +1,5 @@
 """The daemon's link to what started it: supervise.py, or systemd and unit_main.sh."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal

@@ -1,7 +1,5 @@
 """Authorizes requests on the TLS metrics port: from the local replica, or through a manager."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any, Final
 

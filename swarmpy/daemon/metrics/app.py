@@ -1,7 +1,5 @@
 """The HTTP routes of the TLS metrics port: /metrics, and /targets for service discovery."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from typing import Any, Final

@@ -4,8 +4,6 @@ A scrape runs in its own thread. It uses the main loop only to capture state and
 runtime; nothing is computed between scrapes.
 """
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import Callable, Coroutine, Iterable, Iterator, Sequence

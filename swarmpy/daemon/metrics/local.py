@@ -1,7 +1,5 @@
 """Measures the local node: its readiness, disks, certificate and the usage of its tasks."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Iterator, Sequence
 from contextlib import suppress

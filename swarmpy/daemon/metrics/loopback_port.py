@@ -1,7 +1,5 @@
 """Serves Prometheus metrics on the loopback address, without authentication."""
 
-from __future__ import annotations
-
 import asyncio
 from functools import partial
 

@@ -4,8 +4,6 @@ The HTTP server is imported and started on the first connection. It has its own 
 handshakes and large responses do not delay the node.
 """
 
-from __future__ import annotations
-
 import socket
 import ssl
 from collections.abc import Callable

@@ -6,8 +6,6 @@ cannot mix two histories; it has to leave and join again. Workers are kept, and 
 manager has an address that they know.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Collection, Iterable

@@ -4,8 +4,6 @@ The file is a Raft snapshot under the keys of the log, so autolock protects it t
 several managers has none: restoring it would create a second swarm beside the first.
 """
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from dataclasses import dataclass, replace

@@ -4,8 +4,6 @@ The node keeps its id, so its volumes stay bound and its containers are adopted.
 keeps serving, and opens the new log as soon as the directory has been replaced.
 """
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 import time

@@ -1,7 +1,5 @@
 """Records a recovery in the recovered state, with the proof that stops the old swarm's nodes."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 import socket

@@ -3,8 +3,6 @@
 The node id, its keys, the Raft log and the volumes are never touched.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import ipaddress

@@ -6,8 +6,6 @@ A surviving worker's current data, or a newer standby copy, takes the place of a
 The other workers that still run stay in the swarm, and reconnect.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """Reads a swarm from a repository, for a restore or a drill."""
 
-from __future__ import annotations
-
 import random
 import tempfile
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence

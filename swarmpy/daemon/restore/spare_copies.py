@@ -4,8 +4,6 @@
 changes only the file.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import json
 from contextlib import suppress

@@ -9,8 +9,6 @@ Until the manager's certificate is stored, the node is a worker, and the restore
 is repeated. After that, the file `restoring` tells a repeated command to only start the node.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 import shutil

@@ -4,8 +4,6 @@ An API server is imported on its first connection, because many managers never g
 its own event loop, so that large list requests do not block the manager.
 """
 
-from __future__ import annotations
-
 import random
 import socket
 import ssl

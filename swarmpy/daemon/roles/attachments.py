@@ -4,8 +4,6 @@ An attachment lasts while a container, running or not, has its address. The engi
 that, because a container can be removed without the Docker API of this node.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable, Sequence

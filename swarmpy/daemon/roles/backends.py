@@ -3,8 +3,6 @@
 They are imported on demand, because the CLI also uses this module and needs none of them.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import os
 import sys

@@ -6,8 +6,6 @@ store.apply, restore           <───────────── in log o
 leadership                     <───────────── after the entries applied before it
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Iterable, Mapping
 

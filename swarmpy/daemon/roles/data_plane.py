@@ -4,8 +4,6 @@ The kernel's tables are shared by the whole network namespace, so only one node 
 Nodes that share a host publish ports on separate addresses and use the mesh router.
 """
 
-from __future__ import annotations
-
 import contextlib
 import ipaddress
 import socket

@@ -3,8 +3,6 @@
 The API server is imported and its thread is started on the first connection.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 import stat

@@ -3,8 +3,6 @@
 The keys and some peer addresses are stored, so that a restarted node can gossip without managers.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import AsyncIterator, Callable, Sequence
@@ -88,7 +86,7 @@ class StoredGossipConfig:
             return GossipAccess.FromString(
                 self._seal.decrypt(self._disk.read(self._path), FILE_NAME)
             )
-        except (OSError, StorageCorrupt, DecodeError):
+        except OSError, StorageCorrupt, DecodeError:
             return GossipAccess()
 
 

@@ -3,8 +3,6 @@
 What is installed outlives the daemon, like the data plane's rules.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import ipaddress
@@ -79,7 +77,7 @@ class OutboundNat:
             bridge = masqueraded_bridge(host)
             self._bridge = bridge or self._bridge
             return not has_engine_rules(bridge)
-        except (OSError, SwarmPyError):
+        except OSError, SwarmPyError:
             return None
 
 
@@ -107,7 +105,7 @@ async def measure_path(host: str, port: int, hint_bytes: int = 0) -> PathMtu | N
     """Return the path MTU to a node, or None if it is unknown."""
     try:
         interface_bytes = path_routes.interface_mtu(host)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
     if sysctls.read(MTU_PROBING) == "2":  # every connection then starts with a small MSS
         return None
@@ -333,7 +331,7 @@ class HostNetwork:
             used = limit or path_routes.interface_mtu(host)
             async with asyncio.timeout(DIAGNOSIS_TIMEOUT_S):
                 found = await measure_path(host, port, limit)
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return 0, 0
         if found is None:
             return 0, 0

@@ -1,7 +1,5 @@
 """Lists the ports on which the daemon listens, and opens the sockets of its API servers."""
 
-from __future__ import annotations
-
 import asyncio
 import ipaddress
 import socket

@@ -4,8 +4,6 @@ A locked node reports its readiness and lock state, accepts the unlock key, and 
 the control API.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable
 from contextlib import aclosing

@@ -1,7 +1,5 @@
 """Assembles and runs a manager: the cluster port, Raft, the store and the API."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 import socket

@@ -1,7 +1,5 @@
 """The cluster port as Raft uses it: removed nodes are refused, and moved peers are found."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Collection
 

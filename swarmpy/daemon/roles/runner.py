@@ -1,7 +1,5 @@
 """Runs the role that the node's certificate names: manager or worker."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import shutil

@@ -8,8 +8,6 @@
                            <─── as a task ─────── await thread.run_on_main(work)
 """
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections import deque

@@ -1,7 +1,5 @@
 """The local socket of a worker, which directs the CLI to the managers."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

@@ -4,8 +4,6 @@ restic checks the hash of everything that it reads. Its cache is new for each dr
 comes from the repository. Items are restored one at a time, so the largest decides the room needed.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal
@@ -215,7 +213,7 @@ class Drill:
         tags = {key: value for key, value in snapshot.tags.items() if key != ROOT_TAG}
         try:
             await self._saved.engine.restore(access, replace(snapshot, tags=tags), directory)
-        except (PermissionDenied, WrongState):
+        except PermissionDenied, WrongState:
             if os.geteuid() == 0:
                 raise
             await self._saved.read(access, snapshot, "", len)  # all files, as a tar stream

@@ -7,8 +7,6 @@ A restore calls the functions. `machine add --replace` runs the module on a host
 Setting data aside only renames it, so it needs no space, and can be repeated after an interruption.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import sys

@@ -3,8 +3,6 @@
 The decisions are in core/storage/recovery/standby_copies.py.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable, Iterable, Sequence
 from contextlib import asynccontextmanager, suppress

@@ -9,8 +9,6 @@ that signed the attestation responds over its session, to a ping sent after the 
 A restore ends a node's daemon before the next one attests, so only a second host can do that.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import closing, suppress

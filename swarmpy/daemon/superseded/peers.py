@@ -1,7 +1,5 @@
 """Contacts other nodes about another history of the swarm. Any failure counts as no answer."""
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 from collections.abc import Sequence
@@ -60,7 +58,7 @@ async def running_managers(peers: Sequence[RecoveryPeer], roots_pem: bytes) -> l
             async with asyncio.timeout(ANSWER_TIMEOUT_S):
                 name = node_name(peer.id)
                 transport = await open_tls(peer.raft_address, context, JOIN_PROTOCOL, name)
-        except (SwarmPyError, TimeoutError):
+        except SwarmPyError, TimeoutError:
             return False
         await close_connection(transport)
         return True
@@ -78,7 +76,7 @@ async def runs_as_manager(member: ForeignMember, identity: NodeIdentity) -> bool
             transport = await open_tls(
                 member.address, context, GOSSIP_PROTOCOL, name, safe_mss=True
             )
-    except (SwarmPyError, TimeoutError):
+    except SwarmPyError, TimeoutError:
         return False
     try:
         return peer_of_certificate(read_certificate(_server_pem(transport))).is_manager

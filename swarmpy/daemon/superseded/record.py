@@ -4,8 +4,6 @@ The file is a SHA-256 checksum and a StoredRecoveries message. It has no secret,
 Raft log, so a manager reads it before it is unlocked.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterable
 from pathlib import Path

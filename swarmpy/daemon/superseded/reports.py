@@ -1,7 +1,5 @@
 """What `status` says on each side of a recovery."""
 
-from __future__ import annotations
-
 import shlex
 import socket
 

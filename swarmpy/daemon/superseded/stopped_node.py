@@ -3,8 +3,6 @@
 It stops the containers and removes none, so that their anonymous volumes stay too.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from dataclasses import dataclass, field

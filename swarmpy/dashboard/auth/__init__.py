@@ -1,7 +1,5 @@
 """Who a dashboard request is from, and the SDK client that has this user's rights."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Protocol
 

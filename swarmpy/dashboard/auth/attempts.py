@@ -1,7 +1,5 @@
 """Limits failed logins for each client address."""
 
-from __future__ import annotations
-
 import ipaddress
 from typing import Final
 

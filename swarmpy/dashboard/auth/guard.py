@@ -1,7 +1,5 @@
 """Protects the dashboard from other sites: Host and Origin checks, and security headers."""
 
-from __future__ import annotations
-
 import hmac
 import re
 import secrets

@@ -4,8 +4,6 @@ A session has two secrets. The cookie is HttpOnly, but browsers send it to every
 host, including published ones. The CSRF token is kept by the page, so only its origin has it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hmac
 import math

@@ -1,7 +1,5 @@
 """The registry of views and actions. Each module here computes the models of some pages."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from swarmpy.dashboard.pages import (

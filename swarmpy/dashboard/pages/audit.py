@@ -1,7 +1,5 @@
 """The audit trail of all managers, newest first."""
 
-from __future__ import annotations
-
 from swarmpy.core.model.enums import enum_value_name
 from swarmpy.dashboard.views import Json, View, ViewContext
 from swarmpy.errors import InvalidInput, PermissionDenied

@@ -1,7 +1,5 @@
 """Lets a stack follow a Git repository, and shows its commits with their actions."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from swarmpy.client.client import Client

@@ -1,7 +1,5 @@
 """The configuration of a service's containers: command, environment, mounts and labels."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from swarmpy.core.model.enums import enum_value_name

@@ -1,7 +1,5 @@
 """Cron jobs, their runs, and the action that starts a run."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 
 from swarmpy.client.client import Client

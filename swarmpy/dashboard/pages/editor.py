@@ -3,8 +3,6 @@
 The text comes from a browser, so it is loaded without access to this host's files or environment.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import AsyncGenerator
@@ -64,7 +62,7 @@ async def _load(client: Client, name: str, text: str, variables: str = "") -> Lo
     )
 
 
-async def source(ctx: ViewContext) -> AsyncGenerator[Json, None]:
+async def source(ctx: ViewContext) -> AsyncGenerator[Json]:
     """Yield the stack's own file if that alone reproduces its last deploy, or else an export.
 
     An export has the values of variables in place of their names, including values that have been

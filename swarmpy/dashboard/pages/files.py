@@ -1,7 +1,5 @@
 """Configs and secrets: their lists, and the actions that create, rotate and remove them."""
 
-from __future__ import annotations
-
 import base64
 from collections import defaultdict
 from collections.abc import AsyncGenerator, Iterator, Mapping
@@ -55,14 +53,14 @@ CONTENT = "content:"
 """Followed by a key, this names the parameter with that key's data in Base64."""
 
 
-async def files(kind: str, ctx: ViewContext) -> AsyncGenerator[Json, None]:
+async def files(kind: str, ctx: ViewContext) -> AsyncGenerator[Json]:
     """Yield all configs or secrets. A watch has no secret values, and is audited once.
 
     With `name`, yield that version, or the newest one if that is gone or `newest` is set.
     """
     table, shown = f"{kind}s", ctx.params.text("name", "")
 
-    async def caches() -> AsyncGenerator[ObjectCache, None]:
+    async def caches() -> AsyncGenerator[ObjectCache]:
         cache = ObjectCache()
         async with aclosing(ctx.client.watch([table, "services", "stacks"])) as batches:
             async for changes in batches:

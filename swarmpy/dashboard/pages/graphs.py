@@ -1,7 +1,5 @@
 """The metrics of a service, task or node in a range of time, and what happened in it."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Iterator, Sequence
 from copy import deepcopy

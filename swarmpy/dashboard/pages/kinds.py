@@ -1,7 +1,5 @@
 """The tables and manifests of Kubernetes objects, by kind."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import aclosing
 from typing import Any, Protocol
@@ -35,9 +33,9 @@ class Kind(Protocol):
 
     def cells(self, obj: Json, now_s: float) -> list[str]: ...
 
-    def watch_list(self, client: Client) -> AsyncGenerator[Iterable[Json], None]: ...
+    def watch_list(self, client: Client) -> AsyncGenerator[Iterable[Json]]: ...
 
-    def caches(self, client: Client, namespace: str) -> AsyncGenerator[ObjectCache, None]: ...
+    def caches(self, client: Client, namespace: str) -> AsyncGenerator[ObjectCache]: ...
 
     def describe(self, cache: ObjectCache, namespace: str, name: str) -> Json: ...
 
@@ -75,7 +73,7 @@ def kind_views(
         ]
         return {"kinds": kinds, "namespaces": namespaces}
 
-    async def objects(ctx: ViewContext) -> AsyncGenerator[Json, None]:
+    async def objects(ctx: ViewContext) -> AsyncGenerator[Json]:
         kind = await find(ctx)
         models = rendered(
             ctx,
@@ -87,7 +85,7 @@ def kind_views(
             async for model in models:
                 yield model
 
-    async def one_object(ctx: ViewContext) -> AsyncGenerator[Json, None]:
+    async def one_object(ctx: ViewContext) -> AsyncGenerator[Json]:
         kind, namespace = await find(ctx), ctx.params.text("namespace", "")
         question = kind.permission("get", namespace, ctx.params.text("name"))
         if not await ctx.permissions.allows(question):

@@ -1,7 +1,5 @@
 """The log stream of a stack, service or task, and the tasks that the user can choose from."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import AsyncGenerator, Callable, Sequence
@@ -34,7 +32,7 @@ SERVICES_MAX = 30
 """Of a stack. Each has its own stream from the managers."""
 
 
-async def logs(ctx: ViewContext) -> AsyncGenerator[Json, None]:
+async def logs(ctx: ViewContext) -> AsyncGenerator[Json]:
     """Yield batches of lines. Of a flood, each batch has only the newest ones.
 
     The `target` is a service or a task, or several services separated by spaces. With `since`
@@ -60,7 +58,7 @@ async def logs(ctx: ViewContext) -> AsyncGenerator[Json, None]:
     warnings: list[str] = []
     received = 0
 
-    async def read() -> AsyncGenerator[None, None]:
+    async def read() -> AsyncGenerator[None]:
         nonlocal received
         options: dict[str, Any] = {
             "follow": runs is None and not until_ms,
@@ -106,8 +104,8 @@ async def logs(ctx: ViewContext) -> AsyncGenerator[Json, None]:
 
 
 async def _merged(
-    open_log: Callable[[str], AsyncGenerator[LogsResponse, None]], targets: Sequence[str]
-) -> AsyncGenerator[LogsResponse, None]:
+    open_log: Callable[[str], AsyncGenerator[LogsResponse]], targets: Sequence[str]
+) -> AsyncGenerator[LogsResponse]:
     """Yield the responses of several logs. One that fails becomes a warning, unless no manager
     responds.
     """

@@ -1,7 +1,5 @@
 """The members of the namespaces that the user administers, and their invitations."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from swarmpy.client.client import Client

@@ -1,7 +1,5 @@
 """The node map, the list of nodes, and the page of one node with its actions."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator
 from functools import partial

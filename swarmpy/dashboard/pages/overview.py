@@ -1,7 +1,5 @@
 """The overview's health summary, recent deploys and events, and what the navigation shows."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from functools import partial
 from typing import Any

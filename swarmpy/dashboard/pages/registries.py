@@ -1,7 +1,5 @@
 """The logins with which nodes pull images. The managers never return their passwords."""
 
-from __future__ import annotations
-
 from swarmpy.client.client import Client
 from swarmpy.core.auth.rbac import EVERYTHING
 from swarmpy.dashboard.views import Field, Json, Offer, Params, View, ViewContext, permitted

@@ -1,7 +1,5 @@
 """Volumes, networks, and routes with their certificates."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import AsyncGenerator, Callable, Iterable
 from typing import Any
@@ -118,7 +116,7 @@ async def volumes(ctx: ViewContext) -> Json:
     )
 
 
-async def volume_sizes(ctx: ViewContext) -> AsyncGenerator[Json, None]:
+async def volume_sizes(ctx: ViewContext) -> AsyncGenerator[Json]:
     """Measure once. A view would do so again with every change."""
     measured = await ctx.client.volumes(host_paths=True, measure=True)
     measured.sort(key=lambda summary: total_bytes(summary.sizes), reverse=True)

@@ -1,7 +1,5 @@
 """The restore points of a stack, and the actions that make and restore one."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator
 from functools import partial
 
@@ -132,7 +130,7 @@ async def back_up(client: Client, params: Params) -> Json:
     return {"message": f"Saved restore point {point.id} of {point.stack}"}
 
 
-async def restore_plan(ctx: ViewContext) -> AsyncGenerator[Json, None]:
+async def restore_plan(ctx: ViewContext) -> AsyncGenerator[Json]:
     """Yield what restoring the parameter `point` would do. Nothing is written."""
     name = ctx.params.reference("name")
     data_only = ctx.params.flag("data_only")

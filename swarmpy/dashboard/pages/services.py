@@ -1,7 +1,5 @@
 """The list of services, and the page of one service with its rollout, history and actions."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from functools import partial
 from itertools import islice

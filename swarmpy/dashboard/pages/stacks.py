@@ -1,7 +1,5 @@
 """The list of stacks, and the page of one stack with its history."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import defaultdict
 from contextlib import suppress

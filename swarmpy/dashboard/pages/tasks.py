@@ -1,7 +1,5 @@
 """Task lists, the page of one task, its last output, and the scheduler's explanation."""
 
-from __future__ import annotations
-
 import re
 from contextlib import aclosing
 from functools import partial

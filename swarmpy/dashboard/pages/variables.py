@@ -1,7 +1,5 @@
 """The variables that a stack stores, and their actions. No value is sent to the browser."""
 
-from __future__ import annotations
-
 from swarmpy.client.client import Client
 from swarmpy.core.auth.rbac import needed_to_deploy
 from swarmpy.dashboard.views import Field, Json, Offer, Params, View, ViewContext, permitted

@@ -3,8 +3,6 @@
 Source: RFC 2308 (negative caching), RFC 8767, 4 (maximum TTL).
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from dataclasses import dataclass
 from typing import Final, TypeAlias

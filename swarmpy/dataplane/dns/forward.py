@@ -7,8 +7,6 @@ Identical concurrent queries share one upstream request, and the number of reque
 limited.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 import socket

@@ -1,7 +1,5 @@
 """Identifies the DNS server on an address. Nodes that share an engine share its networks."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from typing import Final

@@ -1,7 +1,5 @@
 """Serves DNS over UDP and TCP on one address."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections.abc import Callable
@@ -124,7 +122,7 @@ async def _serve_connection(sock: socket.socket, source: str, handler: QueryHand
                     return
                 async with asyncio.timeout(IDLE_TIMEOUT_S):
                     await loop.sock_sendall(sock, len(answer).to_bytes(2, "big") + answer)
-        except (OSError, EOFError, TimeoutError):
+        except OSError, EOFError, TimeoutError:
             return
 
 

@@ -3,8 +3,6 @@
 Source: resolv.conf(5).
 """
 
-from __future__ import annotations
-
 import ipaddress
 from collections.abc import Collection, Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Decides whether to answer a DNS query from the zone, refuse it, or forward it upstream."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import dns.exception

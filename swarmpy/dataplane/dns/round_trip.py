@@ -20,7 +20,7 @@ def _server_port(gateway: str) -> Iterator[int]:
         try:
             stack.enter_context(closing(Redirect())).apply([gateway])
             port = DNS_SERVER_PORT
-        except (Unavailable, OSError):
+        except Unavailable, OSError:
             port = DNS_PORT
         yield port
 

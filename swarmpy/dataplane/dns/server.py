@@ -1,7 +1,5 @@
 """The node's DNS server, with one listener on the gateway address of each network."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import random

@@ -3,8 +3,6 @@
 Source: RFC 1035 (messages), RFC 6891 (EDNS), RFC 8482 (ANY queries).
 """
 
-from __future__ import annotations
-
 import random
 import struct
 from dataclasses import dataclass
@@ -72,7 +70,7 @@ def parse_query(data: bytes) -> Question | bytes | None:
         return None
     try:
         message = dns.message.from_wire(data, ignore_trailing=True)
-    except (dns.exception.DNSException, ValueError):
+    except dns.exception.DNSException, ValueError:
         return _header_only(data, dns.rcode.FORMERR)
     if (refused := _reject_unsupported(data, message)) is not None:
         return refused

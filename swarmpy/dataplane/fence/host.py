@@ -1,7 +1,5 @@
 """The fence of a Linux host: an nftables table in each guarded container, and a watchdog."""
 
-from __future__ import annotations
-
 import asyncio
 import fcntl
 import json
@@ -155,7 +153,7 @@ def _network_namespace(container: GuardedContainer) -> Iterator[Path | None]:
     process = Path("/proc", str(container.pid))
     try:
         descriptor = os.open(process / "ns/net", os.O_RDONLY)
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         yield None
         return
     try:

@@ -5,8 +5,6 @@ submitting it. So a new element is added first, and the rules are switched to it
 happened in time. A late switch is harmless, because the element is already expiring.
 """
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Callable
 from pathlib import Path

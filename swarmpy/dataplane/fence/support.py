@@ -1,7 +1,5 @@
 """Finds out whether this host can fence containers, without starting a process."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 from typing import Final

@@ -5,8 +5,6 @@ not load `br_netfilter` by default. Its sysctls would also subject the bridges o
 to the engine's `FORWARD` policy, so filtering is enabled for each bridge instead.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import socket

@@ -3,8 +3,6 @@
 Source: rtnetlink(7)
 """
 
-from __future__ import annotations
-
 import socket
 from typing import Final
 

@@ -8,8 +8,6 @@ the same, and each process removes only its own. A successor that binds port 53 
 0.5 does, therefore gets its queries.
 """
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Callable, Collection
 from contextlib import closing, suppress
@@ -69,7 +67,7 @@ def can_redirect() -> bool:
         Libnftables()
         with _netfilter() as netfilter:
             generation(netfilter)
-    except (Unavailable, OSError):
+    except Unavailable, OSError:
         return False
     return True
 

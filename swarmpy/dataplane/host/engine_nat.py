@@ -4,8 +4,6 @@ The engine creates its base rules only when it starts. Without them, containers 
 other hosts, and the engine cannot bind the ports of new ones. No process is started here.
 """
 
-from __future__ import annotations
-
 import ctypes
 import json
 import re

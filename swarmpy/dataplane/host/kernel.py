@@ -1,7 +1,5 @@
 """Installs and repairs the host's tables and its `INPUT` rule. Everything here blocks."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Collection
 from contextlib import nullcontext

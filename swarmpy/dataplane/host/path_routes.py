@@ -6,8 +6,6 @@ The routes have their own table, which probes bypass. Without reduced paths, not
 Source: rtnetlink(7).
 """
 
-from __future__ import annotations
-
 import errno
 import fcntl
 import socket

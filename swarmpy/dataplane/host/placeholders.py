@@ -5,8 +5,6 @@ cannot change. With the address on a bridge without ports, they all start as usu
 restart when the real interface gets it back. All calls block, and raise OSError.
 """
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Callable, Collection
 from contextlib import suppress

@@ -5,8 +5,6 @@ one, so the block moves when that happens. All of them have the protocol "kernel
 systemd-networkd does not delete.
 """
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Callable, Iterable
 from typing import Final

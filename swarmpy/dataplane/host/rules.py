@@ -6,8 +6,6 @@ there, before and after all other rules. It also does so for connections from th
 containers to their own advertised address, which many NAT devices do not send back.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final

@@ -4,8 +4,6 @@ udev applies the host's defaults to each new interface, and `sysctl --system` re
 callers set them again with every repair.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import Final
 

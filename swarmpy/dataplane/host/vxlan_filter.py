@@ -3,8 +3,6 @@
 Encrypted networks need no rule: their devices receive only in the tunnel's namespace.
 """
 
-from __future__ import annotations
-
 import re
 import socket
 from collections.abc import Callable, Collection

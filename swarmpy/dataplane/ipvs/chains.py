@@ -7,8 +7,6 @@ Requests to IPVS services pass `INPUT` and never `FORWARD`, so the filter also s
 published ports through the administrator's rules in `DOCKER-USER`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from ipaddress import IPv4Address
 from typing import Final

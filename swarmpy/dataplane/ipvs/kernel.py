@@ -3,8 +3,6 @@
 SwarmPy's services are identified by a flag that their schedulers do not use.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import socket

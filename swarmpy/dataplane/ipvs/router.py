@@ -1,7 +1,5 @@
 """The IPVS data plane. Like the nftables one, it has the mesh router as a fallback."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from swarmpy.dataplane.ipvs.kernel import IpvsKernel

@@ -7,8 +7,6 @@ A removed task gets weight 0 and is kept until its connections close, because IP
 of a deleted destination.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass

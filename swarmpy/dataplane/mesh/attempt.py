@@ -1,7 +1,5 @@
 """Connects an accepted client to an endpoint, retrying other endpoints on failure."""
 
-from __future__ import annotations
-
 import errno
 import socket
 from collections.abc import Callable

@@ -5,8 +5,6 @@ to the same new one. Source: Mitzenmacher, "The Power of Two Choices in Randomiz
 2001.
 """
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from collections.abc import Collection, Sequence

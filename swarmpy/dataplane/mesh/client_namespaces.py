@@ -4,8 +4,6 @@ A node has no unique address on an overlay: remote tasks would reply to their ow
 client's namespace, tasks are reached by the client's own path and see its address.
 """
 
-from __future__ import annotations
-
 import socket
 import struct
 from collections.abc import Iterator

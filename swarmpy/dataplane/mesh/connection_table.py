@@ -1,7 +1,5 @@
 """Tracks every TCP connection of the mesh router, whether connecting or established."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from typing import Final
 

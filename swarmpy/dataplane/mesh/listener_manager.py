@@ -1,7 +1,5 @@
 """Opens, updates and closes the mesh router's listeners. Runs in the reactor's thread."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Mapping
 from typing import Final, TypeAlias

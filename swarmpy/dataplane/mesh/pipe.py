@@ -1,7 +1,5 @@
 """Zero-copy transfer between two sockets, for fast streams. Source: splice(2)."""
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import os

@@ -1,7 +1,5 @@
 """Opens the sockets of published ports, and describes why one could not be opened."""
 
-from __future__ import annotations
-
 import errno
 import ipaddress
 import socket

@@ -4,8 +4,6 @@ asyncio costs three times as much per new connection, and would share its thread
 controllers. Neither may delay the other.
 """
 
-from __future__ import annotations
-
 import heapq
 import itertools
 import os

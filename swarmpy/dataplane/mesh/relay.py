@@ -8,8 +8,6 @@ The sockets are edge-triggered (EPOLLET). No epoll call is needed when reading p
 closes, but on resuming the socket must be read until it is empty.
 """
 
-from __future__ import annotations
-
 import select
 import socket
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """The mesh router: a data plane that needs no kernel rules and no privileges."""
 
-from __future__ import annotations
-
 import asyncio
 import concurrent.futures
 import random

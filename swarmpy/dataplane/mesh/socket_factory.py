@@ -1,7 +1,5 @@
 """Creates a listener's sockets: the one that clients connect to, and those to endpoints."""
 
-from __future__ import annotations
-
 import socket
 from typing import Final
 

@@ -5,8 +5,6 @@ map, which drops a socket when it is closed.
 Source: Linux 5.9, Documentation/bpf/prog_sk_lookup.rst; linux/bpf.h.
 """
 
-from __future__ import annotations
-
 import ctypes
 import os
 import socket

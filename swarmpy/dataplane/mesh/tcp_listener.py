@@ -1,7 +1,5 @@
 """Accepts TCP connections at one published port."""
 
-from __future__ import annotations
-
 import errno
 import socket
 from typing import Final

@@ -1,7 +1,5 @@
 """Proxies UDP at one published port. A client keeps its endpoint until it goes idle."""
 
-from __future__ import annotations
-
 import socket
 import struct
 from collections import OrderedDict

@@ -6,8 +6,6 @@ It uses no host ports and cannot conflict with any, is reachable only from that 
 disappears when the process exits for any reason. All calls block.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 from collections.abc import Collection

@@ -5,8 +5,6 @@ for a database port to open. Service names therefore still resolve to the tasks,
 balancers that declare ports, which may differ from the tasks' ports, and for held services.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Callable, Iterable, Mapping

@@ -10,8 +10,6 @@ This is rejection sampling: a rule whose lookup misses is skipped. Each draw is 
 filled slots, and with n endpoints the draw among n always hits.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence, Sized
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Formats individual nft commands. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from swarmpy.dataplane.nftables.skeleton import TABLE

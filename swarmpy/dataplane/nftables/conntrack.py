@@ -11,8 +11,6 @@ three kinds of flow would never move to another endpoint:
 Source: the kernel's uapi/linux/netfilter/nfnetlink_conntrack.h.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 import struct

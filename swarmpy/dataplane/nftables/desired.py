@@ -1,7 +1,5 @@
 """Converts a routing table to the desired kernel state, for both nftables and IPVS. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 

@@ -5,8 +5,6 @@ smallest one. That takes a third of a second with 1,000 services.
 Source: linux/netfilter/nf_tables.h.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

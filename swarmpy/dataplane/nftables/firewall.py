@@ -9,8 +9,6 @@ A second rule, at the start of `INPUT`, accepts the swarm's own connections to t
 (`host/rules.py`). Ports for other hosts are left to the administrator.
 """
 
-from __future__ import annotations
-
 import functools
 import shutil
 import subprocess
@@ -199,6 +197,6 @@ def _output(program: str, *argv: str, stdin: str = "") -> str | None:
             timeout=TIMEOUT_S,
             check=False,
         )
-    except (OSError, subprocess.TimeoutExpired):
+    except OSError, subprocess.TimeoutExpired:
         return None
     return None if result.returncode else result.stdout.decode(errors="replace")

@@ -3,8 +3,6 @@
 All calls but `needs_repair` block and must be made from one thread. No two calls may overlap.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from contextlib import nullcontext
 from typing import Final

@@ -3,8 +3,6 @@
 This avoids starting the `nft` program for each command. Source: libnftables(3).
 """
 
-from __future__ import annotations
-
 import ctypes
 import errno
 import os

@@ -1,7 +1,5 @@
 """An nftables table that is always written in full, and restored after external changes."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from contextlib import AbstractContextManager

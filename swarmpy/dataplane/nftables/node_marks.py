@@ -5,8 +5,6 @@ the task's node, and their replies, therefore carry a mark that identifies the o
 selects the route to it (`tunnel_routes.py`).
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Iterator
 from ipaddress import IPv4Address

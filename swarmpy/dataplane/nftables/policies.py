@@ -9,8 +9,6 @@ The rules have their own table, which is replaced atomically, so enforcement has
 within a bridge also pass through it (`br_netfilter`). Traffic from the host itself is allowed.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final

@@ -1,7 +1,5 @@
 """Runs nft commands with the program, where a libnftables context would cost too much."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

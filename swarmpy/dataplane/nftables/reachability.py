@@ -3,8 +3,6 @@
 A firewall may block the tunnel. The node then falls back to SNAT, which does not need it.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Collection, Mapping
 from contextlib import suppress

@@ -5,8 +5,6 @@ the port, and stops others from taking it. It also serves what the rules do not 
 connections to 127.0.0.1, IPv6, and ports whose rule has just been removed externally.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor

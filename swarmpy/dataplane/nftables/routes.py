@@ -4,8 +4,6 @@ A VIP is only a local route. The host answers ARP and echo requests for it, but 
 address and it is never chosen as a source address.
 """
 
-from __future__ import annotations
-
 import contextlib
 import ipaddress
 import socket

@@ -13,8 +13,6 @@ change touches only a few elements. Only the first packet of a connection passes
 open connections keep their endpoint.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 
 from swarmpy.core.network.routing import Listener, Vip, VirtualPort

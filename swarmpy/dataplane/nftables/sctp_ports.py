@@ -4,8 +4,6 @@ Each port has a bound socket that is not listening. This detects and identifies 
 already uses the port, stops others from taking it, and refuses clients that match no rule.
 """
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Mapping
 from dataclasses import replace

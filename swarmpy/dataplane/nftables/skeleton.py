@@ -3,8 +3,6 @@
 The names of tables, chains and sets persist in the kernel across upgrades and must not change.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final

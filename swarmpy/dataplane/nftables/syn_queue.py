@@ -10,8 +10,6 @@ queue's capacity are dropped too. The kernel empties the queue when any base cha
 Source: the kernel's uapi/linux/netfilter/nfnetlink_queue.h.
 """
 
-from __future__ import annotations
-
 import struct
 import time
 from collections.abc import Iterable, Iterator

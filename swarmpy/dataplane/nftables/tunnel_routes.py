@@ -9,8 +9,6 @@ Each peer has its own routing table, selected by the packet mark (`node_marks.py
 The tunnels for task ports (`overlay/task_ports.py`) are built the same way.
 """
 
-from __future__ import annotations
-
 import contextlib
 import socket
 from collections.abc import Collection, Mapping

@@ -5,8 +5,6 @@ has three entries: a neighbour entry from which the bridge answers ARP, a bridge
 selects the VXLAN device (`forwarding`), and a VXLAN FDB entry that selects the node (`tunnels`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from ipaddress import IPv4Interface, IPv6Interface

@@ -1,7 +1,5 @@
 """Sends full-size ICMP echo requests, to check that a path carries packets of its MTU."""
 
-from __future__ import annotations
-
 import os
 import select
 import socket

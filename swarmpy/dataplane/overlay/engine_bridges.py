@@ -1,7 +1,5 @@
 """The `Overlay` implementation for nodes without overlays: each network is an engine bridge."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Collection, Mapping
 

@@ -1,7 +1,5 @@
 """Reads and encodes an overlay's neighbour and FDB entries: three for each remote address."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Iterator, Mapping
 from ipaddress import IPv6Address

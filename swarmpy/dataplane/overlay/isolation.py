@@ -10,8 +10,6 @@ forwarded ─▶ within one bridge? accept ─▶ to a published port? accept
 Frames within a bridge also pass through here (`br_netfilter`), and match the first rule.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import Final

@@ -1,7 +1,5 @@
 """Reads and changes overlay interfaces, neighbour entries and FDB entries through netlink."""
 
-from __future__ import annotations
-
 import socket
 from hashlib import sha256
 from ipaddress import IPv4Address, IPv4Interface

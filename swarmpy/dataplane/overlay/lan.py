@@ -1,7 +1,5 @@
 """Lists the subnets that the host has routes to, apart from the swarm's own networks."""
 
-from __future__ import annotations
-
 import socket
 import sys
 from collections.abc import Collection

@@ -2,8 +2,6 @@
 forking.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 from collections.abc import Iterator

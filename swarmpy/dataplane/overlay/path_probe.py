@@ -5,8 +5,6 @@ little: if a foreign routing rule takes precedence, the request bypasses the tun
 while real traffic is dropped. The route is therefore checked first.
 """
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Collection, Mapping
 from typing import Final

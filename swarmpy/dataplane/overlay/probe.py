@@ -1,7 +1,5 @@
 """Checks which interface types the kernel supports, by creating and deleting one."""
 
-from __future__ import annotations
-
 import errno
 import os
 

@@ -10,8 +10,6 @@ The rules see packets after the data plane has chosen a backend, so they work fo
 and for the ingress. The choice is stored in the connection: open connections keep their path.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from ipaddress import IPv4Address
 from typing import Final, TypeAlias

@@ -4,8 +4,6 @@ Both tunnels are VXLAN devices with one route per peer. The encrypted one is cre
 WireGuard namespace, like the device of an encrypted overlay. Everything here blocks.
 """
 
-from __future__ import annotations
-
 import socket
 from contextlib import closing
 from dataclasses import dataclass

@@ -10,8 +10,6 @@ cannot leave in cleartext, and only frames authenticated by a peer can enter. No
 addresses inside the namespace as outside.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import os

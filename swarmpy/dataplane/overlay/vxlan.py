@@ -1,7 +1,5 @@
 """Implements `Overlay` with Linux bridges and VXLAN devices."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import errno

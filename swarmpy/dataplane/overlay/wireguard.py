@@ -4,8 +4,6 @@ They use the same protocol and interoperate. The kernel's needs no process and i
 userspace one is for kernels without WireGuard.
 """
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import errno
@@ -174,7 +172,7 @@ class UserspaceWireGuard:
         with contextlib.suppress(OSError):
             try:
                 _uapi_set(interface, "stop=true")  # a process left over from a deleted namespace
-            except (TimeoutError, BlockingIOError):
+            except TimeoutError, BlockingIOError:
                 _kill_frozen(interface)
         try:
             with inside(netns):  # a child process inherits the namespace of its parent thread

@@ -1,7 +1,5 @@
 """Resets the TCP connections to lost tasks, with any data plane."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 

@@ -3,8 +3,6 @@
 Source: sock_diag(7), pidfd_getfd(2), and AF_UNSPEC in connect(2).
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import socket

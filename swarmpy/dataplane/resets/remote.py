@@ -8,8 +8,6 @@ not report. The client states it in its response to an unexpected SYN (RFC 5961,
 Conntrack creates no entry for a SYN-ACK or a reset, so both leave the host untranslated.
 """
 
-from __future__ import annotations
-
 import socket
 import struct
 import time

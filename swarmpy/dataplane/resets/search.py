@@ -5,8 +5,6 @@ ingress and the mesh router, which pass the error on. If nftables or IPVS has tr
 connection, conntrack has its task, and it is from another machine if no socket belongs to it.
 """
 
-from __future__ import annotations
-
 import errno
 import math
 import time

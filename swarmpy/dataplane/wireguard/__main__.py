@@ -5,8 +5,6 @@ deleted, not when its parent exits, so traffic continues while no daemon runs. I
 privileges before it reads a packet, so the daemon has to remove the control socket's file.
 """
 
-from __future__ import annotations
-
 import errno
 import gc
 import os

@@ -12,8 +12,6 @@ Only the keys that the daemon needs are implemented; others are rejected.
 Source: https://www.wireguard.com/xplatform/.
 """
 
-from __future__ import annotations
-
 import errno
 import socket
 from collections.abc import Iterable, Iterator

@@ -10,8 +10,6 @@ Ephemeral keys are discarded after the handshake, which gives forward secrecy. T
 read the clock, and the caller supplies the private keys.
 """
 
-from __future__ import annotations
-
 import hmac
 import struct
 from copy import copy
@@ -128,7 +126,7 @@ class Initiation:
             transcript.mix_key(_dh(self._ephemeral, public))
             transcript.mix_key(_dh(self._private, public))
             transcript.open(transcript.mix_preshared(preshared), sealed_empty)
-        except (InvalidTag, ValueError):
+        except InvalidTag, ValueError:
             return None
         send, receive = transcript.split()
         return Keys(self.local_index, remote_index, send, receive)
@@ -158,7 +156,7 @@ def read_initiation(private: X25519PrivateKey, message: bytes) -> ReceivedInitia
     try:
         peer_public = transcript.open(transcript.mix_key(_dh(private, public)), sealed_static)
         timestamp = transcript.open(transcript.mix_key(_dh(private, peer_public)), sealed_timestamp)
-    except (InvalidTag, ValueError):
+    except InvalidTag, ValueError:
         return None
     return ReceivedInitiation(peer_public, timestamp, remote_index, public, transcript)
 

@@ -3,8 +3,6 @@
 The timer values are WireGuard's standard ones, because the peer may be a kernel.
 """
 
-from __future__ import annotations
-
 import secrets
 import time
 from collections import deque

@@ -6,8 +6,6 @@
 ...       the packet, encrypted with ChaCha20-Poly1305, followed by a 16-byte tag
 """
 
-from __future__ import annotations
-
 import struct
 from typing import Final
 

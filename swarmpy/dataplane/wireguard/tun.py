@@ -1,7 +1,5 @@
 """Creates a TUN interface."""
 
-from __future__ import annotations
-
 import fcntl
 import os
 import struct

@@ -1,7 +1,5 @@
 """Cryptokey routing: maps outgoing packets to peers, and validates the source of incoming ones."""
 
-from __future__ import annotations
-
 import struct
 from typing import Final
 

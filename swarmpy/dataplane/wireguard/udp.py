@@ -1,7 +1,5 @@
 """The UDP socket between nodes. Datagrams of equal size are batched with GSO and GRO."""
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import socket

@@ -4,8 +4,6 @@ The name of a swarm network is replaced with that of the engine's network, and t
 address of a new attachment. See core/network/attachments.py.
 """
 
-from __future__ import annotations
-
 import contextlib
 import secrets
 from collections.abc import AsyncIterator

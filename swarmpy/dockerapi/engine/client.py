@@ -1,7 +1,5 @@
 """A streaming HTTP client for the local Docker Engine. Each request has its own connection."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json
@@ -205,5 +203,5 @@ def error_of(status: int, content: bytes) -> DockerError:
     """Return the error that a response of the engine stands for."""
     try:
         return DockerError(status, str(json.loads(content)["message"]))
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         return DockerError(status, content.decode(errors="replace").strip())

@@ -3,8 +3,6 @@
 The list omits the placeholders of attachments.
 """
 
-from __future__ import annotations
-
 import json
 
 from starlette.requests import Request

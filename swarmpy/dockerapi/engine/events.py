@@ -1,7 +1,5 @@
 """/events: the engine's events and, on a manager, the swarm's, in one stream."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 from collections.abc import AsyncIterator
@@ -94,5 +92,5 @@ async def _merge(sources: list[AsyncIterator[Json]], scope: Scope, send: Send) -
         async with TaskGroup() as group:
             for source in sources:
                 group.create_task(forward(source))
-    except* (DockerError, SwarmPyError):
+    except* DockerError, SwarmPyError:
         connection_of(scope).break_response()

@@ -1,7 +1,5 @@
 """Parses the `filters` query parameter."""
 
-from __future__ import annotations
-
 from starlette.requests import Request
 
 from swarmpy.dockerapi.errors import DockerError

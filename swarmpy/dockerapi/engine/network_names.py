@@ -1,7 +1,5 @@
 """Shows the engine's networks that implement swarm networks under their swarm names and ids."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from swarmpy.dockerapi.engine.client import Json

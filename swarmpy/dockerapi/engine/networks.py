@@ -4,8 +4,6 @@ A worker shows the swarm networks that its tasks use, as in Docker Swarm. So doe
 the swarm has no leader.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 

@@ -1,7 +1,5 @@
 """Passes a request to the engine and streams the response back, or relays a hijacked connection."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import re

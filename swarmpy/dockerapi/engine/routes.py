@@ -1,7 +1,5 @@
 """The routes outside the swarm's own. What is not merged is passed to the engine."""
 
-from __future__ import annotations
-
 from starlette.routing import Route
 
 from swarmpy.dockerapi.engine import attaching, containers, events, networks, system

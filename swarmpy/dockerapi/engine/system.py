@@ -1,7 +1,5 @@
 """/_ping, /version, /info and /system/df. The first three also work without an engine."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

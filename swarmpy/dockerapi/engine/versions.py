@@ -5,8 +5,6 @@ Other changes of the API add fields, which both sides ignore if they do not know
 Source: https://docs.docker.com/reference/api/engine/version-history/
 """
 
-from __future__ import annotations
-
 from swarmpy.dockerapi.engine.client import Json
 from swarmpy.dockerapi.target import Version
 

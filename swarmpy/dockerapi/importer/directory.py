@@ -1,7 +1,5 @@
 """Checks the rendered files with the Compose loader, and writes them to a directory."""
 
-from __future__ import annotations
-
 import os
 import tempfile
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Converts the objects of a Docker Swarm to native specs, grouped by stack. Performs no I/O."""
 
-from __future__ import annotations
-
 import base64
 import re
 from collections import defaultdict

@@ -3,8 +3,6 @@
 Nodes get new IDs when they join SwarmPy, so constraints refer to them by hostname.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence

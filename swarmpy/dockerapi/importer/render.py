@@ -6,8 +6,6 @@ secrets/NAME    where the files expect the values of the secrets, which Docker d
 prepare.sh      creates what belongs to no single stack, and labels the nodes
 """
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterator, Mapping
 from copy import deepcopy

@@ -1,7 +1,5 @@
 """Reads the objects of a Docker Swarm from one of its managers. It only sends GET requests."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import dataclass, field
 from typing import Any
@@ -42,7 +40,7 @@ async def read_swarm(url: str) -> DockerSwarm:
         raise WrongState(f"cannot read a swarm from {url}: {reason}", remedy=REMEDY) from None
     except TimeoutError:
         raise TimedOut(f"{url} did not respond in {TIMEOUT_S:.0f} s", remedy=REMEDY) from None
-    except (ValueError, TypeError, KeyError, AttributeError):
+    except ValueError, TypeError, KeyError, AttributeError:
         raise WrongState(f"{url} does not serve the Docker API", remedy=REMEDY) from None
 
 

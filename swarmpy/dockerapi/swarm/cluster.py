@@ -1,7 +1,5 @@
 """/swarm: the cluster's settings and unlock key. Membership is managed with `swarmpy`."""
 
-from __future__ import annotations
-
 import base64
 from contextlib import suppress
 

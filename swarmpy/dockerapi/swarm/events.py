@@ -4,8 +4,6 @@ Events are derived from a watch and are not stored. For a time in the past, the 
 last update of each object that still exists are reported.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Reads query parameters, filters and bodies, and formats responses, as Docker does."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re

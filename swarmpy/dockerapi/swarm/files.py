@@ -4,8 +4,6 @@ Docker has no versions of these, so each name stands for its newest version. An 
 a service still uses can be inspected by its ID.
 """
 
-from __future__ import annotations
-
 import base64
 import re
 from contextlib import suppress

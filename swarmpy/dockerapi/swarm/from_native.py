@@ -4,8 +4,6 @@ Docker has one container per task, so a pod is shown as its first container. Fie
 cannot express are left out.
 """
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Iterable, Mapping
 from typing import TypeVar

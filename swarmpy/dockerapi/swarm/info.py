@@ -1,7 +1,5 @@
 """The Swarm field of /info."""
 
-from __future__ import annotations
-
 from swarmpy.client.client import Client
 from swarmpy.dockerapi.swarm.cluster import cluster_info
 from swarmpy.dockerapi.swarm.schema import Json

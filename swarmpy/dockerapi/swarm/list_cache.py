@@ -3,8 +3,6 @@
 The objects are still read from the leader for every request, so a response is never stale.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable, Iterable, Iterator
 from typing import TypeVar
 

@@ -1,7 +1,5 @@
 """Converts networks between Docker's JSON and native objects. Performs no I/O."""
 
-from __future__ import annotations
-
 import re
 from contextlib import suppress
 

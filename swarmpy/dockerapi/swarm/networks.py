@@ -1,7 +1,5 @@
 """The swarm's part of /networks."""
 
-from __future__ import annotations
-
 import asyncio
 import ipaddress
 from collections.abc import Iterable, Mapping, Sequence

@@ -1,7 +1,5 @@
 """/nodes: list, inspect, update and remove."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import TypeVar
 

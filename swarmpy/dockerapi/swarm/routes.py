@@ -1,7 +1,5 @@
 """The swarm routes. /distribution is not among them: the engine answers it without a swarm."""
 
-from __future__ import annotations
-
 from starlette.routing import Route
 
 from swarmpy.dockerapi.swarm import cluster, nodes, services, tasks

@@ -6,8 +6,6 @@ form that Docker returns: canonical keys, defaults filled in, and empty optional
 Source: https://docs.docker.com/reference/api/engine/version/v1.52/
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 from typing import Any, Literal, NoReturn, TypeAlias

@@ -3,8 +3,6 @@
 Native validation runs afterwards and covers the rest. Performs no I/O.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator
 

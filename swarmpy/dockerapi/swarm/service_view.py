@@ -3,8 +3,6 @@
 Lists can be long, so the JSON text is assembled directly, and each distinct spec is converted once.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """/services: list, inspect, create, update and remove."""
 
-from __future__ import annotations
-
 import base64
 import json
 import re
@@ -272,7 +270,7 @@ def parse_registry_auth(header: str, registry: str) -> tuple[str, str] | None:
     try:
         config = decode(json.loads(base64.urlsafe_b64decode(header + "==")), AUTH_CONFIG)
         username, _, password = base64.b64decode(config["auth"]).decode().partition(":")
-    except (ValueError, RecursionError, InvalidInput):
+    except ValueError, RecursionError, InvalidInput:
         raise InvalidInput("it is not base64url-encoded JSON with credentials") from None
     username, password = config["username"] or username, config["password"] or password
     if config["identitytoken"]:

@@ -3,8 +3,6 @@
 Unlike the List calls, the first batch of a watch covers several tables at one point in time.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from contextlib import aclosing
 from dataclasses import dataclass, field

@@ -9,8 +9,6 @@ from it. Either side can change afterwards, so both directions are three-way mer
 A service that was never written through this API is read by describing its native spec.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Hashable, Mapping
 from copy import deepcopy
@@ -49,7 +47,7 @@ def from_record(record: DockerSpec) -> Any:
         return None
     try:
         return json.loads(record.json)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
 
 

@@ -1,7 +1,5 @@
 """/tasks, and the logs of services and tasks."""
 
-from __future__ import annotations
-
 import re
 import struct
 from collections.abc import AsyncIterator, Hashable

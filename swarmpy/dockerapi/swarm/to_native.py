@@ -1,7 +1,5 @@
 """Converts a Docker service spec to a native one. Performs no I/O."""
 
-from __future__ import annotations
-
 import base64
 import posixpath
 import re

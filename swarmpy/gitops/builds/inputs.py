@@ -3,8 +3,6 @@
 All of it blocks, and runs while `CHECKOUT` is set.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 import re

@@ -1,7 +1,5 @@
 """Serves the transfer `image.build`: runs one build process at a time, and enforces its limits."""
 
-from __future__ import annotations
-
 import asyncio
 import io
 import os

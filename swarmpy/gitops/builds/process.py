@@ -4,8 +4,6 @@ Its arguments are its directory and that of the docker CLI's plugins. It writes 
 stdout. When stdin is closed, also by the daemon's death, it stops building and cleans up.
 """
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import json

@@ -9,8 +9,6 @@ If two rounds find nothing and the digests still differ, the difference is older
 `stream_sync.py` repairs it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 from swarmpy.gossip.swim.context import PACKET_BYTES, SwimContext

@@ -5,8 +5,6 @@ limit during a burst: 1,000 updates at 16 transmissions each would fill every pa
 minute.
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable
 from typing import Generic, TypeVar
 

@@ -1,7 +1,5 @@
 """The state shared by all components of the state machine, and its outgoing message types."""
 
-from __future__ import annotations
-
 from collections.abc import MutableSequence
 from dataclasses import dataclass
 from typing import Any, Final, Protocol

@@ -3,8 +3,6 @@
 Events are only notifications. The current state is in `Gossip.members()` and `Gossip.endpoints()`.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import TypeAlias
 

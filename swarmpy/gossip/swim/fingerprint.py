@@ -5,8 +5,6 @@ short fingerprint). Two entries collide there with a probability of 1 in 4e9. Th
 changes then miss a difference, and the per-owner checksums find it.
 """
 
-from __future__ import annotations
-
 from functools import lru_cache
 from hashlib import blake2b
 

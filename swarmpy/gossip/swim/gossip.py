@@ -6,8 +6,6 @@ After every call that takes `now`, drain `outbox` and `events`, and call `tick` 
 `now` is in seconds on any monotonic clock.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """Validates and dispatches incoming messages, which are already authenticated and parsed."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 

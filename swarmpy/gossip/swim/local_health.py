@@ -1,7 +1,5 @@
 """Detects that this node, rather than its peers, is the likely cause of failed probes."""
 
-from __future__ import annotations
-
 from collections import deque
 
 

@@ -1,7 +1,5 @@
 """The local node's endpoints, which are the only ones that it may write."""
 
-from __future__ import annotations
-
 from swarmpy.gossip.swim import validate
 from swarmpy.gossip.swim.context import SwimContext
 from swarmpy.gossip.swim.events import Key

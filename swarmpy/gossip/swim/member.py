@@ -1,7 +1,5 @@
 """The local record of one member."""
 
-from __future__ import annotations
-
 from swarmpy.core.cluster.suspicion import Suspicion
 from swarmpy.gossip.swim.fingerprint import of_member, of_node
 from swarmpy.pb.gossip_pb2 import (

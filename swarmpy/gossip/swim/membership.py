@@ -12,8 +12,6 @@ recovery of such a member when a message from it arrives.
 Source: SWIM (Das, Gupta, Motivala 2002), Lifeguard, hashicorp/memberlist.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from heapq import heappop, heappush
 

@@ -8,8 +8,6 @@ A refused TCP connection shortens the suspicion; see core/cluster/suspicion.py.
 Source: SWIM; Lifeguard for nacks and local health; hashicorp/memberlist for the TCP fallback.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, field
 

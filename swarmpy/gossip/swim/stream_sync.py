@@ -7,8 +7,6 @@
 A request without checksums returns the full state, which is how a node joins.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import TypeVar
 

@@ -13,8 +13,6 @@ declared the owner dead and dropped its entries after hidden_s, which is half as
 are not part of the hash, so nodes need not drop them at the same time.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterator
 from typing import Generic, TypeVar

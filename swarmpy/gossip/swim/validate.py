@@ -1,7 +1,5 @@
 """Validates incoming entries. They are authenticated, but the sender may be faulty or newer."""
 
-from __future__ import annotations
-
 from swarmpy.pb.gossip_pb2 import (
     GOSSIP_STATE_ALIVE,
     GOSSIP_STATE_LEFT,

@@ -9,8 +9,6 @@ In a request, every line must also end in CRLF: if a proxy in front is lenient i
 requests can be smuggled.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from typing import Final

@@ -1,7 +1,5 @@
 """A downstream HTTP/1.1 connection, which serves one request at a time."""
 
-from __future__ import annotations
-
 from socket import SocketType
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Collects a request or response head that arrives in pieces, or whose lines are untidy."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Incremental parser for HTTP/1.1 requests."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from typing import Final

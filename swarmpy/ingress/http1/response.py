@@ -1,7 +1,5 @@
 """Parses upstream response heads and encodes responses for HTTP/1.1 and HTTP/1.0 clients."""
 
-from __future__ import annotations
-
 import re
 from functools import lru_cache
 from typing import Final

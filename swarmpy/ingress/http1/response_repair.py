@@ -1,7 +1,5 @@
 """Rewrites an untidy response head, so that every client reads it as the router does."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

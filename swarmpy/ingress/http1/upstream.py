@@ -1,7 +1,5 @@
 """Upstream HTTP/1.1 connections and their connection pool."""
 
-from __future__ import annotations
-
 import contextlib
 from typing import Final
 

@@ -3,8 +3,6 @@
 ngh2 wraps nghttp2, which detects floods of resets, CONTINUATION frames, settings and pings.
 """
 
-from __future__ import annotations
-
 import contextlib
 import struct
 from socket import SocketType

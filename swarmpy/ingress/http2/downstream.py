@@ -1,7 +1,5 @@
 """A downstream HTTP/2 connection. Each stream is one exchange."""
 
-from __future__ import annotations
-
 import contextlib
 from socket import SocketType
 from typing import Final

@@ -1,7 +1,5 @@
 """Converts between HTTP/2 header fields and the HTTP/1.1 lines that routes and filters use."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from functools import lru_cache
 from http import HTTPStatus

@@ -4,8 +4,6 @@ Requests and responses are exchanged with the rest of the worker in HTTP/1.1 for
 length is chunked, and trailers follow the last chunk.
 """
 
-from __future__ import annotations
-
 import contextlib
 
 from ngh2 import NGH2Error, Setting

@@ -1,7 +1,5 @@
 """Worker entry point: `python -m swarmpy.ingress.worker FD`, where FD is the control socket."""
 
-from __future__ import annotations
-
 import array  # noqa: F401  socket.recv_fds imports it on first use, after privileges are dropped
 import gc
 import os

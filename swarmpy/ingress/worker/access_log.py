@@ -4,8 +4,6 @@ The stored log gets 5xx responses, refusals and a sample of the rest, each at a 
 each route. A trace ends by itself unless it is renewed, so it cannot outlast its reader.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

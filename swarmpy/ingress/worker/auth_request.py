@@ -1,7 +1,5 @@
 """Asks a forward authentication service about one request."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from swarmpy.core.routes.errors import MalformedMessage

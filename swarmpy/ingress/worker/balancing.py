@@ -1,7 +1,5 @@
 """Load balancing and outlier detection, based on each worker's own upstream statistics."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from hashlib import blake2b
 from typing import Final, Generic, TypeVar

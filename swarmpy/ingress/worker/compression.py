@@ -1,7 +1,5 @@
 """Compresses responses with gzip, piece by piece as they arrive, so that nothing is buffered."""
 
-from __future__ import annotations
-
 import re
 import struct
 import zlib

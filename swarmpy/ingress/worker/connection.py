@@ -1,7 +1,5 @@
 """A non-blocking connection with write buffering and backpressure."""
 
-from __future__ import annotations
-
 import contextlib
 import socket
 from collections.abc import Callable

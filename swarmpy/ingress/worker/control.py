@@ -1,7 +1,5 @@
 """Handles the parent's commands, which arrive on a private socket pair."""
 
-from __future__ import annotations
-
 import gc
 import os
 import socket

@@ -1,7 +1,5 @@
 """Proxies one request and its response, independently of the downstream protocol."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from swarmpy.core.routes import refusals

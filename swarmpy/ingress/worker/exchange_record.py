@@ -1,7 +1,5 @@
 """What is known of one request, and its entries in the counters and the access log."""
 
-from __future__ import annotations
-
 from swarmpy.core.routes.refusals import Refusal
 from swarmpy.core.routes.request import Request
 from swarmpy.ingress.http1.upstream import Upstream

@@ -1,7 +1,5 @@
 """Accepts connections and negotiates their protocol: PROXY header, TLS, then HTTP."""
 
-from __future__ import annotations
-
 import socket
 import ssl
 from collections.abc import Sequence
@@ -76,7 +74,7 @@ class Listener(Handler):
         for _ in range(ACCEPT_BATCH):
             try:
                 fd, address = self._socket._accept()  # type: ignore[attr-defined]  # noqa: SLF001
-            except (BlockingIOError, ConnectionAbortedError):
+            except BlockingIOError, ConnectionAbortedError:
                 return
             except OSError:  # out of descriptors: pause, or the backlog would spin the loop
                 self._chain.router.loop.change(self, 0)

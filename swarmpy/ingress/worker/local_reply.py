@@ -1,7 +1,5 @@
 """Renders local replies: the responses that the router generates itself."""
 
-from __future__ import annotations
-
 from http import HTTPStatus
 
 from swarmpy.core.routes import refusals

@@ -1,7 +1,5 @@
 """The worker's epoll loop. It calls handlers directly, without tasks, futures or callbacks."""
 
-from __future__ import annotations
-
 import select
 import time
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Request mirroring: sends a copy of a request to another service and discards the response."""
 
-from __future__ import annotations
-
 from swarmpy.core.routes.errors import MalformedMessage
 from swarmpy.core.routes.request import Request
 from swarmpy.ingress.http1.response import ResponseHead

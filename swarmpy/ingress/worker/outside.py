@@ -1,7 +1,5 @@
 """Connections to a host outside the swarm, with DNS off the event loop and optional TLS."""
 
-from __future__ import annotations
-
 import socket
 from typing import Final
 

@@ -3,8 +3,6 @@
 Timeouts are long and heads may be large, so they alone do not bound what slow clients can hold.
 """
 
-from __future__ import annotations
-
 import os
 import resource
 from typing import Final

@@ -1,7 +1,5 @@
 """The upstreams behind one service port, with sticky sessions, a retry budget and a queue."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from hashlib import blake2b
 from typing import Final

@@ -1,7 +1,5 @@
 """The interfaces between an exchange and its downstream and upstream connections."""
 
-from __future__ import annotations
-
 from typing import Final, Protocol
 
 from swarmpy.core.routes.filter import LocalReply

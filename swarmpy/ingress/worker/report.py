@@ -1,7 +1,5 @@
 """Builds a worker's report of its counters and upstream statistics."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from swarmpy.core.routes.reports.stats import RequestStats

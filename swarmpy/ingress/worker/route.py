@@ -1,7 +1,5 @@
 """A worker's compiled form of a route: its filters and weighted pools."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Final
 

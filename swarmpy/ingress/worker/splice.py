@@ -1,7 +1,5 @@
 """Moves a large body between sockets with splice(2), without copying it into Python."""
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import os

@@ -1,7 +1,5 @@
 """State shared by all connections of a worker, including the active route configuration."""
 
-from __future__ import annotations
-
 import sys
 from collections import defaultdict
 from collections.abc import Collection, Sequence

@@ -1,7 +1,5 @@
 """Runs slow work off the event loop. Password checks and DNS lookups can take seconds."""
 
-from __future__ import annotations
-
 import os
 import queue
 import threading

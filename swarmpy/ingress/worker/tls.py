@@ -4,8 +4,6 @@ With memory BIOs, one recv or send handles many records. The certificate map is 
 so rotation needs no restart.
 """
 
-from __future__ import annotations
-
 import contextlib
 import ssl
 import sys

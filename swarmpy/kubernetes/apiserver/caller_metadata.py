@@ -3,8 +3,6 @@
 Source: https://kubernetes.io/docs/reference/access-authn-authz/authentication/#user-impersonation
 """
 
-from __future__ import annotations
-
 from contextlib import ExitStack
 
 from starlette.datastructures import Headers

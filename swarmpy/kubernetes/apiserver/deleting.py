@@ -1,7 +1,5 @@
 """Deletes an object or a collection according to the request's DeleteOptions."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import aclosing
 

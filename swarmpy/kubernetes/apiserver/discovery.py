@@ -3,8 +3,6 @@
 Source: https://kubernetes.io/docs/concepts/overview/kubernetes-api/
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from functools import lru_cache
 from typing import Any

@@ -3,8 +3,6 @@
 Source: https://kubernetes.io/docs/reference/external-api/metrics.v1beta1/
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Mapping
 

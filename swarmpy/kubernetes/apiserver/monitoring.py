@@ -1,7 +1,5 @@
 """The paths for monitoring the API server itself: its health checks and /metrics."""
 
-from __future__ import annotations
-
 import asyncio
 
 from starlette.requests import Request
@@ -47,6 +45,6 @@ async def _has_leader(client: Client) -> bool:
     try:
         async with asyncio.timeout(LEADER_TIMEOUT_S):
             await client.check_access()
-    except (TimeoutError, TimedOut, Unavailable):
+    except TimeoutError, TimedOut, Unavailable:
         return False
     return True

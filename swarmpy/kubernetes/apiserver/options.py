@@ -4,8 +4,6 @@ An option that changes the outcome is either returned here or rejected; none is 
 Source: https://kubernetes.io/docs/reference/kubernetes-api/common-definitions/delete-options/
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections import Counter

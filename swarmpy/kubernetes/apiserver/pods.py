@@ -4,8 +4,6 @@ The first byte of each WebSocket message is its channel.
 Source: Kubernetes, apimachinery, util/remotecommand.
 """
 
-from __future__ import annotations
-
 import json
 import math
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping
@@ -67,7 +65,7 @@ def _since_ms(query: Mapping[str, str], now_s: float) -> int:
 
 
 async def _format_lines(
-    lines: AsyncGenerator[LogsResponse, None], limit_bytes: float, *, with_timestamps: bool
+    lines: AsyncGenerator[LogsResponse], limit_bytes: float, *, with_timestamps: bool
 ) -> AsyncIterator[bytes]:
     async with aclosing(lines) as responses:
         async for response in responses:

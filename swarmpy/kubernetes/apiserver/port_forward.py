@@ -7,8 +7,6 @@ Source:
 https://github.com/kubernetes/enhancements/tree/master/keps/sig-api-machinery/4006-transition-spdy-to-websockets
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import struct

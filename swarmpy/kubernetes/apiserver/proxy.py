@@ -1,7 +1,5 @@
 """The `proxy` subresource of pods and Services. The caller's credentials never reach the pod."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import AsyncIterator
 from contextlib import aclosing, suppress

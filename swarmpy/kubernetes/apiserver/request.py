@@ -7,8 +7,6 @@ A path names a kind and, optionally, a namespace, an object and a subresource:
 kubectl's built-in commands and client-go send Kubernetes' protobuf encoding.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Mapping
 from typing import Any

@@ -3,8 +3,6 @@
 request ─► resource path ─► reading | watching | writing | pods ─► JSON object or table
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress

@@ -3,8 +3,6 @@
 Sources: https://www.chromium.org/spdy/spdy-protocol/spdy-protocol-draft3-1/; KEP-4006
 """
 
-from __future__ import annotations
-
 import struct
 import zlib
 from collections.abc import Iterator, Mapping

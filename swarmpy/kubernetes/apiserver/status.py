@@ -3,8 +3,6 @@
 Source: https://kubernetes.io/docs/reference/kubernetes-api/common-definitions/status/
 """
 
-from __future__ import annotations
-
 import json
 import re
 from dataclasses import asdict

@@ -1,7 +1,5 @@
 """Serves the API over TLS to service accounts."""
 
-from __future__ import annotations
-
 import socket
 import ssl
 from collections.abc import Callable

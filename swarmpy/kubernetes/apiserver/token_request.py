@@ -3,8 +3,6 @@
 Source: https://kubernetes.io/docs/reference/kubernetes-api/authentication-resources/token-request-v1/
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from swarmpy.client.client import Client

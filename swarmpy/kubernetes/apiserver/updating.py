@@ -1,7 +1,5 @@
 """The rules of PUT and PATCH requests that the CLI's writes do not have."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 

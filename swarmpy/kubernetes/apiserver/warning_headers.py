@@ -1,7 +1,5 @@
 """Returns the managers' warnings as HTTP Warning headers, which kubectl prints."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable
 

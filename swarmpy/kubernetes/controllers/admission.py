@@ -3,8 +3,6 @@
 The pods of a workload are checked when it is derived, so the workload itself is always accepted.
 """
 
-from __future__ import annotations
-
 from swarmpy.core.model.kubernetes.kubernetes_index import section_at
 from swarmpy.core.model.kubernetes.kubernetes_object import Object, is_gateway_route
 from swarmpy.core.storage.policy_changes import kept_by_rollback

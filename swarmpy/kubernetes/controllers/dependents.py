@@ -3,8 +3,6 @@
 The answer comes from the store's indexes, so it needs no state that a new leader would lack.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from swarmpy.core.model.kubernetes.kubernetes_index import (

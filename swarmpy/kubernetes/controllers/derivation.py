@@ -1,7 +1,5 @@
 """Selects the derivation for an object's kind."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 

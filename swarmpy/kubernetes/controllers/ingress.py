@@ -1,7 +1,5 @@
 """Derives the routes of an Ingress, and checks written Ingresses and routes of Gateway API."""
 
-from __future__ import annotations
-
 import re
 
 from swarmpy.core.findings.catalogue.kubernetes_routes import (

@@ -4,8 +4,6 @@ It compares a namespace before and after a transaction, and refuses only what in
 The pods of a Kubernetes workload that the transaction derives are fitted by `limit_to_quota`.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager

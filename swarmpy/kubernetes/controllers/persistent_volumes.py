@@ -4,8 +4,6 @@ The claimRef reserves the files of a share or host path even after the native vo
 in Kubernetes, an administrator removes it to make a released PersistentVolume available.
 """
 
-from __future__ import annotations
-
 from swarmpy.core.model.kubernetes.claims import claim_of, has_external_files
 from swarmpy.core.model.kubernetes.kubernetes_object import Object
 from swarmpy.kubernetes.controllers.stored import content, decoded

@@ -4,8 +4,6 @@ The derivation of a workload includes those that apply to it. Their own derivati
 they have no effect, and cover services that were not created from a Kubernetes object.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 
 from swarmpy.core.model.kubernetes.kubernetes_index import (

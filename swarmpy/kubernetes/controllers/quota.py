@@ -4,8 +4,6 @@ Pods are not stored, so their usage is computed from the native services of the 
 workload gets as many replicas as fit, and never loses the ones that it already has.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 
 from swarmpy.core.model.kubernetes.kubernetes_index import label_term, section_at

@@ -1,7 +1,5 @@
 """Cached access to the JSON and the decoded form of stored objects."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from functools import lru_cache

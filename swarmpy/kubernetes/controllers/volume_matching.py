@@ -1,7 +1,5 @@
 """Chooses the PersistentVolume or StorageClass of a claim, including a StatefulSet's claims."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 

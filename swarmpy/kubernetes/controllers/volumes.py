@@ -4,8 +4,6 @@ A binding is recorded in a label of the native volume and is permanent. A provis
 replaced by a PersistentVolume as long as no pod has used it, so no derivation ever hides data.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from itertools import islice
 

@@ -4,8 +4,6 @@ As in Kubernetes, only a change of the pod template replaces pods. Priority clas
 references are therefore resolved when the template changes, and kept until it changes again.
 """
 
-from __future__ import annotations
-
 import copy
 import hashlib
 import json

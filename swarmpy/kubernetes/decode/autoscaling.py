@@ -1,7 +1,5 @@
 """Decodes HorizontalPodAutoscaler and PodDisruptionBudget."""
 
-from __future__ import annotations
-
 from swarmpy.core.findings.catalogue.manifest import NO_EFFECT
 from swarmpy.kubernetes.decode.context import DecodeContext
 from swarmpy.kubernetes.decode.metadata import Metadata, read_selector

@@ -3,8 +3,6 @@
 They become no native object. `swarmpy.kubernetes.controllers` reads them from the store.
 """
 
-from __future__ import annotations
-
 from swarmpy.core.model.kubernetes.claims import LOCAL_PROVISIONER
 from swarmpy.core.model.kubernetes.kubernetes_object import INGRESS_CONTROLLER
 from swarmpy.kubernetes.decode.context import DEFAULT_NAMESPACE, DecodeContext

@@ -1,7 +1,5 @@
 """Decodes ConfigMap and Secret."""
 
-from __future__ import annotations
-
 import base64
 import binascii
 
@@ -54,7 +52,7 @@ def _read_base64_entries(item: Reader, key: str) -> dict[str, bytes]:
     for name, text in section.texts_by_key().items() if section else ():
         try:
             entries[name] = base64.b64decode("".join((text or "").split()), validate=True)
-        except (binascii.Error, ValueError):
+        except binascii.Error, ValueError:
             assert section is not None, "it has keys"
             section.error(name, "is not base64", remedy="encode it, or write it under stringData")
     return entries

@@ -1,7 +1,5 @@
 """The state that all object decoders share while manifests are loaded."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 

@@ -1,7 +1,5 @@
 """Decodes an Ingress into one route per backend."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 

@@ -3,8 +3,6 @@
 Source: https://kubernetes.github.io/ingress-nginx/user-guide/nginx-configuration/annotations/
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING

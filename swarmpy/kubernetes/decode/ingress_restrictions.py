@@ -3,8 +3,6 @@
 As with Traefik labels, an ingress controller's setting does unless it is known not to.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 

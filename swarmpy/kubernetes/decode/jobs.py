@@ -1,7 +1,5 @@
 """Decodes Job, CronJob and standalone Pod."""
 
-from __future__ import annotations
-
 from swarmpy.core.orchestrator.cron import FIELDS
 from swarmpy.core.validation.errors import DEADLINE_MAX_S
 from swarmpy.core.validation.service import FAILURES_MAX

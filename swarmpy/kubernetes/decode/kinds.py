@@ -1,7 +1,5 @@
 """The supported Kubernetes kinds with their decoders, and the kinds that are skipped."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import TypeAlias

@@ -5,8 +5,6 @@ the managers' validation would find. This module also reads the sources named by
 the outcome of a request into kubectl's terms.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Decodes object metadata and label selectors (matchLabels and matchExpressions)."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Decodes NetworkPolicy."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from swarmpy.core.findings.catalogue.manifest import NO_EFFECT

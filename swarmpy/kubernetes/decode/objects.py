@@ -4,8 +4,6 @@ The field list is used by `kubectl explain`. It is found by decoding a minimal o
 unknown field, for which the decoder reports the fields that it knows.
 """
 
-from __future__ import annotations
-
 import copy
 import difflib
 import json

@@ -1,7 +1,5 @@
 """Decodes ServiceAccount, Role, ClusterRole, RoleBinding and ClusterRoleBinding."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from swarmpy.core.auth import sso

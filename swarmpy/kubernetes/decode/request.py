@@ -11,8 +11,6 @@ These steps need more than one object:
 A Namespace becomes the stack of the same name.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 

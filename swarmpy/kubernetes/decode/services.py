@@ -4,8 +4,6 @@ Unlike in a cloud, a Service has no external address of its own. Published ports
 node, so two Services that publish the same port cause a warning.
 """
 
-from __future__ import annotations
-
 from swarmpy.core.findings.catalogue.manifest import PORT_IGNORED
 from swarmpy.core.network.kubernetes_service import POD_NETWORK
 from swarmpy.kubernetes.decode.context import DecodeContext

@@ -8,8 +8,6 @@ Quoted strings, block scalars and therefore JSON are never changed. Two cases re
 Line and column numbers are preserved, so errors point into the original file.
 """
 
-from __future__ import annotations
-
 import re
 from bisect import bisect_right
 from collections.abc import Iterable, Iterator, Sequence
@@ -68,7 +66,7 @@ def read_tolerantly(text: str, file: str, problems: Problems) -> list[Value]:
         try:
             comments = list(_comments(lines))
             documents = read_documents(_with_hashes(lines, comments), file)
-        except (InvalidManifest, yaml.YAMLError):
+        except InvalidManifest, yaml.YAMLError:
             raise invalid from None
         removed += [SourcePosition(file, line + 1, column + 1) for line, column in comments]
     documents = [_without_comments(item, _ANY_COMMENT, removed, kept) for item in documents]

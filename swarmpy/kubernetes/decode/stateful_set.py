@@ -1,7 +1,5 @@
 """Decodes StatefulSet: pods with stable names and their own volumes."""
 
-from __future__ import annotations
-
 from swarmpy.kubernetes.decode.context import DecodeContext
 from swarmpy.kubernetes.decode.metadata import Metadata, read_metadata, read_selector
 from swarmpy.kubernetes.decode.request import ApplyRequestBuilder

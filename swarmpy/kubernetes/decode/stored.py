@@ -4,8 +4,6 @@ A default value decodes to the same spec as an absent field. Messages name the f
 position, because a stored object has no source file.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from typing import Any

@@ -5,8 +5,6 @@ claim that is bound to a PersistentVolume becomes an NFS share that each node mo
 directory.
 """
 
-from __future__ import annotations
-
 from swarmpy.core.scheduler.constraint import parse
 from swarmpy.errors import InvalidInput
 from swarmpy.kubernetes.decode.context import DecodeContext

@@ -3,8 +3,6 @@
 swarmpy.io/standby: "{every: 30s, failover: auto}"
 """
 
-from __future__ import annotations
-
 from swarmpy.core.model.volumes import POLICY_FIELDS, copy_policy
 from swarmpy.errors import InvalidInput
 from swarmpy.manifest.compose.volume_policies import parse_policy

@@ -8,8 +8,6 @@ Source:
 https://github.com/kubernetes/kubernetes/blob/v1.15.0/pkg/apis/extensions/v1beta1/defaults.go
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from swarmpy.core.model.labels import selects

@@ -1,7 +1,5 @@
 """Encodes the autoscale and disruption settings of services as separate Kubernetes objects."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from swarmpy.core.model.service import API_VERSION, desired_replicas, kind_of, resolve_budget

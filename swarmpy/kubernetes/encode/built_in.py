@@ -1,7 +1,5 @@
 """Identifies the objects that every cluster has, although nothing stores them."""
 
-from __future__ import annotations
-
 from swarmpy.core.model.kubernetes.kubernetes_object import TABLE, resource_version
 from swarmpy.kubernetes.encode.cluster import ClusterView, Object
 from swarmpy.kubernetes.encode.metadata import omit_empty, sorted_by_key, timestamp

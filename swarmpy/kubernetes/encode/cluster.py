@@ -1,7 +1,5 @@
 """The lookups that encoders share: names, namespaces, pod templates and pod owners."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Hashable, Iterable, Mapping
 from typing import Any, TypeAlias
 

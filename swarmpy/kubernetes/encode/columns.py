@@ -4,8 +4,6 @@ A pod's STATUS column shows its most important state, as in Kubernetes' printPod
 Source: Kubernetes, pkg/printers/internalversion/printers.go, and the output of kubectl.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -4,8 +4,6 @@ These are the views of native objects. Managers only send the values of a native
 that use it, so its view has no `data`; `sizes` gives the length of each value in bytes.
 """
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Iterable, Iterator
 from typing import Any

@@ -7,8 +7,6 @@ They deliberately differ from core/status/replicas.py where Kubernetes does:
 - A Job's active pods include those that are being stopped.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """Turns CustomResourceDefinitions into resource types."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from functools import lru_cache
@@ -136,7 +134,7 @@ def _column(column: Object) -> Column:
         try:
             text = jsonpath.render(f"{{{column['jsonPath']}}}", obj)
             return format_age(text, now_s) if text and column["type"] == "date" else text
-        except (InvalidInput, ValueError):
+        except InvalidInput, ValueError:
             return "<invalid>"
 
     return Column(column["name"].upper(), cell, wide=bool(column.get("priority")))

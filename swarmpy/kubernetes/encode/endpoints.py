@@ -3,8 +3,6 @@
 Clients write those of a Service without a selector. Written Endpoints are mirrored as slices.
 """
 
-from __future__ import annotations
-
 import zlib
 from collections import defaultdict
 from collections.abc import Iterator

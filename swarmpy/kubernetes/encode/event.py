@@ -1,7 +1,5 @@
 """Encodes swarm events as Kubernetes Events, and converts Events between their two API groups."""
 
-from __future__ import annotations
-
 import copy
 import re
 from collections.abc import Iterator

@@ -3,8 +3,6 @@
 A decoded Ingress has one route per backend; these routes are merged again here.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from swarmpy.core.routes.auth_address import ALL_COOKIES

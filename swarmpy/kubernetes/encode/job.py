@@ -1,7 +1,5 @@
 """Encodes Jobs, including those that cron jobs create, and CronJobs."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

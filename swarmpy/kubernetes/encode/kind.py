@@ -1,7 +1,5 @@
 """Describes a resource type: its names, the store tables it is built from, and its columns."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 

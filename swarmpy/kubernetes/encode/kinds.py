@@ -1,7 +1,5 @@
 """All resource types, in the order of `get all`, and the columns of several non-workload types."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from swarmpy.errors import InvalidInput

@@ -1,7 +1,5 @@
 """Encoding helpers: object metadata, quantities, timestamps and durations."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from datetime import UTC, datetime
 from functools import lru_cache

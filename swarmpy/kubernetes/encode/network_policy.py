@@ -1,7 +1,5 @@
 """Encodes network policies as NetworkPolicy objects."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from swarmpy.core.model.protocol import format_protocol

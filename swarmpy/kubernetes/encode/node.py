@@ -4,8 +4,6 @@ The namespaces "default" and "kube-system" always exist. The first holds the obj
 outside any stack.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from swarmpy.core.auth.rbac import SYSTEM_NAMESPACE

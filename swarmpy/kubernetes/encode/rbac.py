@@ -1,7 +1,5 @@
 """Encodes service accounts, roles and role bindings."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import Any
 

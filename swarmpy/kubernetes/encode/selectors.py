@@ -4,8 +4,6 @@ app=web,tier!=db,env in (prod, test),zone notin (b),gpu,!legacy
 status.phase=Running,spec.nodeName!=host-1
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ Each load balancer is a Service. So is each swarm service that publishes ports i
 Kubernetes API.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from swarmpy.core.model.kubernetes.kubernetes_object import TEMPLATE_ANNOTATION

@@ -3,8 +3,6 @@
 The computed part comes from the view of the derived native object, which has the same name.
 """
 
-from __future__ import annotations
-
 import copy
 from collections.abc import Callable, Mapping, Sequence
 

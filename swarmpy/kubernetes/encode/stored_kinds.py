@@ -4,8 +4,6 @@ To serve another kind, add a line to `STORED_KINDS`. Pass `views=` if the swarm 
 objects of that kind. Discovery, OpenAPI, tables, watches and all writes follow from the entry.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from dataclasses import replace
 

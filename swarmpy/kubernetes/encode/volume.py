@@ -1,7 +1,5 @@
 """Encodes each volume as a PersistentVolumeClaim and, once it is on a node, a PersistentVolume."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 

@@ -5,8 +5,6 @@ Deployment's revisions, so revisions with the same template share a ReplicaSet. 
 the ControllerRevisions of DaemonSets and StatefulSets.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Iterator, Mapping
 from copy import deepcopy

@@ -3,8 +3,6 @@
 Rejections raise PermissionDenied with the text that follows `pods "NAME" is forbidden: `.
 """
 
-from __future__ import annotations
-
 import copy
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from typing import TypeAlias

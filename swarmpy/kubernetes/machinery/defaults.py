@@ -1,7 +1,5 @@
 """The API server's defaulting. Values that it allocates, such as uid and clusterIP, are not set."""
 
-from __future__ import annotations
-
 import base64
 import copy
 import math

@@ -1,7 +1,5 @@
 """Field errors, in the form that Kubernetes reports in `Status.details.causes`."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ A path is a tuple of FieldsV1 keys: `f:name` for a field, `k:{...}` for an item 
 `v:...` for an item of a set. Source: Kubernetes' Server-Side Apply reference.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from collections.abc import Set as AbstractSet

@@ -1,7 +1,5 @@
 """Checks that an update leaves immutable fields unchanged."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import Any
 

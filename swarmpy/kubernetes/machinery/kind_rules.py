@@ -1,7 +1,5 @@
 """Validates Endpoints, EndpointSlices and Events, which have no decoder to do it."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from ipaddress import ip_address

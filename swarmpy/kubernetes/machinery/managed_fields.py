@@ -1,7 +1,5 @@
 """Server-side apply, and field ownership tracking for other writes."""
 
-from __future__ import annotations
-
 import copy
 import json
 from dataclasses import dataclass

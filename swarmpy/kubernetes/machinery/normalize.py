@@ -1,7 +1,5 @@
 """Normalizes values as a round trip through Kubernetes' Go types does."""
 
-from __future__ import annotations
-
 import base64
 import copy
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Builds the OpenAPI v3 and v2 documents that kubectl, helm and Terraform read."""
 
-from __future__ import annotations
-
 import copy
 import hashlib
 from collections.abc import Sequence

@@ -3,8 +3,6 @@
 Sources: RFC 6902; RFC 7386; Kubernetes' sig-api-machinery/strategic-merge-patch.md.
 """
 
-from __future__ import annotations
-
 import copy
 from collections.abc import Callable
 from typing import Any

@@ -1,7 +1,5 @@
 """Decodes Kubernetes' protobuf request bodies to JSON objects, driven by the schema."""
 
-from __future__ import annotations
-
 import base64
 import json
 import struct

@@ -1,7 +1,5 @@
 """Parses resource quantities exactly and formats them in Kubernetes' canonical form."""
 
-from __future__ import annotations
-
 import math
 import re
 from fractions import Fraction

@@ -3,8 +3,6 @@
 The decoders accept what hand-written manifests mean. An API client gets these stricter rules.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping

@@ -1,7 +1,5 @@
 """One schema model for built-in kinds (from schema.json) and for custom resources."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace

@@ -1,7 +1,5 @@
 """Finds and prunes unknown fields, and checks values against a schema."""
 
-from __future__ import annotations
-
 import base64
 import math
 import operator

@@ -1,7 +1,5 @@
 """Applies or deletes all objects of a set of manifests in one step, or none of them."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace

@@ -7,8 +7,6 @@ resource changes its shape only if its definition has a webhook, which the leade
 Source: https://kubernetes.io/docs/reference/using-api/deprecation-guide/
 """
 
-from __future__ import annotations
-
 import copy
 import json
 from collections.abc import Iterator, Sequence

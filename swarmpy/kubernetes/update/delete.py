@@ -1,7 +1,5 @@
 """Deletes a Kubernetes object: a stored one, or the native objects behind a view."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterable
 from contextlib import suppress
 

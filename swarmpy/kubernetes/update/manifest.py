@@ -3,8 +3,6 @@
 A kind that has a decoder is checked by that decoder; any other by its schema.
 """
 
-from __future__ import annotations
-
 import base64
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence

@@ -4,8 +4,6 @@ The Kubernetes form of a spec has fewer fields than the spec. Rebuilding the spe
 object would lose the others, so only the fields that the edit changed are copied.
 """
 
-from __future__ import annotations
-
 import copy
 from collections.abc import Callable, Hashable, Mapping
 from typing import Any

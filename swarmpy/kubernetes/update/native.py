@@ -3,8 +3,6 @@
 An edit is applied to the native spec, which keeps the fields that the view does not show.
 """
 
-from __future__ import annotations
-
 import copy
 import json
 import re

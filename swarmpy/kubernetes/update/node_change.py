@@ -1,7 +1,5 @@
 """Applies changes to a Node's labels, taints and `unschedulable` flag."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from swarmpy.client.client import Client

@@ -1,7 +1,5 @@
 """Writes to a pod that is a view of a task. Only its labels and annotations can change."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from swarmpy.client.cache import ObjectCache

@@ -3,8 +3,6 @@
 These functions are pure. The leader validates the result again, because it trusts no client.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress

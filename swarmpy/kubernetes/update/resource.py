@@ -1,7 +1,5 @@
 """Identifies the objects that a request is about, and reads them."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Iterable, Sequence
 from contextlib import aclosing
 from dataclasses import dataclass
@@ -113,7 +111,7 @@ class ObjectApi(Protocol):
         *,
         reads: Sequence[AccessQuestion],
         kubernetes: KubernetesFilter,
-    ) -> AsyncGenerator[Changes, None]: ...
+    ) -> AsyncGenerator[Changes]: ...
 
     async def write_kubernetes_objects(
         self, writes: Iterable[KubernetesWrite], /, *, dry_run: bool, reason: str

@@ -1,7 +1,5 @@
 """The scale subresource of workloads and custom resources."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from swarmpy.core.model.kubernetes.kubernetes_object import REPLICAS_PATH

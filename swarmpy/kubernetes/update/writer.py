@@ -4,8 +4,6 @@ A write reads the object, computes the new one, and stores it on condition that 
 has not changed in between. If it has, the write starts again.
 """
 
-from __future__ import annotations
-
 import asyncio
 import copy
 import json

@@ -1,7 +1,5 @@
 """Calls the mutating and validating admission webhooks for a request."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """Decides which admission webhooks a request goes to, and in which version."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping, Sequence
 from functools import lru_cache

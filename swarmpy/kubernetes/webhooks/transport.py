@@ -1,7 +1,5 @@
 """Sends one review to a webhook over HTTPS, and returns the JSON of its response."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import ssl
@@ -110,7 +108,7 @@ def parse_json(data: bytes) -> object:
     try:
         value = json.loads(data)
         json.dumps(value, allow_nan=False, ensure_ascii=False).encode()
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
     return value
 
@@ -172,7 +170,7 @@ def _tls_context(bundle: str) -> ssl.SSLContext:
         return context
     try:
         context.load_verify_locations(cadata=decode_base64(bundle).decode("ascii", "ignore"))
-    except (ValueError, ssl.SSLError):
+    except ValueError, ssl.SSLError:
         raise CallFailed("its caBundle contains no PEM certificate") from None
     return context
 

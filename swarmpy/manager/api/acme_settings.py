@@ -1,7 +1,5 @@
 """Applies the ACME settings of an UpdateCluster request."""
 
-from __future__ import annotations
-
 from swarmpy.core.routes.hosts.dns_challenge import (
     dns_domain_of,
     newly_covered,

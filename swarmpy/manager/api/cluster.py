@@ -3,8 +3,6 @@
 Cluster objects are returned without their private keys.
 """
 
-from __future__ import annotations
-
 from swarmpy.core.cluster.capabilities import (
     CAPABILITIES,
 )

@@ -1,7 +1,5 @@
 """Handlers for the dashboard's login links and sessions, and the checks for its settings."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from swarmpy.core.cluster.dashboard import dashboard_route, dashboard_urls, port_of

@@ -1,7 +1,5 @@
 """Creates versions of configs and secrets, and updates the workloads that follow the newest one."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import partial
 from typing import TypeVar

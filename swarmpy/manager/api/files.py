@@ -4,8 +4,6 @@ Their content is immutable: an update creates a new version. Secret data is neve
 handlers and is sent only to the nodes that need it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import partial
 from hmac import compare_digest

@@ -1,7 +1,5 @@
 """Lists the handler classes of the control API."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from swarmpy.interfaces import Transport

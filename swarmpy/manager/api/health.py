@@ -1,7 +1,5 @@
 """Handler for the health summary."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import Final

@@ -1,7 +1,5 @@
 """Resolves image tags to the content ids of pushed images, or to digests at their registries."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 

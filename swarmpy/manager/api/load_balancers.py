@@ -1,7 +1,5 @@
 """Handlers for standalone load balancers, which select their backend tasks by label."""
 
-from __future__ import annotations
-
 from swarmpy.core.network.balancer import balancer_problem, receives_traffic
 from swarmpy.core.validation.network import validate_balancer
 from swarmpy.errors import AlreadyExists, Conflict, NotFound

@@ -1,7 +1,5 @@
 """The Logs call: finds what a request names, and passes it to the broker that relays the lines."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 
 from swarmpy.core.container.logs.retention import log_owner, owner_row_id, selects, stack_log_owner

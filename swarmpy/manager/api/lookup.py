@@ -1,7 +1,5 @@
 """Lookups for API handlers: nodes and tasks by name, and references between objects."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any
 

@@ -4,8 +4,6 @@ A network gets its subnets later, from the allocator. The route handlers list ro
 backends and explain which route a request would take.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 
 from swarmpy.core.auth.rbac import EVERYTHING

@@ -1,7 +1,5 @@
 """Handlers that list, update and remove nodes, check connectivity and rebalance tasks."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterator
 from contextlib import suppress

@@ -3,8 +3,6 @@
 Unlike a stack deployment, this leaves objects that the request does not name unchanged.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator
 from typing import Any

@@ -4,8 +4,6 @@ Passwords are sent to the nodes that pull from the registry and are never return
 handlers.
 """
 
-from __future__ import annotations
-
 import asyncio
 
 from swarmpy.core.auth.rbac import EVERYTHING

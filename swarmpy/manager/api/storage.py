@@ -1,7 +1,5 @@
 """Handlers for the disk usage and the pools of nodes, and for pruning them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 from swarmpy.core.model.events import node_display_name

@@ -4,8 +4,6 @@ Port forwarding goes through the manager because task ports accept connections o
 A port that the task does not declare is not bound on its node, so the agent relays it.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable
 from contextlib import closing, suppress

@@ -1,7 +1,5 @@
 """Handlers that start and cancel moves and failovers of volumes."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from swarmpy.core.model.node import is_down

@@ -1,7 +1,5 @@
 """Handlers that create, list, inspect, reattach and remove volumes."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from swarmpy.core.model.events import node_display_name, task_name

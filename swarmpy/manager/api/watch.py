@@ -1,7 +1,5 @@
 """Handlers that list events and watch objects: the current state first, then every change."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import nullcontext, suppress

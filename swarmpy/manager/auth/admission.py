@@ -6,8 +6,6 @@ account can therefore scale or restart an object in which an administrator has p
 another namespace.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from contextvars import ContextVar
@@ -109,7 +107,7 @@ def admit(
         return result
     try:
         result = _decide(tx, decide)
-    except (NotFound, InvalidInput):
+    except NotFound, InvalidInput:
         _hide_foreign_objects(Cluster(Transaction(tx.view)), rights, call.request)
         raise
     cluster = Cluster(tx)

@@ -4,8 +4,6 @@ That manager knows the client's address and certificate, so it records a call ev
 executes it. The leader records a forwarded call only if the follower is too old to do so.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Applies RBAC to a control API call: before it starts, to its responses, and while it streams."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
 from typing import Any, TypeAlias

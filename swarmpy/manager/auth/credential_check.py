@@ -4,8 +4,6 @@ The leader performs the check. A forwarding manager and the Kubernetes API serve
 caller's certificate in the `FOR_CREDENTIAL` metadata.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextvars import ContextVar
 from typing import Any, Final

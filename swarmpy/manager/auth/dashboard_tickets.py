@@ -1,7 +1,5 @@
 """Checks dashboard login links and sessions against the store. Any manager can do so."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final
 

@@ -11,8 +11,6 @@ token, or together with a token that was created for it.
 Expired tokens are kept for a day, so that `token ls` can show why one was rejected.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import OrderedDict
 from collections.abc import Coroutine, Iterable

@@ -1,7 +1,5 @@
 """Finds the namespace that an object or a name belongs to."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any
 

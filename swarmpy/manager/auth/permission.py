@@ -1,7 +1,5 @@
 """Checks callers by role: the control API is for managers, and the dispatcher for member nodes."""
 
-from __future__ import annotations
-
 from swarmpy.errors import PermissionDenied
 from swarmpy.pb.objects_pb2 import Node
 from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER

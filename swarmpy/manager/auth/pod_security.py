@@ -5,8 +5,6 @@ accounts that are not cluster administrators. A workload is checked when its tas
 so existing workloads keep running and can be scaled and restarted.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import TypeAlias
 

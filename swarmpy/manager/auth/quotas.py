@@ -4,8 +4,6 @@ The Kubernetes backend interprets those objects. Two things start tasks later wi
 the account: an autoscaler counts with its maximum, and a scheduled run is checked when it is due.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from swarmpy.core.findings.catalogue.admission import DEFAULT_LIMITS_APPLIED

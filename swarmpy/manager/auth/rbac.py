@@ -4,8 +4,6 @@ A call that is not listed here requires a cluster administrator. References insi
 are checked in the transaction: see admission.py. Listings are filtered: see visibility.py.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass

@@ -5,8 +5,6 @@ message needs outside its namespace. It lists the fields that it covers. Every o
 account can write is listed in tests/manager/auth/exempt.py, or a test fails.
 """
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator

@@ -1,7 +1,5 @@
 """The input of admission rules: the cluster state after a transaction, seen from one namespace."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from functools import cached_property

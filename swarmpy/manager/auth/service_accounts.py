@@ -1,7 +1,5 @@
 """Finds service accounts, including a namespace's implicit `default`, and builds token claims."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Sequence
 from typing import Final

@@ -1,7 +1,5 @@
 """Which transfer streams a node may open to another node."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TypeAlias
 

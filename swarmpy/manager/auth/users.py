@@ -1,7 +1,5 @@
 """Finds users, and keeps their accounts from callers that may only edit service accounts."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from swarmpy.core.auth.credentials import INVITATION_PREFIX

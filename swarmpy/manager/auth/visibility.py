@@ -1,7 +1,5 @@
 """Decides which objects, and which of their fields, an account sees in listings and watches."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from functools import cache
 from typing import Any, TypeAlias

@@ -1,7 +1,5 @@
 """Queries the access logs of all nodes, and merges their responses."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

@@ -4,8 +4,6 @@ ExplainNetwork ──ProbeRequest──> every session ──> agent ──> its
     response <── all reports, or those that arrived before the timeout <── ProbeReport
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 
 from swarmpy.manager.brokers.fan_out import FanOut

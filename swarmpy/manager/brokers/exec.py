@@ -5,8 +5,6 @@ Exec call ──ExecRequest──> session of the node
   client <── [16 frames] <── AttachExec <── output
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import contextmanager

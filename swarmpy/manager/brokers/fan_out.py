@@ -1,7 +1,5 @@
 """Scatter-gather: sends a request to many nodes and collects their reports, with a timeout."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field

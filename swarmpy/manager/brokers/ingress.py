@@ -1,7 +1,5 @@
 """Collects the status of every node's ingress router."""
 
-from __future__ import annotations
-
 from swarmpy.core.routes.role import is_ingress_node
 from swarmpy.manager.brokers.fan_out import FanOut
 from swarmpy.manager.context import ManagerContext

@@ -4,8 +4,6 @@ Each node sends its lines in time order, and an empty chunk now and then while i
 leader does not know which nodes have retained logs, so it asks all of them.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import defaultdict
 from collections.abc import AsyncIterator, Iterable

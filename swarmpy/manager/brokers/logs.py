@@ -11,8 +11,6 @@ In follow mode, a task's logs are requested once it has started, and from the fi
 starts during the call. A failed request is retried from where it stopped.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator

@@ -9,8 +9,6 @@ A one-off service without an open call on this leader is removed. That covers a 
 is killed or stops answering keepalives, and the calls of an earlier leader.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Collects the resource usage of running tasks and of hosts from their nodes, on demand."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections import defaultdict

@@ -4,8 +4,6 @@ Nodes list what they store, and the leader decides (core/container/cleanup.py). 
 leader therefore removes nothing.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Mapping, Sequence
 

@@ -1,7 +1,5 @@
 """Opens transfer streams to agents, for the leader itself and on behalf of other nodes."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, suppress

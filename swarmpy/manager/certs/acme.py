@@ -6,8 +6,6 @@ HTTP-01 (RFC 8555, 8.3), it expects an equivalent token on port 80, and with DNS
 record. The server may suggest when to renew (ARI, RFC 9773). Every function here blocks.
 """
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import datetime as dt
@@ -116,7 +114,7 @@ class _Network(ClientNetwork):
             replacement = _Replacement(identifiers=body.identifiers, replaces=self.replaces)
             try:
                 return super().post(url, replacement, *others, **kwargs)
-            except (errors.ConflictError, messages.Error):
+            except errors.ConflictError, messages.Error:
                 # The certificate is unknown or already replaced: an ordinary order still works.
                 if self.is_throttled:
                     raise
@@ -263,7 +261,7 @@ def parse_retry_after(value: str | None, date: str | None) -> float | None:
         until, now = (
             one.replace(tzinfo=one.tzinfo or dt.UTC) for one in (parsedate_to_datetime(value), now)
         )
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return None
     return max(0.0, (until - now).total_seconds())
 

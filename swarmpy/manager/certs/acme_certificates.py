@@ -5,8 +5,6 @@ node. Routers serve the old certificate until the new one is issued. The hosts t
 ordered by dns_certificates.py; only their renewal windows are requested here.
 """
 
-from __future__ import annotations
-
 import asyncio
 
 import structlog

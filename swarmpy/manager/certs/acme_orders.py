@@ -1,7 +1,5 @@
 """What ACME orders share, whatever their challenge: the account, and the stored result."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Moves a CA rotation through its phases. The decisions are in core/auth/ca_rotation.py."""
 
-from __future__ import annotations
-
 import structlog
 
 from swarmpy.core.auth.ca_rotation import advance, can_advance

@@ -9,8 +9,6 @@ at the same time. A record is stored before it is created. So whatever is stored
 left over, from a failure or an earlier leader, and is deleted before the next batch starts.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager

@@ -1,7 +1,5 @@
 """Corrects the providers of dns-lexicon that would change more than a challenge's TXT value."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from swarmpy.core.routes.hosts.dns_providers import DELEGATE

@@ -4,8 +4,6 @@ The providers' libraries are large, and most of their requests have no timeout. 
 out of the daemon's memory and can be ended at any time. It gets the credentials over a socket.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import AsyncIterator
@@ -92,7 +90,7 @@ class _Worker:
                 return dict(json.loads(await self._reader.readline()))
         except TimeoutError:
             self._failure = f"no response within {self._timeout_s:g} s"
-        except (OSError, ValueError):
+        except OSError, ValueError:
             self._failure = "its process ended unexpectedly"
         self._writer.transport.abort()
         return {}

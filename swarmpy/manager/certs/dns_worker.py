@@ -4,8 +4,6 @@ Standard input is a socket with one JSON request or response on each line; see d
 process ends when the socket is closed, also in the middle of a call.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import json
@@ -105,7 +103,7 @@ def provider_options(name: str, given: Mapping[str, str]) -> dict[str, Any]:
                 options[key] = {"true": True, "false": False}[text.lower()]
             else:
                 options[key] = convert(text) if callable(convert) else text
-        except (KeyError, ValueError):
+        except KeyError, ValueError:
             raise InvalidInput(
                 f"the credentials have an invalid value for {key}", remedy="correct it"
             ) from None
@@ -223,7 +221,7 @@ class Lookups:
     def _values(self, name: str, record_type: str) -> list[str]:
         try:
             answer = self._resolver.resolve(f"{name}.", record_type)
-        except (dns.resolver.NXDOMAIN, dns.resolver.NoAnswer):
+        except dns.resolver.NXDOMAIN, dns.resolver.NoAnswer:
             return []
         return [one.to_text().lower().removesuffix(".") for one in answer]
 

@@ -4,8 +4,6 @@ This is a periodic task rather than a controller, because a pure decision cannot
 core/routes/hosts/host_certificates.py decides which certificates are due.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterator
 
 import structlog

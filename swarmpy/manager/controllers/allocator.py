@@ -1,7 +1,5 @@
 """Allocates published ports, subnets and addresses, and moves new tasks to PENDING."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from functools import cache, partial
 from itertools import chain, filterfalse

@@ -3,8 +3,6 @@
 Assigning a task to a node also binds its volumes to that node, in the same transaction.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from functools import partial
 from typing import TypeVar, assert_never

@@ -5,8 +5,6 @@ from the nodes four times a minute and is lost when leadership changes. A new le
 current replica count as its first recommendation.
 """
 
-from __future__ import annotations
-
 import structlog
 
 from swarmpy.core.model.service import desired_replicas

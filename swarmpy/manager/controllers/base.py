@@ -4,8 +4,6 @@ A controller is woken by store commits, decides key by key and commits the resul
 that needs more than the store runs as a periodic task instead.
 """
 
-from __future__ import annotations
-
 import asyncio
 import heapq
 from abc import ABC, abstractmethod
@@ -244,7 +242,7 @@ class Controller(ABC):
                     if key in self._alone:
                         self._alone.remove(key)
                         break
-        except (Conflict, OutcomeUnknown):
+        except Conflict, OutcomeUnknown:
             self._due.update(dict.fromkeys(decided))
         except WrongState as error:
             self._alone.update(decided)

@@ -4,8 +4,6 @@ This is a periodic task rather than a controller, because the counters are not i
 idle without a canary. A new leader keeps the stored counts, and adds what follows its first sample.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 

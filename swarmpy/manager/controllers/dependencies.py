@@ -3,8 +3,6 @@
 The decision is in core/orchestrator/depends_on.py. The orchestrators read only the record.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from functools import partial
 from typing import ClassVar

@@ -1,7 +1,5 @@
 """Deletes surplus events on the leader, and completes those that a leader of 0.6 has stored."""
 
-from __future__ import annotations
-
 from copy import deepcopy
 from functools import partial
 from typing import Final

@@ -1,7 +1,5 @@
 """Generates and rotates the gossip encryption keys, as core/cluster/keyring.py decides."""
 
-from __future__ import annotations
-
 import structlog
 
 from swarmpy.core.cluster.keyring import KEY_BYTES, next_ring

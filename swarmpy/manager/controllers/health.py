@@ -1,7 +1,5 @@
 """Keeps the health rule of each task up to date. The decisions are in core/health/."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from copy import deepcopy
 from functools import cache, partial

@@ -3,8 +3,6 @@
 The decisions are in maintenance.py, rebalance.py and preempt.py of core/orchestrator/.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import ClassVar
 

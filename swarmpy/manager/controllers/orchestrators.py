@@ -3,8 +3,6 @@
 The decisions are in core/orchestrator/, and for rolling updates in core/update/.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from functools import partial
 from typing import ClassVar

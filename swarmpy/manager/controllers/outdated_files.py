@@ -1,7 +1,5 @@
 """Deletes old versions of configs and secrets once nothing references them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import TypeVar
 

@@ -1,7 +1,5 @@
 """Keeps Raft membership in line with the desired node roles, without ever losing quorum."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 
 import structlog

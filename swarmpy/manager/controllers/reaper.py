@@ -3,8 +3,6 @@
 The decisions are in core/orchestrator/reaper.py and core/storage/volumes/reattach.py.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from typing import ClassVar
 

@@ -4,8 +4,6 @@ The placement controllers allocate a task's resources and then assign it a node.
 controllers keep services in their desired state.
 """
 
-from __future__ import annotations
-
 from swarmpy.manager.controllers.allocator import Allocator
 from swarmpy.manager.controllers.base import Controller
 from swarmpy.manager.controllers.dependencies import DependencyController

@@ -4,8 +4,6 @@ Until then, core/stack/retirement.py decides whether such a service runs. An acc
 that a deployment has dropped likewise stays for as long as an earlier version may answer.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from functools import partial
 from typing import ClassVar

@@ -1,7 +1,5 @@
 """Records warning events for routes that cannot serve their traffic."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import ClassVar
 

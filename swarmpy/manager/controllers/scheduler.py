@@ -1,7 +1,5 @@
 """Assigns pending tasks to nodes, or records why they are unschedulable."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from functools import partial

@@ -1,7 +1,5 @@
 """Base classes for controllers that are keyed by service and watch its tasks and nodes."""
 
-from __future__ import annotations
-
 from abc import abstractmethod
 from collections.abc import Iterable, Mapping, Sequence
 from typing import ClassVar

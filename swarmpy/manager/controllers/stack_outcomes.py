@@ -1,7 +1,5 @@
 """Records the outcome of each stack's newest revision, and rolls it back if it has failed."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from copy import deepcopy
 from functools import partial

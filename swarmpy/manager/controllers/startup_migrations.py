@@ -1,7 +1,5 @@
 """Marks the tasks that may migrate a database as they start."""
 
-from __future__ import annotations
-
 from swarmpy.core.container.images import images_of
 from swarmpy.core.update.migrations import may_migrate_database, migration_time_s
 from swarmpy.manager.history.service_revisions import verdict_of

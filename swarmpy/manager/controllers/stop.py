@@ -4,8 +4,6 @@ The tasks stay as history, with their logs and anonymous volumes. One that has c
 slot, so it does not run again. The other orchestrators leave a stopped service alone.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import ClassVar
 

@@ -1,7 +1,5 @@
 """Fills in the fields of a task that depend on other objects, at its creation and assignment."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from swarmpy.core.container.logs.retention import log_owner

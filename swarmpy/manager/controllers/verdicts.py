@@ -1,7 +1,5 @@
 """Records the verdict of each service's current revision."""
 
-from __future__ import annotations
-
 from abc import abstractmethod
 from collections.abc import Iterable, Iterator, Sequence
 from typing import ClassVar

@@ -1,7 +1,5 @@
 """Serves agents: registers a node, sends its assignments and processes its reports."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Handles a node's requests to attach standalone containers to networks, and to detach them."""
 
-from __future__ import annotations
-
 from swarmpy.core.model.events import node_display_name
 from swarmpy.core.network.attachments import (
     ATTACHMENT_LABEL,

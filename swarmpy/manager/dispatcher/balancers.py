@@ -5,8 +5,6 @@ only to the nodes that share a network with it. Most service changes therefore a
 regardless of cluster size.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from itertools import filterfalse

@@ -1,7 +1,5 @@
 """Lists the TLS certificates for ingress routers: from secrets, the cluster CA and ACME."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from swarmpy.core.model.file_versions import newest_of

@@ -4,8 +4,6 @@ A heartbeat that was delayed looks like one from a clock that is behind. Delays 
 not, so only a steady difference is reported.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from functools import partial
 

@@ -5,8 +5,6 @@ may be about to be, connected. If the first one still sends messages after a hea
 node has not moved: both hosts run, and the second one is refused until its daemon restarts.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final
 

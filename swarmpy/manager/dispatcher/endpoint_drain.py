@@ -9,8 +9,6 @@ Nothing is persisted. An agent that gets no notification stops the task after `U
 after the drain timeout if it knows of requests. Nodes repeat their report to a new leader.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 

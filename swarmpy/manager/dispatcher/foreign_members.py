@@ -1,7 +1,5 @@
 """Stores the gossip members that are not nodes, as core/cluster/foreign_members.py decides."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import structlog

@@ -1,7 +1,5 @@
 """Builds the settings that a node needs to join gossip."""
 
-from __future__ import annotations
-
 from itertools import chain, islice
 
 from swarmpy.pb.dispatcher_pb2 import GossipAccess

@@ -1,7 +1,5 @@
 """Computes the routes and settings that one node's ingress router is assigned."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

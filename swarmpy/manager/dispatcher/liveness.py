@@ -19,8 +19,6 @@ still sends heartbeats, because no task can start or stop there. The agent keeps
 assignments and applies them once the engine responds.
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
@@ -120,7 +118,7 @@ class LivenessMonitor:
             await next_tick(self._ctx.clock, period_s / 2)
             try:
                 await self.check(period_s)
-            except (Conflict, StorageFull):
+            except Conflict, StorageFull:
                 continue
 
     async def check(self, period_s: float) -> None:

@@ -1,7 +1,5 @@
 """Handles membership RPCs: certificate renewal, joining the quorum, and forwarded joins."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import structlog

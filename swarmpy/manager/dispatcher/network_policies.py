@@ -1,7 +1,5 @@
 """Compiles network policies to addresses, and caches the result for all sessions."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator
 from typing import Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """Computes what each node must know in advance for a time without a leader."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from itertools import chain, islice
 

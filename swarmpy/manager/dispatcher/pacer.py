@@ -1,7 +1,5 @@
 """Limits how often a batch is processed, without delaying the few steps of a single change."""
 
-from __future__ import annotations
-
 from math import inf
 
 BURST = 10

@@ -5,8 +5,6 @@ stream is writable, so a slow agent uses no extra memory. If the diff would be l
 assignment set, the full set is sent instead.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence

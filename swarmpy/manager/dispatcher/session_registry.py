@@ -1,7 +1,5 @@
 """Tracks the open agent sessions, and wakes those that store commits affect."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 

@@ -5,8 +5,6 @@ session b ──┼──> newest per task ──> one transaction ──> ackno
 session c ──┘
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Iterable

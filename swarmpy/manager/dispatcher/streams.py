@@ -1,7 +1,5 @@
 """Handles the streams that agents open for logs, exec and transfers."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable
 
 from swarmpy.manager.auth.permission import require_node

@@ -4,8 +4,6 @@ A token is never stored. The leader signs it and sends it to the task's node as 
 are updated in place, so the node keeps it in memory only. A new leader issues new tokens.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Mapping
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """Rejects the session of a node that is too old, or lacks a protocol version or a capability."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

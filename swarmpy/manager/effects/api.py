@@ -1,7 +1,5 @@
 """The handler of ListEffects."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from google.protobuf.message import DecodeError

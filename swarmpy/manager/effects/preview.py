@@ -1,7 +1,5 @@
 """Runs a handler up to its first transaction, and hands that over instead of committing it."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable
 from contextlib import suppress
 from contextvars import ContextVar

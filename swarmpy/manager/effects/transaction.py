@@ -1,7 +1,5 @@
 """Finds the effects of a transaction, including those that controllers complete later."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterator
 from typing import Any, TypeAlias
 

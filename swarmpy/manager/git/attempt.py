@@ -4,8 +4,6 @@ The deployment and its record are one transaction. A new leader therefore never 
 and one that was being loaded cannot undo `--pause`, `--stop` or `stack rm`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from copy import deepcopy
 from enum import IntEnum
@@ -271,7 +269,7 @@ class Attempt:
         except _Held:
             commit.state, commit.waits_for_image = COMMIT_STATE_HELD, not needs_images
             self._set_holds(unapproved(self.findings, [self._lasting], self._holds))
-        except (SourceChanged, NotLeader, OutcomeUnknown):
+        except SourceChanged, NotLeader, OutcomeUnknown:
             raise
         except SwarmPyError as error:
             self._refuse(error)
@@ -359,7 +357,7 @@ class Attempt:
         hosts = self._owner.excluded_hosts()
         try:
             return again, await self._ctx.git_backend().load(self._source, again, hosts, self)
-        except (InvalidInput, WrongState):  # a forced push may have removed it
+        except InvalidInput, WrongState:  # a forced push may have removed it
             return again, None
 
     def _latest_releases(self) -> list[GitCommit]:

@@ -6,8 +6,6 @@ memory: a new leader tries the waiting commit again, and so submits them again. 
 build is only in memory too.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import io

@@ -1,7 +1,5 @@
 """Handles FollowStack: sets up a source, changes its settings, and runs a user's commands."""
 
-from __future__ import annotations
-
 from swarmpy.core.findings.finding import merged, sentence
 from swarmpy.core.findings.policy import unsilenced
 from swarmpy.core.stack.git_source import is_newest, title

@@ -1,7 +1,5 @@
 """Finds the moved tags among the images that a commit pulls with `pull_policy: always`."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from typing import Final
 

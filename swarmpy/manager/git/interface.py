@@ -1,7 +1,5 @@
 """What a manager needs to deploy from a repository. `swarmpy.gitops` implements it."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from typing import IO, Any, Protocol

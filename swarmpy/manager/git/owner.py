@@ -1,7 +1,5 @@
 """Makes control API calls inside the leader, with the current permissions of a source's owner."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any

@@ -1,7 +1,5 @@
 """Polls each followed repository on the leader, and passes every new commit to an Attempt."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
@@ -131,7 +129,7 @@ class Poller:
             if is_due and not source.paused and await self._poll(source, tags):
                 stored, source = self.stored(source.name), self.stored(source.name)
             await self._prune(source)
-        except (SourceChanged, NotLeader, OutcomeUnknown):
+        except SourceChanged, NotLeader, OutcomeUnknown:
             raise
         except SwarmPyError as error:
             source.error, source.remedy = error.message, error.remedy
@@ -182,7 +180,7 @@ class Poller:
             attempt = await self.try_rebuild(
                 source, rebuild.rebuilt_at_ms, rebuild, needs_images=True
             )
-        except (SourceChanged, NotLeader, OutcomeUnknown):
+        except SourceChanged, NotLeader, OutcomeUnknown:
             raise
         except SwarmPyError as error:
             set_refused(rebuild, error)

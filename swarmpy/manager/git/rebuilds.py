@@ -4,8 +4,6 @@ A rebuild stays in `GitSource.rebuild` until it is deployed, so it delays no com
 none. Each of its attempts takes the commit that is live at that time.
 """
 
-from __future__ import annotations
-
 from swarmpy.core.container.images import images_of
 from swarmpy.core.model.service import is_restored
 from swarmpy.core.stack.git_source import live_commit, live_revision, title

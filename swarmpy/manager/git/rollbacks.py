@@ -3,8 +3,6 @@
 Both commits are loaded with the current settings, so a new variable is no difference between them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Applies a request to the settings of a source, and decides who may change which."""
 
-from __future__ import annotations
-
 from copy import deepcopy
 
 from swarmpy.core.auth.rbac import EVERYTHING

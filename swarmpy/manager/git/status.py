@@ -1,7 +1,5 @@
 """Derives the outcome of a deployed commit, a stack's drift from it, and the problems of both."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from copy import deepcopy
 from typing import Final

@@ -1,7 +1,5 @@
 """Marks the problems that only follow from another one, so that each cause is shown once."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from swarmpy.core.findings.catalogue.status import reason_of

@@ -1,7 +1,5 @@
 """Lists the certificates in use, and finds those that expire without being renewed."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Final

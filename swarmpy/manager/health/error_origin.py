@@ -3,8 +3,6 @@
 Only `status` uses this. Whether such responses fail a version is core/update/response_verdict.py.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import Final
 

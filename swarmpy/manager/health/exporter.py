@@ -3,8 +3,6 @@
 All of it comes from the manager's own replica, so that it is available without a leader.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable
 from itertools import chain

@@ -1,7 +1,5 @@
 """The problems of a service that hangs, gets many 5xx, or is not seen by its proxy."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

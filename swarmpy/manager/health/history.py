@@ -1,7 +1,5 @@
 """The last hour of the tasks' usage, and the request rates that samples of services have."""
 
-from __future__ import annotations
-
 import math
 from array import array
 from collections import Counter, deque

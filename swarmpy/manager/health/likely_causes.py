@@ -1,7 +1,5 @@
 """Adds a stopped dependency or a migrated database to the problems of a failing service."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from swarmpy.core.status.migrated_database import is_failing, with_likely_cause

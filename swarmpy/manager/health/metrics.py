@@ -1,7 +1,5 @@
 """Converts a snapshot to Prometheus metrics. docs/operations/monitoring.md lists them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from prometheus_client.core import CounterMetricFamily, Metric

@@ -1,7 +1,5 @@
 """Notes what would not serve after a reboot without a leader, because secrets are not stored."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 
 from swarmpy.core.container.restarts.offline_restart import runs_once

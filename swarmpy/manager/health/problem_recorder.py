@@ -5,8 +5,6 @@ write and then slow down. An idle swarm still needs a few, because a certificate
 backup becomes overdue without any write.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Final
 

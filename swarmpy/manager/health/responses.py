@@ -3,8 +3,6 @@
 The counts are in the leader's memory. While errors prevail, an open verdict has a copy.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from copy import deepcopy

@@ -1,7 +1,5 @@
 """Fills the leader's metric history and response counts. It is idle without tasks."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections import defaultdict

@@ -1,7 +1,5 @@
 """Checks the admission webhooks and the identity provider, and stores their lasting faults."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from swarmpy.errors import SwarmPyError

@@ -1,7 +1,5 @@
 """Explains with a slow disk why a manager serves no calls, or why a node seems to be down."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Iterable
 from typing import Any, Final, TypeVar

@@ -1,7 +1,5 @@
 """A snapshot of the cluster state that can be evaluated outside the event loop."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Final

@@ -1,7 +1,5 @@
 """Computes the health summary: a pure function from a snapshot to problems and totals."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Stores since when a routed service has not answered. Only `status` acts on that."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress

@@ -4,8 +4,6 @@ Commands can stop, change or remove a workload between two deployments. An autom
 not undo that, and the deployment is the last time at which the workload can be seen.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 
 from swarmpy.core.container.images import digests_for

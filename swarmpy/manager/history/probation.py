@@ -6,8 +6,6 @@ If a version that a command has made fails its probation, the release before it 
 unless that had run for long enough to show the flaw.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from copy import deepcopy
 

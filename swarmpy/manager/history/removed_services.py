@@ -3,8 +3,6 @@
 A removed service returns as retiring, so core/stack/retirement.py decides whether it may run.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from swarmpy.core.model.service import ignores_data_changes, is_one_off, phase

@@ -4,8 +4,6 @@ Each part is one write, so that a refused one does not prevent the others. Writi
 changes nothing, so only the leader's memory records what has been tried.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from copy import deepcopy
 from dataclasses import dataclass, field

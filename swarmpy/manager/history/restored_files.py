@@ -4,8 +4,6 @@ Most workloads refer to one version of a file, which returns with their spec. Th
 matters to live references, to a route's certificate and to the next plan.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import NamedTuple
 

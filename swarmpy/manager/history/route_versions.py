@@ -4,8 +4,6 @@ core/stack/rollback/restrictions.py turns their routes into restrictions. Each t
 prefix filters of its own version.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import pairwise
 from typing import Any

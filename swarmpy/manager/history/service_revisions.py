@@ -1,7 +1,5 @@
 """Records the revision history of services, with their verdicts."""
 
-from __future__ import annotations
-
 from swarmpy.core.container.images import digests_for, restored_pins, set_pins
 from swarmpy.core.findings.causes import cause_of
 from swarmpy.core.model.service import keep_unhealthy_policy, with_current_scale

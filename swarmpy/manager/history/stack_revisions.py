@@ -1,7 +1,5 @@
 """Records the deployment history of stacks, for rollbacks."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from copy import deepcopy
 

@@ -1,7 +1,5 @@
 """Handlers that push, list and remove images. The leader relays a push to one node."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import AsyncIterator, Callable
 

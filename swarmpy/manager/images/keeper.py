@@ -1,7 +1,5 @@
 """Keeps two copies of every pushed image, tracks which nodes hold one, and removes old images."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Collection, Iterator, Mapping, Sequence

@@ -3,8 +3,6 @@
 The jobs follow from the stored services, so a new leader starts the same ones again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from functools import partial

@@ -1,7 +1,5 @@
 """Finds the pushed images of tasks and namespaces, and the workloads that use them."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import partial
 

@@ -1,7 +1,5 @@
 """Writes derivations and deletions of Kubernetes objects to the native tables."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any

@@ -1,7 +1,5 @@
 """Tracks whose permissions apply to the native objects that are derived from a stored object."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from swarmpy.manager.auth.admission import CALLER

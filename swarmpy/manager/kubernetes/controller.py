@@ -5,8 +5,6 @@ objects whose owners, namespace or definition are gone, and migrates what ApplyO
 Each object has its own transaction, so one that fails never holds up another.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Identifies the native objects of a derivation, and detects when a derivation has changed."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, Final, NamedTuple

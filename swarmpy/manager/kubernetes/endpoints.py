@@ -4,8 +4,6 @@ This is only the early answer. Who has an address changes, so the dispatcher enf
 see core/network/manual_endpoints.py.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from swarmpy.core.auth.rbac import EVERYTHING, Authorizer

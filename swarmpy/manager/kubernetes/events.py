@@ -1,7 +1,5 @@
 """Keeps the Events that clients write within their limits of number, size and age."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The handlers that write and convert Kubernetes objects."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from contextlib import suppress
@@ -54,7 +52,7 @@ class KubernetesObjects:
             await review.run(deadline_s)
             try:
                 return await self._write(review.request, review.results, guard)
-            except (StateConflict, NotFound):
+            except StateConflict, NotFound:
                 attempts_left -= 1
                 if not attempts_left or not review.is_outdated(ctx.store.view):
                     raise

@@ -5,8 +5,6 @@ derived. The backend knows the schemas and the translations, and its functions a
 except for those that call webhooks.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Protocol

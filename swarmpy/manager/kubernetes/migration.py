@@ -4,8 +4,6 @@ The first release stored nothing else, and its clients still use that call. Nati
 changed: each new row is recorded as already applied, so no pod restarts.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from swarmpy.core.cluster.capabilities import KUBERNETES_OBJECTS

@@ -4,8 +4,6 @@ It runs in the transaction of the change. The object and its native objects ther
 disagree, and the controller has nothing to revert.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from contextlib import suppress
 from typing import Any

@@ -5,8 +5,6 @@ ApplyObjects creates what is then migrated. The change is known only inside the 
 is therefore abandoned, and decided again once the webhooks have accepted that very change.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from swarmpy.core.model.kubernetes.kubernetes_object import (

@@ -4,8 +4,6 @@ The service stays, marked as orphaned, and the workload's row becomes a tombston
 A new workload of the same kind and name takes over both, so its pods and claims are the same ones.
 """
 
-from __future__ import annotations
-
 from swarmpy.core.model.kubernetes.kubernetes_object import display_name
 from swarmpy.core.model.volumes import data_kind, is_slot_volume, mounted_volumes
 from swarmpy.errors import InUse

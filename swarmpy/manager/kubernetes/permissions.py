@@ -1,7 +1,5 @@
 """The RBAC permissions that stored Kubernetes objects need, to be written and to take effect."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Final

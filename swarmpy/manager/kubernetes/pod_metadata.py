@@ -3,8 +3,6 @@
 A workload's pod is changed with UpdateTask. A stored Pod's task follows the metadata of its object.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from swarmpy.core.cluster.capabilities import POD_METADATA

@@ -6,8 +6,6 @@ Each write is then made conditional on the version that the webhooks saw. The tr
 authorizes, validates and admits the result again, so nothing here has to be trusted.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from itertools import groupby
 

@@ -1,7 +1,5 @@
 """Writes what claims and PersistentVolumes change in volumes, apart from their specs."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 
 from swarmpy.core.model.kubernetes.claims import BOUND_LABEL, has_external_files

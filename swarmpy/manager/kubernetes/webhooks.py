@@ -1,7 +1,5 @@
 """What the two ways into admission webhooks share: `review.py` and `native_review.py`."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable
 from typing import Final, TypeVar

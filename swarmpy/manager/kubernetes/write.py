@@ -5,8 +5,6 @@ direct write would be and a refusal changes nothing. What cannot be derived yet 
 controller.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Mapping

@@ -3,8 +3,6 @@
 One thread of its own does all file operations, so a stalled disk blocks nothing else.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor

@@ -4,8 +4,6 @@ Once a minute, a follower asks the leader for the files that it lacks, and the l
 follower. So a manager that is new or was away catches up, even if it has become the leader.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 import structlog

@@ -4,8 +4,6 @@ A file is written once and never synced. A summary that a power loss has damaged
 from the finer files, and any damaged file is copied again from another manager.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import zlib

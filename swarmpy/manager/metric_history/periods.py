@@ -6,8 +6,6 @@ same period, the one with more samples is used. That one rule decides when a sum
 what a query reads, and what a manager copies from another.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from collections import defaultdict

@@ -1,7 +1,5 @@
 """Turns the files of the metric history into the series that the API returns."""
 
-from __future__ import annotations
-
 import math
 from array import array
 from collections import defaultdict

@@ -1,7 +1,5 @@
 """Handlers for the receivers of notifications. None returns or quotes a URL."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from swarmpy.core.model.service import NO_STACK

@@ -6,8 +6,6 @@ servers can quote the URL, so a reply has only texts of this module and status c
 
 # ruff: noqa: PLC0415  a heartbeat does not load Apprise
 
-from __future__ import annotations
-
 import inspect
 import json
 import logging

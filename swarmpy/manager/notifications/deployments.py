@@ -1,7 +1,5 @@
 """Lists the successful deployments, for the receivers that ask for them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from swarmpy.core.notifications.plan import DEPLOYED, Occurrence

@@ -5,8 +5,6 @@ also sent while nothing can be written. A leader that fails between the two has 
 An incident is also stored before it is opened, so that the next leader can close it.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Collection, Iterator, Sequence
 from functools import partial

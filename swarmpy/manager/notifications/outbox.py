@@ -1,7 +1,5 @@
 """Delivers one receiver's messages in order, and retries them with a backoff."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Awaitable, Callable, Sequence

@@ -4,8 +4,6 @@ Nothing can be stored without a leader, so the managers cannot agree on who repo
 reach each other, the one with the lowest node id does. It also reports the end.
 """
 
-from __future__ import annotations
-
 import asyncio
 from copy import copy
 from typing import Final

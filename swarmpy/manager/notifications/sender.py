@@ -4,8 +4,6 @@ The daemon therefore never loads Apprise, and can kill a delivery that hangs. Th
 child's standard input, because other users can read a command line.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -1,7 +1,5 @@
 """Finds deleted ConfigMaps and Secrets. Their versions stay stored while workloads use them."""
 
-from __future__ import annotations
-
 from swarmpy.core.findings.causes import coded
 from swarmpy.core.model.pod import follows_kubernetes_rules
 from swarmpy.core.model.references import required_files

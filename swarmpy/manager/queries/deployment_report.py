@@ -1,7 +1,5 @@
 """Evaluates the report of a stack's failed deployment in a view of the store."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from swarmpy.core.findings.catalogue.fallback import DATABASE_MAY_BE_MIGRATED

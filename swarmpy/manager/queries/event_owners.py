@@ -1,7 +1,5 @@
 """Finds the object, the service and the stack that an event is about."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from swarmpy.pb.objects_pb2 import Event, KubernetesObject, Service, Task

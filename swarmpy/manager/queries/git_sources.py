@@ -1,7 +1,5 @@
 """What other stack operations need to know about a stack that follows a Git repository."""
 
-from __future__ import annotations
-
 from swarmpy.core.findings.catalogue.rollout import FOLLOWING_ENDED
 from swarmpy.pb.objects_pb2 import Stack
 from swarmpy.rpc.call_warnings import warn

@@ -1,7 +1,5 @@
 """Records what is known of a service's images: the digests that nodes report, and platforms."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from swarmpy.core.container.images import digests_for, pins_after

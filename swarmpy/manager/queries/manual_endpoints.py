@@ -1,7 +1,5 @@
 """Looks up the backends that Endpoints and EndpointSlices give a load balancer."""
 
-from __future__ import annotations
-
 import json
 from itertools import islice
 

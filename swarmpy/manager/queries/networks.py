@@ -1,7 +1,5 @@
 """Reads the addresses and the gateways of the swarm's networks."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import partial
 

@@ -4,8 +4,6 @@ The kernel drops only the connections from other nodes, so the result would depe
 runs. A router that the policies do not admit therefore gets the route without backends.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from copy import deepcopy
 

@@ -1,7 +1,5 @@
 """Finds problems with a route's backends and certificate."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 from functools import partial
 

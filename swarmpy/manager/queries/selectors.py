@@ -1,7 +1,5 @@
 """Reads cluster settings, the scheduling context and load balancer backends from the store."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from swarmpy.core.cluster.dashboard import dashboard_route, port_of

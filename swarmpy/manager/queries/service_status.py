@@ -1,7 +1,5 @@
 """Evaluates the services in a view of the store with core/status/."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from swarmpy.core.model.service import is_one_off

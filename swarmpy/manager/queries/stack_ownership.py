@@ -5,8 +5,6 @@ a secret that a rollback may need. They can outlive every revision that named th
 `Stack.dropped` holds their ids.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping
 from typing import Any, TypeAlias
 

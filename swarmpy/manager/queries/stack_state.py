@@ -4,8 +4,6 @@ A swarm may hold many more. Reading those would make each deployment slower as t
 would make it wait for every concurrent write to them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any, TypeVar

@@ -1,7 +1,5 @@
 """Reads the variables that a stack stores, and deletes them with its namespace."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 
 from swarmpy.core.findings.catalogue.git import STORED_VALUES_UNUSED

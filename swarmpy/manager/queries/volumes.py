@@ -1,7 +1,5 @@
 """Looks up volumes by name."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from swarmpy.core.model.kubernetes.claims import outlives_claim

@@ -3,8 +3,6 @@
 The decisions are in core/storage/anonymous.py.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import chain
 from typing import ClassVar

@@ -4,8 +4,6 @@ where those are.
 The decisions are in core/storage/binds.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Stores an operator's choice of a copy that `volumes/reattach.py` does not cover."""
 
-from __future__ import annotations
-
 import posixpath
 
 from swarmpy.core.findings.causes import set_message

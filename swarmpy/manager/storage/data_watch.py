@@ -1,7 +1,5 @@
 """Selects the tasks whose data is observed, and keeps the results of deleted tasks."""
 
-from __future__ import annotations
-
 from swarmpy.core.cluster.capabilities import DATA_WATCH
 from swarmpy.core.container.restarts.offline_restart import runs_once
 from swarmpy.core.model.pod import follows_kubernetes_rules

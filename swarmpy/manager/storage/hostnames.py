@@ -3,8 +3,6 @@
 The rules are in core/storage/hostnames.py.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """Remembers which images a removed service last ran on its data, which outlives it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from swarmpy.core.model.task import may_have_started

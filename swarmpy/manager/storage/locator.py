@@ -4,8 +4,6 @@ The decisions are in core/storage/volumes/binding.py and core/storage/host_paths
 the same functions (preview.py).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import cache, partial
 from typing import ClassVar, Final

@@ -1,7 +1,5 @@
 """Finds the database passwords that a deployment or a service update changes without effect."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 
 from swarmpy.core.findings.catalogue.storage import INITIAL_PASSWORD_CHANGED

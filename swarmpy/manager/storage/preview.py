@@ -1,7 +1,5 @@
 """Predicts where a deployment's data will be, with the functions that the `DataLocator` calls."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Container, Iterable, Iterator
 from copy import deepcopy
 from dataclasses import replace

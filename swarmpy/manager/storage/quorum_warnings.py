@@ -1,7 +1,5 @@
 """Warns when a command leaves a volume with a standby on a manager that the quorum needs."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from swarmpy.core.findings.catalogue.protection import FAILOVER_NEEDS_QUORUM

@@ -1,7 +1,5 @@
 """Finds the workloads that use a volume, and the volumes that a workload uses."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from operator import attrgetter
 from typing import Any

@@ -1,7 +1,5 @@
 """Collects the state from which core/storage/what_if.py predicts the loss of a node."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from swarmpy.core.storage.backups.repositories import local_path

@@ -1,7 +1,5 @@
 """State and helpers shared by the readers of a Compose project."""
 
-from __future__ import annotations
-
 import os
 import posixpath
 from collections.abc import Collection, Iterable, Mapping

@@ -4,8 +4,6 @@ Each check finds the services that meet one row of "Differences at run time" in
 docs/reference/compose.md. A key that is merely ignored is reported by the module that reads it.
 """
 
-from __future__ import annotations
-
 import re
 import stat
 from collections.abc import Callable, Iterator, Mapping, Sequence

@@ -3,8 +3,6 @@
 Source: https://github.com/compose-spec/compose-spec/blob/main/05-services.md#extends
 """
 
-from __future__ import annotations
-
 import os
 from dataclasses import dataclass, replace
 from functools import reduce

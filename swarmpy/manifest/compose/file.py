@@ -1,7 +1,5 @@
 """Converts the merged tree of a Compose project to a StackSpec, and validates the result."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from typing import TypeVar

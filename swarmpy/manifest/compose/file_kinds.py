@@ -1,7 +1,5 @@
 """Asks Git which files of a project directory it tracks, and which it ignores."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 from collections.abc import Collection, Mapping, Sequence
@@ -38,7 +36,7 @@ def file_kinds(directory: Path, tree: FileTree) -> dict[str, FileKind.ValueType]
     elif _repository_root(directory):
         try:
             is_tracked = _list_files(directory, "", {x.path for x in entries if x.directory})
-        except (OSError, subprocess.SubprocessError):
+        except OSError, subprocess.SubprocessError:
             return {}
     else:
         return {entry.path: FILE_KIND_UNTRACKED for entry in entries}
@@ -76,7 +74,7 @@ def tracked_files(directory: Path) -> set[Path] | None:
         return None
     try:
         output = _ls_files(root, "--recurse-submodules")
-    except (OSError, subprocess.SubprocessError):
+    except OSError, subprocess.SubprocessError:
         return set()
     files = {root / system_path(name) for name in output}
     if root == directory or any(file.is_relative_to(directory) for file in files):

@@ -1,7 +1,5 @@
 """Reads configs and secrets: the top-level declarations, and a service's references to them."""
 
-from __future__ import annotations
-
 import posixpath
 import re
 import stat
@@ -136,7 +134,7 @@ def _source_path(section: Reader, context: Context) -> Path | None:
 def _mode(path: Path | None) -> int:
     try:
         return stat.S_IMODE(path.stat().st_mode) if path else 0
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return 0
 
 

@@ -8,8 +8,6 @@ x-swarmpy:
     - {host: api.example, strip_prefix: /v1, rate_limit: {average: 100}, tls: {secret: api-cert}}
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 

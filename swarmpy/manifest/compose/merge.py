@@ -6,8 +6,6 @@ the base value. The constants below name the exceptions.
 Source: https://github.com/compose-spec/compose-spec/blob/main/13-merge.md
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable
 from dataclasses import replace
 

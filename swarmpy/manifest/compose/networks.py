@@ -1,7 +1,5 @@
 """Reads the top-level `networks`, and a service's network attachments."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from ipaddress import IPv4Address, IPv4Network
 from typing import NamedTuple

@@ -3,8 +3,6 @@
 Source: https://github.com/compose-spec/compose-spec/blob/main/14-include.md
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 

@@ -4,8 +4,6 @@ Only the leader knows whether a node has a path. What prevents travelling is the
 description, and becomes an error only if no node has the path.
 """
 
-from __future__ import annotations
-
 import os
 import posixpath
 import stat
@@ -146,7 +144,7 @@ def _read_outside(path: Path) -> FileTree:
     """Return an empty tree for an absent path or an empty directory. Nothing else is read."""
     try:
         is_empty = not any(path.iterdir())
-    except (FileNotFoundError, ValueError):
+    except FileNotFoundError, ValueError:
         is_empty = True
     except OSError:
         is_empty = False
@@ -170,7 +168,7 @@ def _read(path: Path, root: Path) -> FileTree:
             status = entry.stat()
             children = _children(entry, name) if stat.S_ISDIR(status.st_mode) else None
             data = b"" if children is not None else _data(entry, status, subject)
-        except (FileNotFoundError, NotADirectoryError, ValueError):
+        except FileNotFoundError, NotADirectoryError, ValueError:
             continue  # also a dangling link, such as an editor's lock file
         except OSError as error:
             raise _CannotTravelError(f"{subject}cannot be read: {error.strerror}") from None

@@ -1,7 +1,5 @@
 """Collects the HTTP routes of a Compose file, from `x-swarmpy.ingress` and Traefik labels."""
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence

@@ -5,8 +5,6 @@ character, also inside double quotes; `\n` and `\t` are a newline and a tab; `$(
 backquotes are kept verbatim; an unquoted `;`, `&`, `|`, `<` or `>` ends the command.
 """
 
-from __future__ import annotations
-
 import re
 
 _TOKEN = re.compile(

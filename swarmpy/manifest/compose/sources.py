@@ -1,7 +1,5 @@
 """Reads the files of a Compose project, each with its own variables and base directory."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Applies a stack's stored variables to `env_file: .env`, and finds those that nothing uses."""
 
-from __future__ import annotations
-
 from collections import UserDict
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, field

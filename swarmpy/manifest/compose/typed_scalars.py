@@ -4,8 +4,6 @@ Compose parses YAML with Go's library, which keeps some YAML 1.1 forms, and conv
 back to a string in Go's default format wherever it needs text, such as in `environment`.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from datetime import datetime

@@ -4,8 +4,6 @@ backup: {schedule: "@hourly", keep: {hourly: 24, daily: 14}}
 standby: {every: 30s, failover: auto}
 """
 
-from __future__ import annotations
-
 import posixpath
 import re
 from collections.abc import Callable, Container

@@ -10,8 +10,6 @@
 `retain: true` and `retain: false` set both retention policies.
 """
 
-from __future__ import annotations
-
 from swarmpy.core.model.template_text import is_template
 from swarmpy.manifest.checkout import CHECKOUT
 from swarmpy.manifest.compose.context import Context, read_external

@@ -1,7 +1,5 @@
 """Exports a ContainerSpec as Compose keys."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from copy import copy, deepcopy
 from typing import Any

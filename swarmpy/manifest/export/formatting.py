@@ -4,8 +4,6 @@ Exporters take each field out of a copy of the spec. The fields that remain have
 are reported to the user.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from collections.abc import Set as AbstractSet
 from copy import deepcopy

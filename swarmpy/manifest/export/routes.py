@@ -1,7 +1,5 @@
 """Exports routes as `x-swarmpy.ingress` of their backend services."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from copy import deepcopy
 from typing import Any

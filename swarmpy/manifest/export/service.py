@@ -1,7 +1,5 @@
 """Exports a service or a cron job as a Compose service."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from copy import deepcopy
 from typing import Any

@@ -3,8 +3,6 @@
 Names lose their stack prefix (`shop_web` becomes `web`), and other stacks' objects become external.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The Traefik labels of one service, with their source positions."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 
 from swarmpy.core.findings.catalogue.manifest import TRAEFIK_LABEL

@@ -3,8 +3,6 @@
 Source: https://doc.traefik.io/traefik/middlewares/http/overview/
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 

@@ -6,8 +6,6 @@ with a warning. A router is never deployed without an access restriction that it
 Source: https://doc.traefik.io/traefik/reference/routing-configuration/other-providers/swarm/
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress

@@ -3,8 +3,6 @@
 Source: https://doc.traefik.io/traefik/routing/routers/#rule (versions 2 and 3)
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator, Sequence
 from itertools import product

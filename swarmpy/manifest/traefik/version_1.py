@@ -3,8 +3,6 @@
 Source: https://doc.traefik.io/traefik/v1.7/configuration/backends/docker/#on-containers
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 

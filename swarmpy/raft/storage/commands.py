@@ -1,7 +1,5 @@
 """Encodes log entry commands. The first byte is the type: transaction, no-op or membership."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from itertools import count, groupby, repeat

@@ -1,7 +1,5 @@
 """The file system operations that durability depends on, with the required fsync calls."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import os

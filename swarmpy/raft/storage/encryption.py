@@ -7,8 +7,6 @@ restart, the manager truncates any torn tail and starts a new file with a new sa
 therefore used twice with one key.
 """
 
-from __future__ import annotations
-
 import random
 import struct
 from dataclasses import dataclass

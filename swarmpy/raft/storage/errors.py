@@ -4,8 +4,6 @@ All are `StorageCorrupt` and name the file. Recovery modifies nothing before it 
 that it truncates a torn tail.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Final
 

@@ -7,8 +7,6 @@ itself, so a newer version can be distinguished from corruption. The tag is comp
 key, so a wrong key can be distinguished from corruption too, before any record is read.
 """
 
-from __future__ import annotations
-
 import struct
 from dataclasses import dataclass
 from pathlib import Path

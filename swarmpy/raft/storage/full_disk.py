@@ -1,7 +1,5 @@
 """Tracks whether this member's disk is full, which is temporary, unlike a disk that failed."""
 
-from __future__ import annotations
-
 import errno
 import math
 from collections.abc import Callable, Mapping

@@ -1,7 +1,5 @@
 """Group commit: syncs the log in the background while the next group of writes accumulates."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 

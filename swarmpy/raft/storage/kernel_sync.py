@@ -5,8 +5,6 @@ AIO, one system call submits the sync and an eventfd wakes the loop.
 Source: io_submit(2), linux/aio_abi.h, IOCB_CMD_FDSYNC.
 """
 
-from __future__ import annotations
-
 import asyncio
 import ctypes
 import os

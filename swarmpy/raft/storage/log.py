@@ -1,7 +1,5 @@
 """The Raft log: entries in memory, backed by the write-ahead log on disk."""
 
-from __future__ import annotations
-
 import asyncio
 
 from swarmpy.errors import StorageCorrupt

@@ -6,8 +6,6 @@ damaged one therefore proves nothing, and is ignored.
     format 1 | segment number 8 | size 8 | crc32c 4
 """
 
-from __future__ import annotations
-
 import struct
 from typing import Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """Reads one log segment in any supported format version."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Reads, repairs or creates a manager's log and snapshots while the manager is stopped."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import dataclass
 from pathlib import Path

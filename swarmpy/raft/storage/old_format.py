@@ -8,8 +8,6 @@ The checksum also covers the record's offset. A damaged tail is truncated unless
 proves that it had been synced. Golden files in tests/raft/golden pin this format.
 """
 
-from __future__ import annotations
-
 import struct
 import zlib
 from dataclasses import dataclass

@@ -14,8 +14,6 @@ from corruption without a key:
   nothing else to unsynced data, so anything else is corruption.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass

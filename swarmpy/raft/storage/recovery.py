@@ -1,7 +1,5 @@
 """Recovers the log and snapshot at startup, bootstraps a new log, and forces a new cluster."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from swarmpy.raft.storage import errors

@@ -11,8 +11,6 @@ segment's size, so that truncation is detected. That prefix is created atomicall
 after a restart starts a new segment; encryption.py explains why.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Iterator, Sequence

@@ -6,8 +6,6 @@ Each chunk is bound to its number and offset, and only the last record is an END
 truncated, or whose chunks were swapped, dropped or repeated, is therefore rejected.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass

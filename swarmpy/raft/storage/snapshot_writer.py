@@ -3,8 +3,6 @@
 Capturing the state is cheap. It is then serialized, encrypted and written in chunks.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 

@@ -6,8 +6,6 @@ The previous snapshot is removed only after the new one is durable. Files are en
 manager's own key. A follower receives the plain state and encrypts it with its key.
 """
 
-from __future__ import annotations
-
 import errno
 import re
 from collections.abc import Iterable, Iterator

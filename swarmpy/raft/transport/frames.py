@@ -1,7 +1,5 @@
 """Encodes Raft frames, and parses and validates received ones."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from google.protobuf.message import DecodeError
@@ -28,7 +26,7 @@ def parse(data: bytes) -> ParsedFrame | None:
         if kind is None:
             return None
         append = _append_in(frame) if kind == "append" else None
-    except (DecodeError, _MalformedAppend):
+    except DecodeError, _MalformedAppend:
         return None
     return ParsedFrame(frame, kind, append)
 

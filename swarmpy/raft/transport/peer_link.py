@@ -1,7 +1,5 @@
 """One connection to another manager: ordered, length-prefixed frames with a bounded queue."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import struct

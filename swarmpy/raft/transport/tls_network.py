@@ -8,8 +8,6 @@ The Raft protocol version is part of the ALPN name. A node listens for every ver
 supports and dials with the newest first, so a link uses the highest version of both ends.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable, Mapping, Sequence

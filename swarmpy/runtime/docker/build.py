@@ -7,8 +7,6 @@ Starting buildx costs more than a cached build, so a few simple builds share one
 Source: https://docs.docker.com/build/bake/reference/
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -9,8 +9,6 @@ docker-py would block a thread per stream and cannot be interrupted. Its GET req
 so that the response is not chunked and ends when the connection closes.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json
@@ -148,7 +146,7 @@ ErrorFactory: TypeAlias = Callable[[int, str], SwarmPyError]
 @contextlib.asynccontextmanager
 async def open_stream(
     url: str, target: str, to_error: ErrorFactory, body: dict[str, Any] | None = None
-) -> AsyncGenerator[Stream, None]:
+) -> AsyncGenerator[Stream]:
     """GET `target`; or, with a body, POST it and upgrade to a bidirectional stream.
 
     Raises:
@@ -212,7 +210,7 @@ async def _send_request(
     body = await reader.read(ERROR_MAX_BYTES)
     try:
         message = str(json.loads(body[body.find(b"{") :].partition(b"\r\n")[0])["message"])
-    except (ValueError, KeyError):
+    except ValueError, KeyError:
         message = body.decode(errors="replace").strip()
     raise to_error(status, message)
 
@@ -314,7 +312,7 @@ class Engine:
                 else:
                     response = client.get(f"{client.base_url}/_ping", timeout=PING_TIMEOUT_S)
                     response.raise_for_status()
-            except (Timeout, TimeoutError):
+            except Timeout, TimeoutError:
                 raise TimeoutError(f"no response within {PING_TIMEOUT_S} s") from None
 
         await asyncio.wrap_future(self.submit(self._checks, "respond", ping))

@@ -5,8 +5,6 @@ Commands are passed as argv, never through a shell.
 Source: https://docs.docker.com/reference/api/engine/version/v1.41/#tag/Container
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from ipaddress import ip_address

@@ -3,8 +3,6 @@
 A container is created under a unique name and renamed later, so a name that is taken fails no task.
 """
 
-from __future__ import annotations
-
 import asyncio
 from functools import partial
 

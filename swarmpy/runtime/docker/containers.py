@@ -4,8 +4,6 @@ Each container of a pod has a name; the only container of a plain task has the n
 operations tolerate containers that were already created or removed.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import Callable, Mapping, Sequence

@@ -6,8 +6,6 @@ restart therefore cause only a delay: all waiters are woken when the stream reco
 A second stream reports health checks that the engine has killed, whose children are then killed.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

@@ -4,8 +4,6 @@ The engine cannot kill an exec, and kills only the first process of a health che
 The others are killed from the host, which needs root and a local engine.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import AsyncGenerator, AsyncIterator, Sequence
@@ -47,7 +45,7 @@ async def run_exec(
     tty: bool,
     size: TerminalSize | None,
     clock: Clock,
-) -> AsyncGenerator[ExecOutput, None]:
+) -> AsyncGenerator[ExecOutput]:
     """Start an exec instance and yield its output; the last item has the exit code.
 
     Raises:
@@ -124,7 +122,7 @@ async def relay_stream(
     *,
     tty: bool,
     awaits_start: bool = False,
-) -> AsyncGenerator[ExecOutput, None]:
+) -> AsyncGenerator[ExecOutput]:
     """Forward input, and yield output until it ends or the connection is lost.
 
     With `awaits_start`, the first item reports that the connection is open.
@@ -144,7 +142,7 @@ async def relay_stream(
             feeding.cancel()
 
 
-async def _outputs(stream: Stream, *, tty: bool) -> AsyncGenerator[ExecOutput, None]:
+async def _outputs(stream: Stream, *, tty: bool) -> AsyncGenerator[ExecOutput]:
     frames = FrameParser()
     while data := await stream[0].read(CHUNK_BYTES):
         if tty:
@@ -206,7 +204,7 @@ def _exec_error(status: int, message: str) -> SwarmPyError:
 
 async def attach(
     engine: Engine, inspected: dict[str, Any], stdin: AsyncIterator[ExecInput] | None, clock: Clock
-) -> AsyncGenerator[ExecOutput, None]:
+) -> AsyncGenerator[ExecOutput]:
     """Attach to the main process and yield its output from the start.
 
     If the container has not started, the first item has `awaits_start`. The last item has the exit

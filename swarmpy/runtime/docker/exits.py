@@ -13,8 +13,6 @@ exit independently, and the engine sets the flag only if the kill arrives first.
 still appears as an `oom` event; a lost one (containerd issue 8893) only in the kernel log.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

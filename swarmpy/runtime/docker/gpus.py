@@ -5,8 +5,6 @@ module selects specific free GPUs instead and records them in a label. The sched
 the node has enough.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Collection, Iterable
 from contextlib import asynccontextmanager

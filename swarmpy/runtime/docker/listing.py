@@ -6,8 +6,6 @@ Confirm a state before waiting or refusing because of it. Confirm only the conta
 because the inspection of a stuck container can block.
 """
 
-from __future__ import annotations
-
 from docker import APIClient
 from docker.errors import NotFound
 

@@ -4,8 +4,6 @@ Only the `json-file` driver grows without limit. The limits are added when a con
 and are not part of a task's spec, so changing them restarts nothing.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 

@@ -3,8 +3,6 @@
 Source: https://docs.docker.com/reference/api/engine/version/v1.41/#operation/ContainerAttach
 """
 
-from __future__ import annotations
-
 import asyncio
 import struct
 from collections.abc import AsyncGenerator, Iterator
@@ -102,7 +100,7 @@ def parse_timestamp_ms(text: str) -> int:
 
 async def read_logs(
     url: str, container_id: str, options: LogOptions, *, tty: bool
-) -> AsyncGenerator[LogLine, None]:
+) -> AsyncGenerator[LogLine]:
     """Yield the selected lines. With `follow`, continue until the container exits."""
     parser = TtyParser() if tty else FrameParser()
     lines = LineAssembler()
@@ -117,7 +115,7 @@ async def read_logs(
 
 async def read_runs(
     url: str, previous_id: str, container_id: str, options: LogOptions, *, tty: bool
-) -> AsyncGenerator[LogLine, None]:
+) -> AsyncGenerator[LogLine]:
     """Like `read_logs`, after the lines of the container that this one replaced, if any."""
     runs = [(container_id, options)]
     if previous_id:

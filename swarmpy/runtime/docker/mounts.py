@@ -1,7 +1,5 @@
 """Finds a task's volumes and host paths, and the running containers that use them too."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator
 
 from docker import APIClient

@@ -1,7 +1,5 @@
 """Runs a function, or opens a connection, in a namespace of a running container."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import socket

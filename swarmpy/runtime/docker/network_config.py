@@ -1,7 +1,5 @@
 """Translates swarm networks into Docker network and endpoint settings. Performs no I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

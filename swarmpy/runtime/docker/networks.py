@@ -10,8 +10,6 @@ and exited ones are kept for their logs. The former are waited for, the latter i
 Containers use the node's DNS server on each network gateway where it is listening.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections import Counter

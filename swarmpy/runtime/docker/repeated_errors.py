@@ -1,7 +1,5 @@
 """Turns an engine error that repeats into a fault of the node. Its callers only retry."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final

@@ -3,8 +3,6 @@
 Labels record each container's node and task, so a restarted daemon can adopt its containers.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal
@@ -379,7 +377,7 @@ class DockerRuntime:
                     return current.exit
         return GONE
 
-    async def health(self, task_id: str, container: str = "") -> AsyncGenerator[Container, None]:
+    async def health(self, task_id: str, container: str = "") -> AsyncGenerator[Container]:
         known: Container | None = None
         async with aclosing(self._inspections(task_id, container)) as inspections:
             async for current in inspections:
@@ -389,7 +387,7 @@ class DockerRuntime:
                     known = current
                     yield current
 
-    async def _inspections(self, task_id: str, name: str) -> AsyncGenerator[Container, None]:
+    async def _inspections(self, task_id: str, name: str) -> AsyncGenerator[Container]:
         """Yield a container now and whenever it may have changed, for as long as it exists."""
         with self._events.changes(task_id) as changed:
             while True:
@@ -541,7 +539,7 @@ class DockerRuntime:
 
     # --- logs, usage and exec
 
-    async def logs(self, task_id: str, options: LogOptions) -> AsyncGenerator[LogLine, None]:
+    async def logs(self, task_id: str, options: LogOptions) -> AsyncGenerator[LogLine]:
         inspected = await self._containers.inspect_existing(task_id, options.container)
         name = inspected["Config"]["Labels"].get(CONTAINER_LABEL, "")
         tty = bool(inspected["Config"]["Tty"])
@@ -581,7 +579,7 @@ class DockerRuntime:
         kill_on_close: bool = False,
         size: TerminalSize | None = None,
         options: ExecOptions | None = None,
-    ) -> AsyncGenerator[ExecOutput, None]:
+    ) -> AsyncGenerator[ExecOutput]:
         await self._pauses.resumed(task_id)
         inspected = await self._containers.inspect(task_id, container)
         is_early_attach = not argv and inspected is not None and not was_started(inspected)

@@ -4,8 +4,6 @@ The engine labels only volumes and the entries of `Binds` that have the option z
 Source: https://docs.docker.com/engine/storage/bind-mounts/
 """
 
-from __future__ import annotations
-
 import zlib
 from pathlib import Path
 

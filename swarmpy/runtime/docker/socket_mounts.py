@@ -4,8 +4,6 @@ A bind mount refers to an inode, and a restarted daemon has to create a new one.
 replaces the mount in each running container.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 from functools import partial

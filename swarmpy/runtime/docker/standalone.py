@@ -4,8 +4,6 @@ The engine sets the DNS servers of a container only at its creation, and from ve
 MAC address. For a container that is connected later, both are set here.
 """
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import socket

@@ -1,7 +1,5 @@
 """Parses the Docker Engine's container inspections, and reads resource usage from its stats."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from datetime import datetime

@@ -1,7 +1,5 @@
 """Measures what the Docker Engine stores, and removes the images that this node pulled."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket
@@ -257,7 +255,7 @@ def _running_containerd_root(address: str) -> str:
             connection.connect(address)
             credentials = connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, 12)
         files = psutil.Process(struct.unpack("3i", credentials)[0]).open_files()
-    except (OSError, AttributeError, psutil.Error):  # SO_PEERCRED exists only on Linux
+    except OSError, AttributeError, psutil.Error:  # SO_PEERCRED exists only on Linux
         return ""
     databases = (file.path for file in files if file.path.endswith(CONTAINERD_DATABASE))
     return next(databases, "").removesuffix(CONTAINERD_DATABASE)
@@ -266,7 +264,7 @@ def _running_containerd_root(address: str) -> str:
 def _configured_containerd_root() -> str:
     try:
         return str(tomllib.loads(CONTAINERD_CONFIG.read_text()).get("root") or CONTAINERD_ROOT)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return CONTAINERD_ROOT
 
 

@@ -4,8 +4,6 @@ The engine is involved once per container, to find its cgroup. Its statistics AP
 more, is used only if that fails, as it does for an engine in another PID namespace.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
@@ -44,7 +42,7 @@ class Cgroup:
                 total = int((self.memory / "memory.current").read_bytes())
                 cache = statistics["inactive_file"]
             return Usage(cpu_seconds, max(0, total - int(cache)), 0)
-        except (OSError, KeyError, ValueError):
+        except OSError, KeyError, ValueError:
             return None
 
 

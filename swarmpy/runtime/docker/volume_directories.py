@@ -5,8 +5,6 @@ system as the real ones, and its labels keep it out of the node's volume invento
 restored on its own file system, so that volume only records where its staging copy is.
 """
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 import stat

@@ -4,8 +4,6 @@ A volume's identity is in its labels, which never change. `CreatedAt` is of no u
 it changes with the volume's content.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Awaitable, Callable, Collection, Mapping

@@ -1,7 +1,5 @@
 """Pauses the containers of the Docker Engine that use some volumes."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Collection
 from contextlib import asynccontextmanager
 from functools import partial

@@ -4,8 +4,6 @@ An empty file in `directory` names each target until it has been resumed. It is 
 because no pause outlasts a power loss.
 """
 
-from __future__ import annotations
-
 import asyncio
 import subprocess
 import sys

@@ -5,8 +5,6 @@ that started during a pause would write to the volume, and a paused one could no
 signal, so these operations and a pause wait for each other.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Sequence

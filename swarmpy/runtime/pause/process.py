@@ -1,7 +1,5 @@
 """Pauses the host processes that use some volumes, by stopping their process groups."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Collection
 from contextlib import asynccontextmanager
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Control groups for process tasks: memory, pids and cpu, in version 1 or 2 (cgroups(7))."""
 
-from __future__ import annotations
-
 import contextlib
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Runs exec commands and health checks in the environment of a process task."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os
@@ -29,7 +27,7 @@ async def run(
     stdin: AsyncIterator[ExecInput] | None,
     *,
     kill_on_close: bool = False,
-) -> AsyncGenerator[ExecOutput, None]:
+) -> AsyncGenerator[ExecOutput]:
     """Run a command and yield its output, as `Runtime.exec` does.
 
     Raises:
@@ -64,7 +62,7 @@ async def run(
 
 async def run_in_terminal(
     launch: Launch, argv: Sequence[str], stdin: AsyncIterator[ExecInput], size: TerminalSize | None
-) -> AsyncGenerator[ExecOutput, None]:
+) -> AsyncGenerator[ExecOutput]:
     """Like `run`, with a pseudo-terminal. Closing it at the end hangs up what is left."""
     terminal, process = await _start_in_terminal(launch, argv, size)
     try:

@@ -1,7 +1,5 @@
 """Turns a task into the process to launch: arguments, environment, ports, user, limits."""
 
-from __future__ import annotations
-
 import os
 import pwd
 import shutil

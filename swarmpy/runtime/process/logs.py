@@ -1,7 +1,5 @@
 """Reads and follows the log files of process tasks."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable, Iterator
 from pathlib import Path
 

@@ -5,8 +5,6 @@ supervisor (task_supervisor.py), so a restarted daemon can adopt its tasks. A po
 process per container, and volumes are directories that outlive their tasks.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os
@@ -509,7 +507,7 @@ class ProcessRuntime:
 
     # --- health, logs, usage and exec
 
-    async def health(self, task_id: str, container: str = "") -> AsyncGenerator[Container, None]:
+    async def health(self, task_id: str, container: str = "") -> AsyncGenerator[Container]:
         directory = self._find_directory(task_id, container)
         if directory is None:
             return
@@ -533,7 +531,7 @@ class ProcessRuntime:
             if (changed := self._container(directory)) != current and changed.running:
                 yield changed
 
-    async def logs(self, task_id: str, options: LogOptions) -> AsyncGenerator[LogLine, None]:
+    async def logs(self, task_id: str, options: LogOptions) -> AsyncGenerator[LogLine]:
         suffix = CONTAINER_SEPARATOR + options.container if options.container else ""
         directory = TaskDirectory(self._root / f"{task_id}{suffix}")
         if not directory.has_log():  # a log outlasts a reboot, unlike the rest of its task
@@ -568,7 +566,7 @@ class ProcessRuntime:
         kill_on_close: bool = False,
         size: TerminalSize | None = None,
         options: ExecOptions | None = None,
-    ) -> AsyncGenerator[ExecOutput, None]:
+    ) -> AsyncGenerator[ExecOutput]:
         """Run `argv` in the task's working directory and environment.
 
         It gets a terminal only if it has both `tty` and `stdin`.

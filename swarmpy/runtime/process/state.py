@@ -1,7 +1,5 @@
 """Determines the state and usage of a process task from its directory and /proc (proc(5))."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -3,8 +3,6 @@
 A pod has one directory per container.
 """
 
-from __future__ import annotations
-
 import json
 import shutil
 from collections.abc import Iterator
@@ -75,7 +73,7 @@ class TaskDirectory:
         """0 for the first of a pod's containers."""
         try:
             return int((self.path / "order").read_text())
-        except (FileNotFoundError, ValueError):
+        except FileNotFoundError, ValueError:
             return 0
 
     def set_order(self, order: int) -> None:
@@ -109,7 +107,7 @@ class TaskDirectory:
     def ports(self) -> tuple[PortBinding, ...]:
         try:
             return tuple(Task.FromString((self.path / "ports.pb").read_bytes()).status.ports)
-        except (FileNotFoundError, DecodeError):
+        except FileNotFoundError, DecodeError:
             return ()
 
     def set_launch(self, launch: Launch) -> None:
@@ -157,7 +155,7 @@ class TaskDirectory:
     def _read(self, name: str) -> dict[str, Any]:
         try:
             found: dict[str, Any] = json.loads((self.path / name).read_bytes())
-        except (FileNotFoundError, ValueError):
+        except FileNotFoundError, ValueError:
             return {}
         return found
 

@@ -1,7 +1,5 @@
 """Locates and identifies the directories of the process runtime's volumes."""
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 from collections.abc import Callable

@@ -11,8 +11,6 @@ The Docker runtime and the fake runtime both use this module, each with its own 
 `RecordStore`.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import (
     AsyncIterator,

@@ -5,8 +5,6 @@ is never overwritten: it is renamed, compared with the record, and put back if i
 crash, the next call puts back or removes such files. No symbolic link is followed.
 """
 
-from __future__ import annotations
-
 import errno
 import fcntl
 import hashlib

@@ -6,8 +6,6 @@ explain newer ctimes: a new owner or mode, a lock file that is gone again, or th
 may therefore be incomplete, which bounds the time that it adds to a task's start.
 """
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import hashlib

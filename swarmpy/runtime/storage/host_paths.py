@@ -4,8 +4,6 @@ A task can create symbolic links in its stack's own directory, so none is follow
 directory itself may be a link, because no task can replace it.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import posixpath
@@ -87,7 +85,7 @@ def path_state(path: str) -> PathState.ValueType:
             status = found.stat()
             if stat.S_ISDIR(status.st_mode):
                 return PATH_STATE_EMPTY if _is_empty(str(found)) else PATH_STATE_PRESENT
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         # The target of a dangling link may be a share that is not mounted.
         is_dangling = not stack_of(path) and os.path.lexists(path)
         return PATH_STATE_UNKNOWN if is_dangling else PATH_STATE_MISSING

@@ -1,7 +1,5 @@
 """Tells what a host has at a path: whether it has files, and whether other hosts share them."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import os
@@ -48,7 +46,7 @@ def path_facts(path: str) -> DataFacts:
         status = Path(resolved).stat()
         # Nodes on one host see the same inode of the same device.
         inode = f"{BOOT_ID.read_text()}:{status.st_dev}:{status.st_ino}"
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return facts
     facts.special = not (stat.S_ISDIR(status.st_mode) or stat.S_ISREG(status.st_mode))
     facts.fingerprint = hashlib.sha256(inode.encode()).hexdigest()[:16]

@@ -5,8 +5,6 @@ are made through descriptors. Replacing an entry with a symbolic link therefore 
 anything outside the volume. All functions block and raise OSError.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import stat

@@ -1,7 +1,5 @@
 """Runtime-independent descriptions of container behaviour for the runtime conformance suite."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Literal
 

@@ -1,7 +1,5 @@
 """Conformance suite for `interfaces.Clock`."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from typing import TypeAlias
 

@@ -1,7 +1,5 @@
 """Conformance suite for `interfaces.DataPlane`, as seen by a node's containers and clients."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Awaitable, Callable
 from contextlib import AbstractContextManager

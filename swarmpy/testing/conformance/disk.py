@@ -1,7 +1,5 @@
 """Conformance suite for `interfaces.Disk`. Crash behaviour is covered by the FaultyDisk tests."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import TypeAlias

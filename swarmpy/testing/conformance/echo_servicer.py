@@ -1,7 +1,5 @@
 """A gRPC servicer for the transport suite, with one method of each streaming type."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Iterator
 from contextlib import contextmanager
@@ -79,7 +77,7 @@ class Servicer(ControlServicer, DispatcherServicer):
         """Set `cancelled` if the block is cancelled or closed at any point."""
         try:
             yield
-        except (asyncio.CancelledError, GeneratorExit):
+        except asyncio.CancelledError, GeneratorExit:
             self.cancelled.set()
             raise
 

@@ -1,7 +1,5 @@
 """Conformance suite for `interfaces.Ingress`, as seen by HTTP clients."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from contextlib import AbstractContextManager
 from typing import Protocol, TypeAlias

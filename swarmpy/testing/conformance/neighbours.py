@@ -1,7 +1,5 @@
 """Conformance suite for `interfaces.GossipMembership`, the gossip membership interface."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import aclosing

@@ -1,7 +1,5 @@
 """Conformance suite for `interfaces.PeerNetwork`, Raft's transport."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Conformance suite for `interfaces.Overlay`."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from hashlib import sha256

@@ -1,7 +1,5 @@
 """Conformance suite for `interfaces.Runtime`: tasks with several containers (pods)."""
 
-from __future__ import annotations
-
 from contextlib import aclosing
 
 from swarmpy.core.model.pod import SANDBOX

@@ -1,7 +1,5 @@
 """Conformance suite for `interfaces.Runtime`."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import aclosing

@@ -1,7 +1,5 @@
 """Conformance suite for `interfaces.Runtime`: live file updates, disk space and pull progress."""
 
-from __future__ import annotations
-
 from swarmpy.interfaces import Dependencies
 from swarmpy.pb.objects_pb2 import Config
 from swarmpy.pb.specs_pb2 import ConfigSpec

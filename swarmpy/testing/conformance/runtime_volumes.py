@@ -1,7 +1,5 @@
 """Conformance suite for `interfaces.Runtime`: volumes."""
 
-from __future__ import annotations
-
 import asyncio
 
 from swarmpy.core.model.volumes import engine_name

@@ -1,7 +1,5 @@
 """Conformance suite for `interfaces.Transport`, as seen by gRPC stubs and servicers."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """Conformance suite for `interfaces.VolumeData`, and in-memory streams to drive it."""
 
-from __future__ import annotations
-
 import asyncio
 import io
 import os

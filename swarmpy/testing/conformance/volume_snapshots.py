@@ -1,7 +1,5 @@
 """Conformance suite for `interfaces.VolumeSnapshots`, and for volumes that are stored in pools."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Fault injection: each seed selects a few kinds of fault and injects them until `heal`."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 

@@ -1,7 +1,5 @@
 """Checks gossip's safety invariants on every event, and its convergence at the end."""
 
-from __future__ import annotations
-
 from swarmpy.gossip.swim.events import EndpointChanged, Event, Key, MemberDead
 from swarmpy.pb.gossip_pb2 import GossipEndpoint
 from swarmpy.testing.gossip_sim.machine import Machine

@@ -1,7 +1,5 @@
 """A simulated node: the real state machine with its own clock. It may be slow, paused or down."""
 
-from __future__ import annotations
-
 import random
 
 from swarmpy.core.cluster.gossip_profile import Profile

@@ -1,7 +1,5 @@
 """Runs one seed of the gossip simulation: inject faults, heal, and check convergence."""
 
-from __future__ import annotations
-
 import time
 
 from swarmpy.testing.gossip_sim.faults import SETTLED_S, Faults

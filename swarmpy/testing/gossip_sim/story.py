@@ -1,7 +1,5 @@
 """The event trace of a gossip simulation, as lines and as a hash."""
 
-from __future__ import annotations
-
 import hashlib
 from collections import deque
 

@@ -4,8 +4,6 @@ Messages are passed as objects that are never modified, because serializing them
 run time. Traffic is still counted with their real sizes.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Iterable
 from functools import partial

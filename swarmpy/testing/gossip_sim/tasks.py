@@ -1,7 +1,5 @@
 """The simulated workload: each node adds, changes and removes endpoints at random."""
 
-from __future__ import annotations
-
 import random
 
 from swarmpy.gossip.swim.events import Key

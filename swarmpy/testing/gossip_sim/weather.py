@@ -1,7 +1,5 @@
 """The simulated network: packet loss, delay, one-way link failures and partitions."""
 
-from __future__ import annotations
-
 import random
 
 HANDSHAKE_TRIPS = 3

@@ -1,7 +1,5 @@
 """Accessors for the checker. No other simulation module reads `RaftNode` private state."""
 
-from __future__ import annotations
-
 from swarmpy.raft.node import RaftNode
 from swarmpy.raft.pysyncobj_adapter import Core, Role
 from swarmpy.raft.storage.log import RaftLog

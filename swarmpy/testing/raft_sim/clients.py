@@ -1,7 +1,5 @@
 """Simulated clients that read, write and swap registers on the leader and record a history."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 from dataclasses import replace

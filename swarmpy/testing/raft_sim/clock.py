@@ -1,7 +1,5 @@
 """A per-member clock that can drift and pause."""
 
-from __future__ import annotations
-
 import asyncio
 
 from swarmpy.testing.clock import EPOCH_S

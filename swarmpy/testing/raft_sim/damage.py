@@ -4,8 +4,6 @@ After a torn tail, no log format can prove that the last complete record was syn
 therefore only corrupted if the tail is intact.
 """
 
-from __future__ import annotations
-
 import random
 from pathlib import Path
 

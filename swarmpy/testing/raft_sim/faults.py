@@ -4,8 +4,6 @@ Each seed uses a small random subset of the fault types. With all of them the cl
 leaderless most of the time, so a subset tests each one more deeply.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 

@@ -13,8 +13,6 @@
 Source: Ongaro, Ousterhout 2014, figure 3.
 """
 
-from __future__ import annotations
-
 import zlib
 from collections.abc import Iterable, Mapping
 

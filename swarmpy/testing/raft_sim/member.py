@@ -1,7 +1,5 @@
 """A simulated Raft member: a real RaftNode with its own fake disk, clock and network endpoint."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Awaitable, Callable
@@ -114,7 +112,7 @@ class SimulatedMember:
         judge.came_back(self.name, None, node)
         try:
             await node.start(bootstrap)
-        except (StorageCorrupt, OSError):
+        except StorageCorrupt, OSError:
             await self._peers.close()
             raise
         judge.came_back(self.name, before, node)

@@ -8,8 +8,6 @@
 Raft assumes no more than the second mode, so it must tolerate it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections import deque

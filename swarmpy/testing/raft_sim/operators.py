@@ -1,7 +1,5 @@
 """Simulated operators who add and remove members (also the leader) and transfer leadership."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 

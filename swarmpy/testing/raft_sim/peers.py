@@ -1,7 +1,5 @@
 """A member's endpoint on the unreliable network. It buffers events while the member is paused."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
 

@@ -1,7 +1,5 @@
 """A simulated Raft cluster: its members, their network and the safety checker."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 

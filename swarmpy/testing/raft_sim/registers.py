@@ -1,7 +1,5 @@
 """The replicated state machine of the Raft simulation: one register per key."""
 
-from __future__ import annotations
-
 import json
 import zlib
 from collections.abc import Callable, Iterable, Iterator

@@ -1,7 +1,5 @@
 """Runs one seed of the Raft simulation: start, inject faults, heal, and check the result."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 import time

@@ -1,7 +1,5 @@
 """An in-memory `BackupEngine`."""
 
-from __future__ import annotations
-
 import hashlib
 import io
 import os
@@ -120,7 +118,7 @@ class FakeBackupEngine:
 
     async def files(
         self, access: RepositoryAccess, snapshot_id: str, path: bytes
-    ) -> AsyncGenerator[VolumeFile, None]:
+    ) -> AsyncGenerator[VolumeFile]:
         for name, data in _entries(self._files(access, snapshot_id)).items():
             file = VolumeFile(path=os.fsencode(name), type=VOLUME_FILE_TYPE_DIRECTORY, mode=0o755)
             if data is not None:
@@ -130,7 +128,7 @@ class FakeBackupEngine:
 
     async def dump(
         self, access: RepositoryAccess, snapshot_id: str, name: str
-    ) -> AsyncGenerator[bytes, None]:
+    ) -> AsyncGenerator[bytes]:
         entries = _entries(self._files(access, snapshot_id))
         if name and name not in entries:
             raise WrongState(f"snapshot {snapshot_id} has no file {name}")

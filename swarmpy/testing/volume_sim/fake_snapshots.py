@@ -1,7 +1,5 @@
 """An in-memory `VolumeSnapshots`, whose live subvolumes are volumes of a `FakeVolumeData`."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections.abc import AsyncIterator, Callable

@@ -1,7 +1,5 @@
 """Fakes of the fence and the lease port for one simulated host."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager

@@ -10,8 +10,6 @@ identity that does not depend on `Volume.identity`. At all times:
 Other data is accepted only if a command has asked for it (`replacing`).
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager

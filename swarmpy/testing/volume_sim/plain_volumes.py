@@ -10,8 +10,6 @@ It sends the commands that relocate or replace a volume, so that faults can be a
 of a move. Releases, scaling and rollbacks are drawn by tests/operator_sim.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import suppress

@@ -10,8 +10,6 @@ One task appends the same record to each of its volumes. In addition to a journa
 - The former source keeps what was lost until a user prunes it.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial

@@ -1,7 +1,5 @@
 """The layer directory, its stored format, and images that a node takes from its own engine."""
 
-from __future__ import annotations
-
 import gzip
 import io
 import random

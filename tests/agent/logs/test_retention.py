@@ -1,7 +1,5 @@
 """A node retains the logs of removed containers within its limits, and finds their lines."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections import Counter

@@ -1,7 +1,5 @@
 """The connectivity checks that an agent runs on its own node for `swarmpy net doctor`."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping
 

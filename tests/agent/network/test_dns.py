@@ -1,7 +1,5 @@
 """The DNS server gets the current zone and listens on the networks of local tasks."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable
 

@@ -1,7 +1,5 @@
 """The agent announces and applies endpoints through gossip, with or without a manager."""
 
-from __future__ import annotations
-
 from structlog.testing import capture_logs
 
 from swarmpy.core.network.gossip_endpoints import node_announcement

@@ -1,7 +1,5 @@
 """The ingress table follows changes to routes and tasks."""
 
-from __future__ import annotations
-
 from swarmpy.pb.dispatcher_pb2 import Frontend, IngressQuestion, ManagerMessage, ServiceEndpoints
 from swarmpy.pb.http_pb2 import HttpMatch
 from swarmpy.pb.types_pb2 import PUBLISH_MODE_HOST, PortConfig

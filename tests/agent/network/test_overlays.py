@@ -1,7 +1,5 @@
 """The agent creates the overlay networks of its tasks and tracks their peers."""
 
-from __future__ import annotations
-
 import pytest
 
 from swarmpy.agent.network.peer_table import address_announcements

@@ -1,7 +1,5 @@
 """Simulates one pod by applying the state machine's steps and scripted container events."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
 

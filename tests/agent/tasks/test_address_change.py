@@ -1,7 +1,5 @@
 """After a change of address, only the tasks with ports on the old one are stopped."""
 
-from __future__ import annotations
-
 from swarmpy.agent.tasks.address_change import fail_tasks_on_old_address
 from swarmpy.agent.tasks.checkpoint import TaskCheckpoints
 from swarmpy.pb.types_pb2 import PUBLISH_MODE_HOST, TASK_STATE_FAILED, TASK_STATE_RUNNING

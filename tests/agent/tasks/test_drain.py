@@ -1,7 +1,5 @@
 """A stopping task counts as having no clients only if its sockets prove that."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Live configs and secrets are updated in running tasks without a restart."""
 
-from __future__ import annotations
-
 from swarmpy.pb.dispatcher_pb2 import NewestFile
 from swarmpy.pb.objects_pb2 import Config, Task
 from swarmpy.pb.specs_pb2 import ConfigSpec

@@ -1,7 +1,5 @@
 """The pod state machine: the steps and reports over a pod's lifecycle."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """An agent and its pods, in virtual time."""
 
-from __future__ import annotations
-
 import pytest
 
 from swarmpy.core.container.step import UNROUTE_MAX_S

@@ -1,7 +1,5 @@
 """Single attempts of probes and hooks, over loopback."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """Image pull progress is reported to the managers, at most every two seconds."""
 
-from __future__ import annotations
-
 from swarmpy.pb.types_pb2 import TASK_STATE_PREPARING, TASK_STATE_RUNNING
 from tests.agent.harness import AgentHarness, agent_test, task
 

@@ -1,7 +1,5 @@
 """`swarmpy balancer`."""
 
-from __future__ import annotations
-
 import pytest
 
 from swarmpy.pb.specs_pb2 import CLIENT_ADDRESS_LOCAL_ONLY, ENDPOINT_MODE_DNS

@@ -1,7 +1,5 @@
 """`swarmpy context`, the --context flag, and the commands that must stay on this host."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

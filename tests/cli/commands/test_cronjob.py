@@ -1,7 +1,5 @@
 """Cron jobs from the command line."""
 
-from __future__ import annotations
-
 from swarmpy.pb.specs_pb2 import CONCURRENCY_POLICY_FORBID
 from tests.cli.conftest import Run
 from tests.client.served import ServedSwarm

@@ -1,7 +1,5 @@
 """What a deployment leaves in a terminal, and that a pipe gets the released format."""
 
-from __future__ import annotations
-
 import pytest
 
 from swarmpy.pb.types_pb2 import PROTOCOL_TCP

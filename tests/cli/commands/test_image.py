@@ -1,7 +1,5 @@
 """`swarmpy image`, and the images that `stack deploy` pushes."""
 
-from __future__ import annotations
-
 import pytest
 
 from swarmpy.cli.output import render

@@ -1,7 +1,5 @@
 """`swarmpy ingress`."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 

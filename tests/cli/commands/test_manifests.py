@@ -1,7 +1,5 @@
 """Kubernetes manifests on the command line."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """`swarmpy network doctor`, and the gossip state in `swarmpy node`."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """`swarmpy registry`, and the keys of configs and secrets."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from swarmpy.pb.types_pb2 import PULL_POLICY_NEVER

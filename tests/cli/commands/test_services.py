@@ -1,7 +1,5 @@
 """Service and stack commands send the right requests and wait for convergence."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

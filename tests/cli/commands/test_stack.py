@@ -1,7 +1,5 @@
 """Plans and their exit codes."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

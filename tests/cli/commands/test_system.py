@@ -1,7 +1,5 @@
 """`swarmpy system df` and `prune`."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 

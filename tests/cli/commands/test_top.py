@@ -1,7 +1,5 @@
 """`swarmpy top` with --since and --until."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """`swarmpy volume move`, `volume failover` and `node drain --move-volumes`."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

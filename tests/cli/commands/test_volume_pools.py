@@ -1,7 +1,5 @@
 """Pools as a user meets them: conversions in `stack deploy`, room, quotas and `volume pools`."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Every flag of Docker 28's swarm commands has an effect, gets a warning, or is refused."""
 
-from __future__ import annotations
-
 from functools import cache
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """`swarmpy service create` and `update` accept the flags of `docker service`."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Docker's meaning of flag values: empty and zero values, `self`, env files and commands."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """Flag values are parsed, or rejected with an example of the expected syntax."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable
 from typing import Any

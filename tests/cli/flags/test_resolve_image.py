@@ -1,7 +1,5 @@
 """Commands that deploy still work against a manager that cannot look up tags."""
 
-from __future__ import annotations
-
 import grpc
 import pytest
 

@@ -1,7 +1,5 @@
 """Service flags that Docker does not have."""
 
-from __future__ import annotations
-
 from swarmpy.pb.specs_pb2 import DEPENDENCY_CONDITION_HEALTHY, DEPENDENCY_CONDITION_STARTED
 from swarmpy.pb.types_pb2 import TAINT_EFFECT_NO_SCHEDULE, TOLERATION_OPERATOR_EXISTS
 from tests.cli.conftest import Run, only_spec

@@ -1,7 +1,5 @@
 """The guess whether Compose files have a build section, which starts the builder's inspection."""
 
-from __future__ import annotations
-
 import os
 
 import pytest

@@ -1,7 +1,5 @@
 """A small sample swarm, at a fixed time, with an object of every kind that kubectl can show."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """`kubectl edit` applies the changes made in the editor, and nothing else."""
 
-from __future__ import annotations
-
 import tempfile
 from pathlib import Path
 

@@ -4,8 +4,6 @@ After an intended output change, run `SWARMPY_RECORD=1 pytest tests/cli/kubectl`
 diff.
 """
 
-from __future__ import annotations
-
 import math
 import os
 import re

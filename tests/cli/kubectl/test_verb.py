@@ -1,7 +1,5 @@
 """Flags are parsed as in Go, and commands copied from documents work."""
 
-from __future__ import annotations
-
 import json
 import socket
 

@@ -1,7 +1,5 @@
 """Keys and backups: keys are shown once, prompted for, and never passed as arguments."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Node lifecycle and management commands pass their flags to the daemon or the API."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """The exit code of `swarmpy start` follows the conditions that the daemon reports."""
 
-from __future__ import annotations
-
 import pytest
 from typer.testing import CliRunner
 

@@ -1,7 +1,5 @@
 """The parts of `swarmpy machine` that need no host. tests/e2e/remote runs it against real ones."""
 
-from __future__ import annotations
-
 import io
 import subprocess
 import sys

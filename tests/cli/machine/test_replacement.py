@@ -1,7 +1,5 @@
 """Which node `machine add --replace` names, and which data it sets aside."""
 
-from __future__ import annotations
-
 import pytest
 
 from swarmpy.cli.machine.replacement import (

@@ -1,7 +1,5 @@
 """The warning about routes whose names resolve to only one node."""
 
-from __future__ import annotations
-
 import threading
 
 import pytest

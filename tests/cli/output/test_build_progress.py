@@ -1,7 +1,5 @@
 """The status line, and the build output that it stands for."""
 
-from __future__ import annotations
-
 import sys
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """Docker-style --format templates and --filter options."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

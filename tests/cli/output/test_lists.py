@@ -1,7 +1,5 @@
 """Every list supports table, JSON, YAML and ID output. Piped tables are never truncated."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Progress output on a pipe prints each status only once."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """The addresses that a deployment prints are those that work from the client."""
 
-from __future__ import annotations
-
 import os
 
 import pytest

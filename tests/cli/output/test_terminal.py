@@ -1,7 +1,5 @@
 """Reading stdin for a command, under the readiness rules of Linux and of macOS."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import os

@@ -1,7 +1,5 @@
 """Load balancers get a VIP on each network, and ports that do not conflict."""
 
-from __future__ import annotations
-
 from swarmpy.core.allocator.addresses import HeldAddresses
 from swarmpy.core.allocator.allocate import AllocatorInput, allocate
 from swarmpy.core.model.actions import AllocateBalancer

@@ -1,7 +1,5 @@
 """Holdings that were updated change by change equal those of the resulting objects."""
 
-from __future__ import annotations
-
 import random
 
 from swarmpy.core.allocator.holdings import Holdings

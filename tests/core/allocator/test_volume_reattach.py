@@ -1,7 +1,5 @@
 """When a volume is reattached automatically, and which requests of an operator are refused."""
 
-from __future__ import annotations
-
 import pytest
 
 from swarmpy.core.model.actions import EndTask, SetDesiredState, SetVolumeNodes

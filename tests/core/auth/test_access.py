@@ -1,7 +1,5 @@
 """RBAC allows only what a rule of a bound role permits."""
 
-from __future__ import annotations
-
 import pytest
 
 from swarmpy.core.auth.rbac import EVERYTHING, USER_PREFIX, allows, grants_to, rule_for

@@ -1,7 +1,5 @@
 """Two nodes agree on a tunnel key even if one has missed the latest rotation."""
 
-from __future__ import annotations
-
 from swarmpy.core.cluster.keyring import due_at_ms, first_ring, next_ring, preshared_keys
 from swarmpy.pb.gossip_pb2 import GossipMember
 from swarmpy.pb.types_pb2 import GossipKeyRing

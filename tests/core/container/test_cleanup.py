@@ -1,7 +1,5 @@
 """Which images and containers a node removes."""
 
-from __future__ import annotations
-
 import pytest
 
 from swarmpy.core.container.cleanup import (

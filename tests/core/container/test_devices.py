@@ -1,7 +1,5 @@
 """Parsing and validation of device mappings and device requests."""
 
-from __future__ import annotations
-
 import contextlib
 
 import pytest

@@ -1,7 +1,5 @@
 """Image references, registry logins and digest pinning."""
 
-from __future__ import annotations
-
 import pytest
 
 from swarmpy.core.container.images import (

@@ -1,7 +1,5 @@
 """A resumed log stream has every line once."""
 
-from __future__ import annotations
-
 from hypothesis import given
 from hypothesis import strategies as st
 

@@ -1,7 +1,5 @@
 """Projection of configs and secrets into files and environment variables."""
 
-from __future__ import annotations
-
 import pytest
 
 from swarmpy.core.container.projected_files import expand_task, projected_files

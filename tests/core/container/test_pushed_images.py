@@ -1,7 +1,5 @@
 """What a pushed image's name refers to, which configs are accepted, and what expires."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """Engine errors at container start are reduced to a one-line cause."""
 
-from __future__ import annotations
-
 import pytest
 
 from swarmpy.core.container.messages import describe_start_error

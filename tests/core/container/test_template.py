@@ -1,7 +1,5 @@
 """Swarm's Go templates: fields, syntax, functions, validation and limits."""
 
-from __future__ import annotations
-
 import contextlib
 import re
 

@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 import pytest
 
 from swarmpy.core.container.templates.template import expand_environment, expand_variables

@@ -5,8 +5,6 @@ network back    shop_db (stateful, headless), shop_cache (alias "store")
 network far     secret
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from swarmpy.core.dns.records import ClientScope

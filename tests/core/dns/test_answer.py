@@ -1,7 +1,5 @@
 """How each form of DNS name resolves for different clients."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

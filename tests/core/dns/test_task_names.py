@@ -1,7 +1,5 @@
 """What a task's own names, its peers' names, hostnames and container names resolve to."""
 
-from __future__ import annotations
-
 import pytest
 
 from swarmpy.core.dns.answer import answer, reachable_services

@@ -1,7 +1,5 @@
 """Filtering events by object id or name."""
 
-from __future__ import annotations
-
 import pytest
 
 from swarmpy.core.model.events import event_matches, node_event, service_event, task_event

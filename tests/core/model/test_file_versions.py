@@ -1,7 +1,5 @@
 """Config and secret versions: numbering, reference resolution and garbage collection."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

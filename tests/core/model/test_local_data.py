@@ -1,7 +1,5 @@
 """The drain warning lists exactly the volumes that would be empty on another node."""
 
-from __future__ import annotations
-
 import pytest
 
 from swarmpy.core.model.volumes import volumes_empty_elsewhere

@@ -1,7 +1,5 @@
 """Predicates on a task's observed and desired state."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """Standalone load balancers: task selection, and the endpoints sent to nodes."""
 
-from __future__ import annotations
-
 import pytest
 
 from swarmpy.core.network.balancer import (

@@ -1,7 +1,5 @@
 """Which connectivity checks a node plans for its networks, services and ports."""
 
-from __future__ import annotations
-
 import pytest
 
 from swarmpy.core.dns.zone import Zone

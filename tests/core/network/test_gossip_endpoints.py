@@ -1,7 +1,5 @@
 """Gossip corrects the endpoints that the managers last reported."""
 
-from __future__ import annotations
-
 import pytest
 
 from swarmpy.core.network.gossip_endpoints import GossipedEndpoints, apply_gossip, endpoint_of

@@ -1,7 +1,5 @@
 """Incremental updates give the same result as recomputing from scratch."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

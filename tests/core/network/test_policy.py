@@ -1,7 +1,5 @@
 """How network policies compile to addresses and ports."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Which managers' ports a node must reach."""
 
-from __future__ import annotations
-
 import pytest
 
 from swarmpy.core.network.ports import probe_targets

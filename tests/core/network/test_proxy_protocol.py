@@ -1,7 +1,5 @@
 """Parsing PROXY protocol headers, including partial and invalid ones."""
 
-from __future__ import annotations
-
 import pytest
 
 from swarmpy.core.network.proxy_protocol import SIGNATURE, encode_proxy_header, parse_proxy_header

@@ -1,7 +1,5 @@
 """A node's routing table: published ports, and the VIPs on its networks."""
 
-from __future__ import annotations
-
 from swarmpy.core.network.endpoints import service_endpoints
 from swarmpy.core.network.routing import Endpoint, Listener, LocalNode, Vip, routing_table
 from swarmpy.pb.dispatcher_pb2 import (

@@ -1,7 +1,5 @@
 """Session affinity by rendezvous hashing."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

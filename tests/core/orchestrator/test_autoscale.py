@@ -1,7 +1,5 @@
 """Autoscaling: recommendations from usage, stabilization windows, rate limits and bounds."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import pytest

@@ -1,7 +1,5 @@
 """A cron job starts one run per scheduled time and limits its history."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st

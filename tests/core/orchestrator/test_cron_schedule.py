@@ -1,7 +1,5 @@
 """Schedules fire as crontab(5) specifies, including across DST changes."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 
 import pytest

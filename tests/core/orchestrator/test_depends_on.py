@@ -1,7 +1,5 @@
 """A service waits for the services that it depends on."""
 
-from __future__ import annotations
-
 import pytest
 
 from swarmpy.core.orchestrator.depends_on import unmet_dependencies

@@ -1,7 +1,5 @@
 """For any update config, a drain stays within the update's budget and finishes."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st

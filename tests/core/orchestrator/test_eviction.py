@@ -1,7 +1,5 @@
 """Evictions: involuntary ones are immediate, and voluntary ones respect the disruption budget."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Global tasks are tied to their nodes, and are kept while those are down."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

@@ -1,7 +1,5 @@
 """Jobs run to completion, and failing jobs stop retrying."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """All orchestration controllers together on a toy cluster converge on the desired state."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

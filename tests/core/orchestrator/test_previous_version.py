@@ -1,7 +1,5 @@
 """The version that serves until an update has replaced it."""
 
-from __future__ import annotations
-
 import pytest
 
 from swarmpy.core.model.actions import CreateTask, DeleteTask

@@ -1,7 +1,5 @@
 """The reaper deletes exactly the objects that are no longer needed."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

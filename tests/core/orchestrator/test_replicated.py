@@ -1,7 +1,5 @@
 """A replicated service has as many filled slots as its spec has replicas."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

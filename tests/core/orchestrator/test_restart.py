@@ -1,7 +1,5 @@
 """Terminated tasks are replaced according to their restart policy, using only stored tasks."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """A bare service has one task per version, which is never replaced."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st

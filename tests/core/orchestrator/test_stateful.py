@@ -1,7 +1,5 @@
 """A stateful service fills its slots in order, with at most one running task each."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

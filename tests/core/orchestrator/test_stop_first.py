@@ -1,7 +1,5 @@
 """A stop-first replacement starts once its predecessors in the slot have terminated."""
 
-from __future__ import annotations
-
 import pytest
 
 from swarmpy.core.model.actions import StartAt

@@ -1,7 +1,5 @@
 """Building tasks from a service, or as the replacement of another task."""
 
-from __future__ import annotations
-
 from typing import TypeAlias
 
 import pytest

@@ -1,7 +1,5 @@
 """Volumes outlive their tasks, and tasks stay where their volumes are."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """Request filters: the changes that they make and their local replies."""
 
-from __future__ import annotations
-
 import base64
 
 import pytest

@@ -1,7 +1,5 @@
 """Route matching."""
 
-from __future__ import annotations
-
 import ipaddress
 
 import pytest

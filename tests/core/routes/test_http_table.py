@@ -1,7 +1,5 @@
 """Building a node's routing table from routes and endpoints."""
 
-from __future__ import annotations
-
 import itertools
 from dataclasses import replace
 

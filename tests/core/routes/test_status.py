@@ -1,7 +1,5 @@
 """The problems that are reported in a route's status."""
 
-from __future__ import annotations
-
 from swarmpy.core.routes.reports.status import match_keys, route_problems
 from swarmpy.pb.http_pb2 import HttpMatch
 from swarmpy.pb.objects_pb2 import LoadBalancer, Route, Service

@@ -1,7 +1,5 @@
 """A task that Traefik routes to is drained until Traefik has polled again."""
 
-from __future__ import annotations
-
 import pytest
 
 from swarmpy.core.routes.other_proxies.traefik_drain import traefik_drain_s

@@ -3,8 +3,6 @@
 The defaults have no effect on placement.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from swarmpy.pb.objects_pb2 import Network, Node, Service, Task

@@ -1,7 +1,5 @@
 """Scoring of feasible nodes: binpack, spread and weighted node preferences."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest

@@ -1,7 +1,5 @@
 """Taints block scheduling, tolerations allow it, and no-execute taints evict tasks."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """Affinity, anti-affinity and topology spread."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any

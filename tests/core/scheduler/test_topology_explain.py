@@ -1,7 +1,5 @@
 """`why` names the topology rule that blocks a task, and suggests a fix."""
 
-from __future__ import annotations
-
 import pytest
 
 from swarmpy.core.scheduler.explain import ExplainInput, explain_task

@@ -1,7 +1,5 @@
 """Property test: placements obey all topology rules, and a task is only pending if it must be."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from hypothesis import given

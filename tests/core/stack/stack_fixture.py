@@ -1,7 +1,5 @@
 """An in-memory cluster state to which tests apply stack plans, without a manager."""
 
-from __future__ import annotations
-
 from itertools import count
 
 from swarmpy.core.stack.plan import CurrentState, StackPlan, plan

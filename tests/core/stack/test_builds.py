@@ -1,7 +1,5 @@
 """The platforms, the sharing and the order of a stack's builds."""
 
-from __future__ import annotations
-
 import pytest
 
 from swarmpy.core.container.platforms import platform_name

@@ -1,7 +1,5 @@
 """A forecast predicts what the orchestrators and the scheduler would do in a single step."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

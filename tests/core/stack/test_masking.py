@@ -1,7 +1,5 @@
 """Plans and histories hide the values of environment variables."""
 
-from __future__ import annotations
-
 import pytest
 
 from swarmpy.core.stack.masking import masked

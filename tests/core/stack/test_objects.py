@@ -1,7 +1,5 @@
 """Load balancers, routes and network policies of a stack follow its manifest."""
 
-from __future__ import annotations
-
 from itertools import count
 
 import pytest

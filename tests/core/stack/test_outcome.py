@@ -1,7 +1,5 @@
 """Which revision a rollback returns to, also in histories that an older release wrote."""
 
-from __future__ import annotations
-
 import pytest
 
 from swarmpy.core.stack.history import rollback_target

@@ -1,7 +1,5 @@
 """A failed update rolls back only to the last known good revision."""
 
-from __future__ import annotations
-
 from swarmpy.core.model.service import resize
 from swarmpy.core.update.status import is_known_bad
 from swarmpy.manager.api.workloads.service_changes import restart

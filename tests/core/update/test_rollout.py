@@ -1,7 +1,5 @@
 """Rolling updates in batches, failure actions and rollbacks."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """Updates with surge and unavailability budgets."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """Pausing and resuming updates."""
 
-from __future__ import annotations
-
 import pytest
 
 from swarmpy.pb.objects_pb2 import (

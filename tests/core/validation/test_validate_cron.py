@@ -1,7 +1,5 @@
 """Validation of cron jobs. Each error names the field and the reason."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

@@ -1,7 +1,5 @@
 """Validation of configs, secrets and references to them."""
 
-from __future__ import annotations
-
 import pytest
 
 from swarmpy.core.validation.files import DATA_MAX_BYTES

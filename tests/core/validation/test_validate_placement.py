@@ -1,7 +1,5 @@
 """Validation of placement rules. Each error names the field."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

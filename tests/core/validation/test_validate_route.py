@@ -1,7 +1,5 @@
 """Validation of routes. Each error names the field."""
 
-from __future__ import annotations
-
 import pytest
 
 from swarmpy.core.validation.errors import ErrorList

@@ -1,7 +1,5 @@
 """The pinned versions match pyproject.toml. If they do not, run scripts/update-constraints."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """A certificate that becomes invalid while the daemon runs is replaced over the join protocol."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import random

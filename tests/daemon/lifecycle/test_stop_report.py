@@ -1,7 +1,5 @@
 """What `swarmpy stop` and `swarmpy leave` print about standby volumes."""
 
-from __future__ import annotations
-
 import pytest
 
 from swarmpy.agent.storage.leases.parts import StopNote

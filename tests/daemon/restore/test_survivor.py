@@ -1,7 +1,5 @@
 """A stopped worker's state directory becomes a manager's, or stays a worker's."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import time

@@ -1,7 +1,5 @@
 """Attachments are reconciled every second, but only while a node has one."""
 
-from __future__ import annotations
-
 import asyncio
 
 from swarmpy.daemon.roles.attachments import NodeAttachments

@@ -1,7 +1,5 @@
 """Three managers in one process, each with Raft on its own thread."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 import time

@@ -1,7 +1,5 @@
 """Data plane selection, and the cleanup of kernel rules."""
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 import subprocess

@@ -1,7 +1,5 @@
 """The stored gossip configuration, manager discovery through gossip, and the leave marker."""
 
-from __future__ import annotations
-
 import random
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """LoopThread: ordering, cancellation, and independence from the main loop."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import threading

@@ -1,7 +1,5 @@
 """A DNS server on the loopback device, with a client and fake upstream resolvers."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import random

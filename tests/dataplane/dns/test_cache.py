@@ -1,7 +1,5 @@
 """The cache of upstream responses, and the order of resolvers."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import dns.message

@@ -1,7 +1,5 @@
 """External names go to the DNS servers of the asking task first, and then to the node's."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """One query to an upstream server, over UDP or TCP."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 

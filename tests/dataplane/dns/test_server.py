@@ -1,7 +1,5 @@
 """The DNS server as containers see it."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The DNS server leaves no listener open when it stops."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The DNS server answers or drops any input, and keeps running."""
 
-from __future__ import annotations
-
 import asyncio
 import struct
 from ipaddress import ip_interface

@@ -1,7 +1,5 @@
 """The desired IPVS services, and the steps to reach them."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from swarmpy.core.network.routing import Listener, Vip, VirtualPort

@@ -1,7 +1,5 @@
 """The mesh router waits for a removed endpoint's pending responses."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import AsyncIterator

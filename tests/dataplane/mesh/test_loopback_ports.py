@@ -1,7 +1,5 @@
 """The proxy for loopback ports listens on exactly the requested address, and shares no port."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from contextlib import asynccontextmanager

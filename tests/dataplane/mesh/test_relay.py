@@ -1,7 +1,5 @@
 """Relaying with edge-triggered events."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 import socket

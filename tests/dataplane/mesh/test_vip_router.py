@@ -1,7 +1,5 @@
 """VIPs served by the mesh router, on a bridge with Docker's rules."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """Tasks see the client's address, whichever node the client connected to."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack

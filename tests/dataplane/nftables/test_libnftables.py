@@ -1,7 +1,5 @@
 """A node has several libnftables contexts, and none of them may keep a cache of the ruleset."""
 
-from __future__ import annotations
-
 import psutil
 import pytest
 

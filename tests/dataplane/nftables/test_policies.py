@@ -1,7 +1,5 @@
 """Network policy enforcement in the kernel, including within one bridge."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

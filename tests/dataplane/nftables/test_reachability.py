@@ -1,7 +1,5 @@
 """When nodes are probed: unreachable ones every second, and all of them every 30 seconds."""
 
-from __future__ import annotations
-
 import asyncio
 
 from swarmpy.dataplane.nftables.reachability import Reachability

@@ -1,7 +1,5 @@
 """The nftables data plane with real packets: source addresses, access, restarts and repair."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager

@@ -1,7 +1,5 @@
 """The generated nft commands, checked with a small interpreter instead of a kernel."""
 
-from __future__ import annotations
-
 import re
 from fractions import Fraction
 

@@ -1,7 +1,5 @@
 """Without SCTP support, SCTP ports are reported with a reason and all other ports work."""
 
-from __future__ import annotations
-
 import socket
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Network isolation by SwarmPy's rules alone: the test host has no other rules."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor

@@ -48,7 +48,7 @@ def gets_reply(client_machine, server, address=None):
             client_socket.sendto(CANARY, address or (server.address, PORT))
             listening.sendto(*listening.recvfrom(4096))
             return client_socket.recv(4096) == CANARY
-        except (TimeoutError, PermissionError):
+        except TimeoutError, PermissionError:
             return False
 
 

@@ -1,7 +1,5 @@
 """VXLAN overlays in a real kernel, inside network namespaces."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Two connected hosts with one overlay and a container each. Uses namespaces, not an engine."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

@@ -1,7 +1,5 @@
 """Two ends of a tunnel without sockets. The test decides when datagrams are delivered."""
 
-from __future__ import annotations
-
 from ipaddress import ip_address
 
 from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey

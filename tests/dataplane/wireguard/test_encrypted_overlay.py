@@ -1,7 +1,5 @@
 """Traffic between containers on two hosts cannot be read or injected on the underlay."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 

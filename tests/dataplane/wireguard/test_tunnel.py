@@ -1,7 +1,5 @@
 """A tunnel delivers each authentic packet exactly once, and nothing else."""
 
-from __future__ import annotations
-
 import random
 import struct
 from hashlib import blake2s

@@ -1,7 +1,5 @@
 """Imports Docker's JSON, and reads the written files back with the Compose loader."""
 
-from __future__ import annotations
-
 import base64
 import shlex
 

@@ -1,7 +1,5 @@
 """Calls the swarm routes in-process, with an SDK client of a test manager."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from urllib.parse import urlencode

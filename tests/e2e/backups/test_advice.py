@@ -1,7 +1,5 @@
 """The remedies after an undone upgrade, taken from the printed text and run as they are."""
 
-from __future__ import annotations
-
 import json
 import re
 

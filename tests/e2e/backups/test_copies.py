@@ -1,7 +1,5 @@
 """A copy of the swarm runs beside the original, and changes nothing there."""
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

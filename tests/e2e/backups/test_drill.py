@@ -1,7 +1,5 @@
 """`swarmpy restore --drill` with restic, as an ordinary user on a read-only directory."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -1,7 +1,5 @@
 """A wrong key, an unreachable or full bucket and a killed daemon give errors and lose nothing."""
 
-from __future__ import annotations
-
 import random
 import re
 import sys

@@ -1,7 +1,5 @@
 """PostgreSQL is backed up to an S3 server under writes, and survives the loss of all hosts."""
 
-from __future__ import annotations
-
 import re
 import threading
 from concurrent.futures import ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """Which backup counts as the newest, with restic: after a step of the clock, and after damage."""
 
-from __future__ import annotations
-
 import re
 import time
 from pathlib import Path

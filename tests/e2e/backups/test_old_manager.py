@@ -1,7 +1,5 @@
 """The old manager returns after its swarm was recovered on another node."""
 
-from __future__ import annotations
-
 import itertools
 
 import pytest

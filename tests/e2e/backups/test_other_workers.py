@@ -1,7 +1,5 @@
 """A restore on one worker leaves the database of another running."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.e2e.backups.test_lost_hosts import WAIT_S

@@ -1,7 +1,5 @@
 """Restore points of a stack that writes on two hosts, judged by plain restic."""
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """`stack restore` with the Docker Engine and restic, on two hosts with separate disks."""
 
-from __future__ import annotations
-
 import json
 import re
 

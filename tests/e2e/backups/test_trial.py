@@ -1,7 +1,5 @@
 """A trial restore and production both write to a bucket, and a real restore has to choose."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

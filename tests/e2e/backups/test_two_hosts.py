@@ -1,7 +1,5 @@
 """The only manager is lost, and its worker, which has the standby copies, restores the swarm."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -3,8 +3,6 @@
 The backups are on an S3 server. The last test runs drills on such a bucket.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

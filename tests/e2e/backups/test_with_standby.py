@@ -1,7 +1,5 @@
 """The README's settings together: a database with backups and a standby loses all three hosts."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """Runs a Compose project on a test host, with docker-compose or with SwarmPy."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 from abc import ABC, abstractmethod

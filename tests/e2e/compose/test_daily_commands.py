@@ -1,7 +1,5 @@
 """Runs a day's commands with docker-compose and with SwarmPy, and compares what each one did."""
 
-from __future__ import annotations
-
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest

@@ -13,8 +13,6 @@ under both does not pass. For a known difference, `swarm` is what it prints unde
 `warning` is a part of the warning that the deployment must have printed.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """The remedies for a config or secret that a service cannot use, followed as they are printed."""
 
-from __future__ import annotations
-
 import json
 import re
 

@@ -1,7 +1,5 @@
 """After a host's address changes, one command updates its node."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """Each failure produces one clear error with the documented exit code, and no partial change."""
 
-from __future__ import annotations
-
 import os
 import socket
 import subprocess

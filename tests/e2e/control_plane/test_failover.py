@@ -1,7 +1,5 @@
 """Real daemons: a leader whose disk fills up, and a leader that is frozen."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import errno

@@ -1,7 +1,5 @@
 """Acknowledged writes survive, exactly once, while manager processes are killed and frozen."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Real managers: a stack that is larger than gRPC's default message limit, through a follower."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import sys

@@ -1,7 +1,5 @@
 """An idle node's memory is mostly imported code, so each process must load only what it uses."""
 
-from __future__ import annotations
-
 import socket
 import subprocess
 import sys

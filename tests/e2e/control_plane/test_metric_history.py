@@ -1,7 +1,5 @@
 """Real daemons: the metric history survives a restart, and an election after the leader's death."""
 
-from __future__ import annotations
-
 import time
 
 import pytest

@@ -1,7 +1,5 @@
 """Detected addresses and cloned disks, on test hosts."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import time

@@ -1,7 +1,5 @@
 """The lifecycle of a five-host swarm: setup, updates and failures."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """Accounts with the built-in roles, for the tests of the dashboard's access control."""
 
-from __future__ import annotations
-
 from tests.e2e.loopback import LoopbackSwarm
 
 ACCOUNT = """\

@@ -1,7 +1,5 @@
 """Fixtures for the dashboard's browser tests. The tests are synchronous, as Playwright's API is."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

@@ -1,7 +1,5 @@
 """Drives the dashboard in the system's Chromium, with Playwright and axe-core."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

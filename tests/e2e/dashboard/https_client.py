@@ -1,7 +1,5 @@
 """A client for the hosted dashboard's login, actions and WebSockets, without a browser."""
 
-from __future__ import annotations
-
 import contextlib
 import http.client
 import json

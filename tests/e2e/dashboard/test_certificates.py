@@ -1,7 +1,5 @@
 """The certificate of the dashboard's ingress host: from a secret, and through ACME."""
 
-from __future__ import annotations
-
 import json
 import ssl
 import time

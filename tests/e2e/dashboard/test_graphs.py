@@ -1,7 +1,5 @@
 """A month of graphs, in Chromium against a real swarm."""
 
-from __future__ import annotations
-
 import re
 import time
 from collections.abc import Iterator

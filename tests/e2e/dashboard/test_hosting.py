@@ -1,7 +1,5 @@
 """The dashboard on the managers and behind the ingress: logins, sessions and what is refused."""
 
-from __future__ import annotations
-
 import contextlib
 import http.client
 import json

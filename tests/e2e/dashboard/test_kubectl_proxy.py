@@ -1,7 +1,5 @@
 """/ui/ in Chromium, through the real `kubectl proxy` and through `swarmpy kubectl proxy`."""
 
-from __future__ import annotations
-
 import http.client
 import json
 import subprocess

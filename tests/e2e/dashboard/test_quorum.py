@@ -1,7 +1,5 @@
 """What the dashboard shows while the managers have no quorum."""
 
-from __future__ import annotations
-
 import pytest
 from playwright.sync_api import Browser, expect
 

@@ -1,7 +1,5 @@
 """Login, logs, graphs, the terminal and the resource lists, in Chromium against a real swarm."""
 
-from __future__ import annotations
-
 import contextlib
 import re
 import threading

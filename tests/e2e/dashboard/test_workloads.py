@@ -1,7 +1,5 @@
 """The overview, stacks, services, tasks and nodes, in Chromium against a real swarm."""
 
-from __future__ import annotations
-
 import contextlib
 import re
 import socket

@@ -1,7 +1,5 @@
 """A site on PostgreSQL behind HAProxy, its visitors, and the checks of their writes."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import json

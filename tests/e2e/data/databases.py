@@ -1,7 +1,5 @@
 """One PostgreSQL for each way of mounting its data, each in its own stack and under writes."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import subprocess

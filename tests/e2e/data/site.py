@@ -1,7 +1,5 @@
 """A swarm whose hosts have separate disks, operated from a workstation that is not a node."""
 
-from __future__ import annotations
-
 import json
 import os
 import time

@@ -3,8 +3,6 @@
 The tests share one swarm. Each starts without stacks, and has its own names and paths.
 """
 
-from __future__ import annotations
-
 import os
 import re
 

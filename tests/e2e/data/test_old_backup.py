@@ -1,7 +1,5 @@
 """A restored backup of release 0.2, which recorded no node for a plain volume, waits for it."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -4,8 +4,6 @@ All databases start on one of two workers, so the scheduler would prefer the oth
 The rename is the last step, because its remedy ends anonymous volumes.
 """
 
-from __future__ import annotations
-
 import contextlib
 import re
 

@@ -1,7 +1,5 @@
 """Three managers behind HAProxy lose no acknowledged write and run nothing twice in short cuts."""
 
-from __future__ import annotations
-
 import contextlib
 import time
 

@@ -1,7 +1,5 @@
 """A swarm of release 0.3 with every kind of data is upgraded under writes."""
 
-from __future__ import annotations
-
 import contextlib
 
 import pytest

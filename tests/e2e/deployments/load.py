@@ -1,7 +1,5 @@
 """Sends GET and POST requests from outside the hosts to each of them. Nothing is retried."""
 
-from __future__ import annotations
-
 import contextlib
 import http.client
 import json

@@ -1,7 +1,5 @@
 """Deploys the application in project/ to test hosts, and checks the results of a deployment."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

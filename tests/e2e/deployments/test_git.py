@@ -4,8 +4,6 @@ In the first test, three managers run plain_app.py under load, and the servers l
 on the hosts' bridge.
 """
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import json

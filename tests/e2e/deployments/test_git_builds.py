@@ -1,7 +1,5 @@
 """A team deploys by merging, with no registry and no CI."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import signal

@@ -4,8 +4,6 @@ version serving.
 Three managers run plain_app.py. Each gets requests at a published port and through a route.
 """
 
-from __future__ import annotations
-
 import importlib.util
 import json
 import sys

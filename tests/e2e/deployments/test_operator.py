@@ -4,8 +4,6 @@ SWARMPY_TEST_OPERATOR selects them: seeds and names of stored examples, separate
 "examples" for all of those. Each takes minutes.
 """
 
-from __future__ import annotations
-
 import os
 
 import pytest

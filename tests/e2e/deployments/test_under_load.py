@@ -6,8 +6,6 @@ to the file's nginx, and with a route to the web service. workloads/test_plain_v
 form.
 """
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -4,8 +4,6 @@ The targets are copied from the installed collection, and their set-up tasks are
 calls and the assertions stay as they are, except those in `EXCEPTIONS`.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

@@ -1,7 +1,5 @@
 """Runs the real Docker CLI against a node's Docker API."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """A real one-node Docker Swarm to compare with, and a plain HTTP client for Docker sockets."""
 
-from __future__ import annotations
-
 import contextlib
 import http.client
 import json

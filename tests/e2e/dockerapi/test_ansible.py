@@ -3,8 +3,6 @@
 With SWARMPY_TEST_REAL_SWARM=1 they run against a real Docker Swarm, to compare a failure.
 """
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Standalone containers on attachable overlays, on a worker, with services on another host."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.e2e.cluster import Cluster, until

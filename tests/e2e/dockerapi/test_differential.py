@@ -1,7 +1,5 @@
 """Sends the same requests to a real Docker Swarm and to SwarmPy, and compares every field."""
 
-from __future__ import annotations
-
 import base64
 import copy
 import json

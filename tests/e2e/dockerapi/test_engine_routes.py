@@ -1,7 +1,5 @@
 """The engine's routes through the Docker socket of a manager and a worker, with the real CLIs."""
 
-from __future__ import annotations
-
 import json
 import os
 import ssl

@@ -1,7 +1,5 @@
 """Moves a real Docker Swarm to SwarmPy on the same engine, with `swarmpy import`."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A real Prometheus discovers tasks, services and nodes with `dockerswarm_sd_configs`."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import socket

@@ -1,7 +1,5 @@
 """Services that mount the Docker socket, with stack files that were written for Docker Swarm."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import threading

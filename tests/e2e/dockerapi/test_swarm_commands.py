@@ -1,7 +1,5 @@
 """The swarm commands of the real Docker CLIs, against a manager and a worker."""
 
-from __future__ import annotations
-
 import time
 
 import pytest

@@ -1,7 +1,5 @@
 """Runs the real kubectl and helm with a kubeconfig from `swarmpy kubeconfig`."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """Dry runs of the CLI and of the real kubectl leave a real daemon's store unchanged."""
 
-from __future__ import annotations
-
 import json
 import shlex
 

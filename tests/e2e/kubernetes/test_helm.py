@@ -1,7 +1,5 @@
 """Helm 4 with default settings manages a release."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

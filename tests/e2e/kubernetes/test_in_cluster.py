@@ -1,7 +1,5 @@
 """Clients in pods reach the API with their service account: curl, Traefik and Prometheus."""
 
-from __future__ import annotations
-
 import base64
 import json
 import re

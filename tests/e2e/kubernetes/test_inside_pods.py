@@ -1,7 +1,5 @@
 """What a pod sees and reports, on a real engine and through the real kubectl."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """`swarmpy kubectl` runs a tutorial's commands verbatim, and other common kubectl commands."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

@@ -1,7 +1,5 @@
 """The real kubectl, the Python client and the web UI work against the Kubernetes API."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import shutil

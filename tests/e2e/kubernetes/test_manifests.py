@@ -1,7 +1,5 @@
 """A tutorial's Kubernetes manifests run unmodified on a real swarm."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Real programs that depend on how pods start, end and find each other."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

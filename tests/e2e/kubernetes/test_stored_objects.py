@@ -1,7 +1,5 @@
 """The real kubectl applies, waits for and rolls back stored objects."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from pathlib import Path

@@ -3,8 +3,6 @@
 One nginx on the test hosts' bridge serves all their names, with certificates from a test CA.
 """
 
-from __future__ import annotations
-
 import http.server
 import json
 import os

@@ -1,7 +1,5 @@
 """What the manual's reader starts with: a laptop with the client, and hosts without SwarmPy."""
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Iterator

@@ -12,8 +12,6 @@ A command must succeed unless it has the comment `# exits with N`. With a commen
 it is repeated until its output matches. Other blocks are not run.
 """
 
-from __future__ import annotations
-
 import difflib
 import re
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Follows a page as its reader does: on a terminal of the client's machine."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import pty

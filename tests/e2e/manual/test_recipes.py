@@ -1,7 +1,5 @@
 """Runs the files and commands of docs/recipes, with local servers for those on the internet."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -38,7 +38,7 @@ def resolves(namespace, server, name, expected):
     try:
         with inside(namespace):
             responses = [ask(query, server, timeout=3) for ask in (dns.query.udp, dns.query.tcp)]
-    except (OSError, EOFError, dns.exception.DNSException):
+    except OSError, EOFError, dns.exception.DNSException:
         return False
     return all([str(rrset[0]) for rrset in one.answer] == [expected] for one in responses)
 

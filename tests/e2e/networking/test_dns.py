@@ -1,7 +1,5 @@
 """DNS service discovery from containers on a real engine."""
 
-from __future__ import annotations
-
 import ipaddress
 import re
 import subprocess

@@ -40,7 +40,7 @@ def answers(swarm, node, host, root):
             with http.client.HTTPResponse(connection) as response:
                 response.begin()
                 return response.status == 200
-    except (OSError, http.client.HTTPException):
+    except OSError, http.client.HTTPException:
         return False
 
 

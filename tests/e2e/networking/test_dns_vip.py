@@ -1,7 +1,5 @@
 """With the nftables data plane, a service name resolves to the service's VIP."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 

@@ -79,7 +79,7 @@ def test_the_address_leaves_a_node_that_fails_its_check_or_loses_power(make_host
         until(lambda: not cluster.swarmpy(holder, *drain, check=False).returncode, 60, "drain")
         until_served([one for one in rest if one != holder], "the holder is drained")
         until(lambda: not holders([holder]), TIMEOUT_S, "it has released the address")
-    except (AssertionError, subprocess.SubprocessError):
+    except AssertionError, subprocess.SubprocessError:
         for host in hosts:
             print(cluster.swarmpy(host, "service", "logs", "ip_keepalived", check=False).stdout)
         raise

@@ -1,7 +1,5 @@
 """A DNS server at a subnet's second-to-last address, as in mailcow, on hosts with real engines."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """Gossip between real nodes, without an engine, including while no manager is running."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

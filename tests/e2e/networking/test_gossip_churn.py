@@ -1,7 +1,5 @@
 """Routing stays correct while tasks start and stop with no manager running."""
 
-from __future__ import annotations
-
 import http.server
 import json
 import os

@@ -1,7 +1,5 @@
 """HTTP ingress routes requests on every node and loses none while tasks and nodes change."""
 
-from __future__ import annotations
-
 import contextlib
 import http.client
 import os

@@ -1,7 +1,5 @@
 """A site behind an HTTP proxy, whose login is a real oauth2-proxy in another stack."""
 
-from __future__ import annotations
-
 import gzip
 import http.client
 import json

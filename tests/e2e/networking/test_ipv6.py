@@ -1,7 +1,5 @@
 """Dual-stack (IPv4 and IPv6) containers on three hosts."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

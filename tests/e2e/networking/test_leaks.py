@@ -1,7 +1,5 @@
 """Deploying and removing stacks a hundred times leaks no kernel state, volumes or files."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Connections to a lost host are reset when their task is replaced, and only then."""
 
-from __future__ import annotations
-
 import select
 import socket
 from contextlib import ExitStack

@@ -1,7 +1,5 @@
 """A Service without a selector reaches a server outside the swarm, with two data planes."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

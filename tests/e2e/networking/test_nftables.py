@@ -1,7 +1,5 @@
 """The nftables data plane on three hosts: load balancing, source addresses and resilience."""
 
-from __future__ import annotations
-
 import json
 import threading
 import time

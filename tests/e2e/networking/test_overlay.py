@@ -1,7 +1,5 @@
 """Overlay networks across three hosts."""
 
-from __future__ import annotations
-
 import json
 import socket
 import subprocess

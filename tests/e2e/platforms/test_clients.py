@@ -3,8 +3,6 @@
 Both run this checkout with that platform's Python and wheels.
 """
 
-from __future__ import annotations
-
 import os
 import subprocess
 

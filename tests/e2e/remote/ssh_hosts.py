@@ -4,8 +4,6 @@ Each host gets overlays on the system directories in its own mount namespace, so
 useradd and the nodes use their default paths without changing this machine.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import stat

@@ -5,8 +5,6 @@ To try commands by hand on a swarm of three, in a shell or with a script in plac
     scripts/sandbox .venv/bin/python -m tests.e2e.remote.systemd_hosts 3 bash
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import shutil

@@ -1,7 +1,5 @@
 """The steps of action.yml and the jobs of docs/guides/ci.md deploy through a real sshd and port."""
 
-from __future__ import annotations
-
 import json
 import re
 from dataclasses import dataclass

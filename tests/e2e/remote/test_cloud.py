@@ -4,8 +4,6 @@ Each host has a private /32 address and an MTU of 1450, behind a 1:1 NAT. The la
 network, and reaches only their public addresses.
 """
 
-from __future__ import annotations
-
 import subprocess
 
 import pytest

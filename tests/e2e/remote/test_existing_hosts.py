@@ -1,7 +1,5 @@
 """`swarmpy machine` on a host whose setup fails, and on a node of the first release."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -3,8 +3,6 @@
 The tests share one swarm: h1 and h2 are managers, h3 is a worker, and h2 is used through sudo.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import pty

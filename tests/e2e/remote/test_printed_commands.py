@@ -4,8 +4,6 @@ The lost host always has the data: a volume with a standby, and a directory with
 host is then reinstalled, and the others return with their outdated disks.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """`swarmpy machine reboot` under the real systemd, with the journeys' application under load."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import json

@@ -1,7 +1,5 @@
 """A manager and a worker: one command serves again, and one adds the lost host back."""
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

@@ -3,8 +3,6 @@
 Packages come from a directory with each pinned version, and a newer one that must not be used.
 """
 
-from __future__ import annotations
-
 import re
 import shutil
 import subprocess

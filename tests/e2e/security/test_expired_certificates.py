@@ -1,7 +1,5 @@
 """Real daemons recover from expired certificates, and `start` reports when they cannot."""
 
-from __future__ import annotations
-
 import json
 import re
 import time

@@ -1,7 +1,5 @@
 """Real nodes whose key comes from a passphrase, the kernel keyring or a systemd credential."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """Autolock, key rotation, backup, restore and quorum recovery with real managers."""
 
-from __future__ import annotations
-
 import base64
 import random
 import re

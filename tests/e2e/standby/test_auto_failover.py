@@ -4,8 +4,6 @@ Each host has a client that inserts rows through its own published port. The tes
 and each leaves it complete.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import select

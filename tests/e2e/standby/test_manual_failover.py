@@ -1,7 +1,5 @@
 """A real PostgreSQL is converted to btrfs and failed over under writes, on three hosts."""
 
-from __future__ import annotations
-
 import contextlib
 import time
 

@@ -1,7 +1,5 @@
 """Rounds, a rebuilt standby and a returning source, with real btrfs on three hosts."""
 
-from __future__ import annotations
-
 import pytest
 
 from swarmpy import SyncClient

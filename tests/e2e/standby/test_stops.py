@@ -1,7 +1,5 @@
 """Deliberate stops of a volume's node, and the loss of one of two hosts."""
 
-from __future__ import annotations
-
 import time
 
 import pytest

@@ -1,7 +1,5 @@
 """An upgrade or a reboot of a database's node loses no acknowledged write."""
 
-from __future__ import annotations
-
 import subprocess
 import time
 import venv

@@ -1,7 +1,5 @@
 """Two members follow the guide to staging and production, and make its mistakes in a terminal."""
 
-from __future__ import annotations
-
 import os
 import re
 from pathlib import Path

@@ -1,7 +1,5 @@
 """After a failure, an administrator and a member look up the events and the requests of a stack."""
 
-from __future__ import annotations
-
 import contextlib
 import http.client
 import json

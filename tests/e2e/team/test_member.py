@@ -1,7 +1,5 @@
 """A member who has only an invitation works in its namespace, and in no other."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 from pathlib import Path

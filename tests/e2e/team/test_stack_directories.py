@@ -1,7 +1,5 @@
 """A member's bind mounts on a real engine: seeding, the remedies, and symbolic links."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

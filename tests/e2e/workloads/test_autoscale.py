@@ -1,7 +1,5 @@
 """Services scale up under CPU load and scale down when idle."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.e2e.cluster import until

@@ -1,7 +1,5 @@
 """The tags that builds leave on the engine, which is also that of the only node."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.e2e.local_swarm import docker, local_swarm

@@ -1,7 +1,5 @@
 """Configs and secrets on a real engine: they reach their containers and do not leak."""
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Container lifecycle on a real engine: creation, failure, replacement and removal."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 from functools import partial

@@ -1,7 +1,5 @@
 """What survives when a container is restarted or replaced, on a real engine."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 

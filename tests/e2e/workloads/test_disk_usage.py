@@ -1,7 +1,5 @@
 """Image clean-up, pruning, local images, logins and secret files, with real nodes and an engine."""
 
-from __future__ import annotations
-
 import random
 import subprocess
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Deploys every example with its documented command and checks its documented behaviour."""
 
-from __future__ import annotations
-
 import json
 import socket
 from collections import Counter

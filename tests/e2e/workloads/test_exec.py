@@ -1,7 +1,5 @@
 """`service exec` and `task exec` with the options of `docker compose exec`."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.e2e.local_swarm import local_swarm

@@ -1,7 +1,5 @@
 """`service logs -f` on a real engine prints every line of every task once."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import subprocess

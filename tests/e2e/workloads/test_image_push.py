@@ -3,8 +3,6 @@
 The tests share one swarm; the last one powers off a host.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import random

@@ -1,7 +1,5 @@
 """Pulling from an authenticated registry, digest pinning, and building and pushing images."""
 
-from __future__ import annotations
-
 import contextlib
 import subprocess
 from collections.abc import Iterator

@@ -5,8 +5,6 @@ replace the task. SWARMPY_ONE_WRITER_FULL=1 adds outages of 5 to 40 s and restar
 test_plain_volume.py has a shorter test of the outage.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

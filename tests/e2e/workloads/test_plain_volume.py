@@ -1,7 +1,5 @@
 """A Compose file for one host, with PostgreSQL, loses no row and no request on three hosts."""
 
-from __future__ import annotations
-
 import contextlib
 
 import pytest

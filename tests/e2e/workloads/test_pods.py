@@ -1,7 +1,5 @@
 """Pods on a real engine, through the CLI. A test name's last word is its stack name."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Pods on the process runtime: probes use the port that was assigned to the process."""
 
-from __future__ import annotations
-
 import sys
 from typing import Any
 

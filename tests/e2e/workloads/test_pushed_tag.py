@@ -1,7 +1,5 @@
 """A tag that is pushed again is rolled out, with the docker-registry server on loopback."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.docker_registry import docker_registry

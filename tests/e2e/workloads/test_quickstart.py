@@ -1,7 +1,5 @@
 """`scripts/quickstart --once` serves its stack and leaves nothing behind."""
 
-from __future__ import annotations
-
 import os
 import re
 import signal

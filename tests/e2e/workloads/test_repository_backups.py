@@ -1,7 +1,5 @@
 """Backups of Docker volumes to a real S3 server, judged by plain restic."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from datetime import UTC, datetime

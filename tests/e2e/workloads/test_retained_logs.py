@@ -1,7 +1,5 @@
 """The last lines of a crash are found after many deployments and a restart of the daemon."""
 
-from __future__ import annotations
-
 import pytest
 
 from swarmpy import SyncClient

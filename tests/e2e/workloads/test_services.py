@@ -1,7 +1,5 @@
 """Updates, scheduling, draining and one-off tasks, with real containers and real traffic."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal

@@ -3,8 +3,6 @@
 Run it with `pytest -s` to see the figures.
 """
 
-from __future__ import annotations
-
 import contextlib
 import random
 import subprocess

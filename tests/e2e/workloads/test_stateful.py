@@ -1,7 +1,5 @@
 """A stateful service keeps its task names and data across restarts, drains and redeployment."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tasks across an engine restart and `swarmpy leave`, on a host with its own engine."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.e2e.cluster import Cluster, until

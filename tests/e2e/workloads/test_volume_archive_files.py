@@ -1,7 +1,5 @@
 """The client's side of volume backups: files, pipes and errors, against a real daemon."""
 
-from __future__ import annotations
-
 import io
 import os
 import signal

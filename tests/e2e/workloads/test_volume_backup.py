@@ -3,8 +3,6 @@
 The commands run on the follower, so each archive passes through the leader and back.
 """
 
-from __future__ import annotations
-
 import io
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """A real PostgreSQL is moved between hosts under writes, and keeps every committed row."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 from itertools import pairwise

@@ -1,7 +1,5 @@
 """Pinned and slot volumes keep their data when their host gets a new node id."""
 
-from __future__ import annotations
-
 import contextlib
 import re
 import subprocess

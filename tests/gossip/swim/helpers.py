@@ -1,7 +1,5 @@
 """Builders and helpers for the SWIM tests."""
 
-from __future__ import annotations
-
 import random
 
 from swarmpy.core.cluster.gossip_profile import DEFAULT, Profile

@@ -1,7 +1,5 @@
 """Anti-entropy makes the tables converge, however they came to differ."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """The priority, retransmit limits and bounds of the broadcast queue."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

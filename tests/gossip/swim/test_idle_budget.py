@@ -3,8 +3,6 @@
 The budget has about 10 % of headroom. Raising it takes a reason in the commit.
 """
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 

@@ -1,7 +1,5 @@
 """Invalid input is counted, changes no state, and never raises."""
 
-from __future__ import annotations
-
 import pytest
 from google.protobuf.message import DecodeError
 from hypothesis import given

@@ -1,7 +1,5 @@
 """A member's state depends on (epoch, incarnation), not on the order of messages."""
 
-from __future__ import annotations
-
 import itertools
 
 import pytest

@@ -1,7 +1,5 @@
 """Round-robin probing, indirect probes, and the local health score."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """Suspicion timeouts and the local health multiplier."""
 
-from __future__ import annotations
-
 import math
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """The endpoint table converges regardless of the order of updates."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

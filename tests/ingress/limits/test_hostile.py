@@ -1,7 +1,5 @@
 """A malicious client cannot crash the worker or make it buffer without limit."""
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import socket

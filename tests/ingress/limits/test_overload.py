@@ -1,7 +1,5 @@
 """A worker that runs short of memory or descriptors closes its slowest clients, and no others."""
 
-from __future__ import annotations
-
 import os
 import resource
 

@@ -1,7 +1,5 @@
 """Streams and slow visitors take nothing away from other visitors."""
 
-from __future__ import annotations
-
 import contextlib
 import resource
 import socket

@@ -1,7 +1,5 @@
 """Timeouts release the resources of slow peers without affecting other clients."""
 
-from __future__ import annotations
-
 import socket
 import threading
 import time

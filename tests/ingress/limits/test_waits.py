@@ -1,7 +1,5 @@
 """The router waits as long as other proxies do, and each wait ends."""
 
-from __future__ import annotations
-
 import contextlib
 import socket
 

@@ -1,7 +1,5 @@
 """Prints the outcome of every case at every proxy. Exits with 1 if a case fails."""
 
-from __future__ import annotations
-
 import argparse
 import sys
 import tempfile

@@ -1,7 +1,5 @@
 """The backend behind every proxy. It accepts any request, and follows the script of its case."""
 
-from __future__ import annotations
-
 import contextlib
 import socket
 import ssl

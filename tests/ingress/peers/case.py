@@ -1,7 +1,5 @@
 """The description of one exchange, and the check that it was delivered intact."""
 
-from __future__ import annotations
-
 import enum
 import hashlib
 import json

@@ -1,7 +1,5 @@
 """Client behaviours. Each function raises NotDelivered if its exchange fails."""
 
-from __future__ import annotations
-
 import contextlib
 import socket
 import ssl

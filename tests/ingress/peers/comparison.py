@@ -1,7 +1,5 @@
 """Runs cases through the proxies, and applies the rule: what two peers deliver, we deliver too."""
 
-from __future__ import annotations
-
 import contextlib
 import ssl
 import time
@@ -51,7 +49,7 @@ def outcome(case: Case, proxy: Proxy, transport: Transport) -> str:
         return str(error)
     except TimeoutError:
         return "stalls"
-    except (EOFError, ConnectionError, ssl.SSLEOFError):
+    except EOFError, ConnectionError, ssl.SSLEOFError:
         return "closed"
     except ssl.SSLError:
         return "TLS error"

@@ -1,7 +1,5 @@
 """Client connections that send a case's request as it is, however untidy."""
 
-from __future__ import annotations
-
 import contextlib
 import gzip
 import socket

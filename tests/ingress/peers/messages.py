@@ -3,8 +3,6 @@
 All text in this package is Latin-1, so that each character stands for one byte.
 """
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Iterable
 from dataclasses import dataclass, field

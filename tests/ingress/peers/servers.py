@@ -1,7 +1,5 @@
 """Runs the ingress and its peers on loopback, with the same routes and their default limits."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

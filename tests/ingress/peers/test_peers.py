@@ -1,7 +1,5 @@
 """What two of nginx, Caddy and Traefik deliver intact, the ingress delivers too."""
 
-from __future__ import annotations
-
 from collections import Counter
 from itertools import dropwhile, takewhile
 

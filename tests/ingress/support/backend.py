@@ -1,7 +1,5 @@
 """An upstream server that parses requests with h11 and can respond with arbitrary bytes."""
 
-from __future__ import annotations
-
 import contextlib
 import socket
 import ssl

@@ -1,7 +1,5 @@
 """The system's Chromium, for which every name in `.test` is the loopback address."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """TLS certificates for tests."""
 
-from __future__ import annotations
-
 import datetime as dt
 import ssl
 from functools import cache

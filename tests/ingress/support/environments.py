@@ -1,7 +1,5 @@
 """Fake and real environments for the ingress conformance suite."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

@@ -1,7 +1,5 @@
 """Runs a worker in a thread of the test process, with real sockets."""
 
-from __future__ import annotations
-
 import contextlib
 import socket
 import threading

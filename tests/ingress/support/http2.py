@@ -1,7 +1,5 @@
 """An HTTP/2 test client built on the h2 library."""
 
-from __future__ import annotations
-
 import socket
 from dataclasses import dataclass, field
 

@@ -1,7 +1,5 @@
 """Parser invariants for arbitrary client input. No sockets, so they are fast enough to fuzz."""
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Third-party proxies to run between the router and an upstream, each with its own parser."""
 
-from __future__ import annotations
-
 import contextlib
 import shutil
 import socket

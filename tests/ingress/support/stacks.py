@@ -1,7 +1,5 @@
 """Builds the routing table of a Compose file whose services listen on loopback."""
 
-from __future__ import annotations
-
 from swarmpy.core.routes.table import IngressTable, ingress_table
 from swarmpy.manifest.load import load_stack_text
 from swarmpy.pb.dispatcher_pb2 import ServiceEndpoints

@@ -1,7 +1,5 @@
 """Runs a worker step by step, so that tests can skip time instead of waiting."""
 
-from __future__ import annotations
-
 import contextlib
 import socket
 import time

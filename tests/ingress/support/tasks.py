@@ -1,7 +1,5 @@
 """Minimal upstream servers that respond with their name."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

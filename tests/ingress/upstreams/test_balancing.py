@@ -1,7 +1,5 @@
 """Load balancing, outlier detection and the retry budget."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest

@@ -1,7 +1,5 @@
 """A connection that NTLM or Negotiate has authenticated never serves another client."""
 
-from __future__ import annotations
-
 import contextlib
 import http.client
 from dataclasses import replace

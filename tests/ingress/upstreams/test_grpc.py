@@ -1,7 +1,5 @@
 """gRPC calls, bidirectional streams and statuses pass through the router."""
 
-from __future__ import annotations
-
 import os
 import queue
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """An HTTP/2 task that limits its connections still gets every request."""
 
-from __future__ import annotations
-
 import contextlib
 import shutil
 import socket

@@ -1,7 +1,5 @@
 """Routes reach tasks that speak only HTTPS, and check their certificate if asked to."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import socket

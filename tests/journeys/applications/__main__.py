@@ -1,7 +1,5 @@
 """Opens a shell beside a SwarmPy host and a Compose host. scripts/applications runs it."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import shutil

@@ -1,7 +1,5 @@
 """The applications and their steady clients. An order is a post, a message or a line."""
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import json

@@ -1,7 +1,5 @@
 """The events of the applications' journeys."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal

@@ -4,8 +4,6 @@ All share one Debian layer, and each adds its folder of `rootfs/`. Their entry p
 signals follow the published images. Add no setting that suits SwarmPy.
 """
 
-from __future__ import annotations
-
 import hashlib
 import shutil
 import tempfile

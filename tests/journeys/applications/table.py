@@ -1,7 +1,5 @@
 """The journeys of real applications, and small forms of the same incidents for CI."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from tests.journeys.applications import events

@@ -1,7 +1,5 @@
 """Runs each row of the applications' table on its own hosts."""
 
-from __future__ import annotations
-
 import shutil
 
 import pytest

@@ -1,7 +1,5 @@
 """Project files and an image's VOLUME, with the same steps under SwarmPy and Docker Compose."""
 
-from __future__ import annotations
-
 import contextlib
 import shutil
 import time

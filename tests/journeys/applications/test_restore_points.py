@@ -1,7 +1,5 @@
 """Real applications return to a restore point while a client writes to them."""
 
-from __future__ import annotations
-
 import contextlib
 import re
 import shlex

@@ -1,7 +1,5 @@
 """The Kubernetes API in front of a simulated swarm: real manager and agents, virtual time."""
 
-from __future__ import annotations
-
 import asyncio
 import copy
 import functools

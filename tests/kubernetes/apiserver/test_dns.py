@@ -4,8 +4,6 @@ Sources: https://github.com/kubernetes/dns/blob/master/docs/specification.md (se
 https://kubernetes.io/docs/concepts/services-networking/dns-pod-service/.
 """
 
-from __future__ import annotations
-
 from contextlib import aclosing
 from dataclasses import astuple, dataclass
 from pathlib import Path

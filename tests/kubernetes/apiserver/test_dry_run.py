@@ -1,7 +1,5 @@
 """No dry run changes the store. The routes are discovered, so a new one is covered or fails."""
 
-from __future__ import annotations
-
 import pytest
 from google.protobuf.message_factory import GetMessageClass
 

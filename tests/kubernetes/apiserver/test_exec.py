@@ -1,7 +1,5 @@
 """Commands in pods, over a WebSocket."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """A watch encodes only what changed, with the same result as a new listing."""
 
-from __future__ import annotations
-
 import json
 import random
 from collections import Counter

@@ -1,7 +1,5 @@
 """Services send traffic to written endpoints, but never to what their namespace does not own."""
 
-from __future__ import annotations
-
 import yaml
 
 from swarmpy.core.dns.answer import answer

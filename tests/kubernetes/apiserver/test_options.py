@@ -1,7 +1,5 @@
 """Each option of a mutating request is honoured, or rejected without changing anything."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -4,8 +4,6 @@ Each is checked through the API of a simulated swarm. Those that need a real eng
 tests/runtime/docker/test_kubernetes_pods.py.
 """
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Only a change to its template replaces a pod, and a failing rollout waits for its pods."""
 
-from __future__ import annotations
-
 import pytest
 
 from swarmpy.core.container.projected_files import expand_task, projected_files

@@ -1,7 +1,5 @@
 """kubectl's SPDY tunnel, with a local server in place of the pod."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from typing import Any, cast

@@ -1,7 +1,5 @@
 """Decodes protobuf bodies recorded from kubectl 1.37, which are in sent_by_kubectl.txt."""
 
-from __future__ import annotations
-
 import base64
 import json
 from pathlib import Path

@@ -1,7 +1,5 @@
 """HTTP requests to the API server, backed by a manager that stores the sample swarm."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import socket

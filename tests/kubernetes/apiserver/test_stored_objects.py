@@ -1,7 +1,5 @@
 """Objects are stored as written, merge as in Kubernetes, and get a truthful status."""
 
-from __future__ import annotations
-
 import base64
 import json
 

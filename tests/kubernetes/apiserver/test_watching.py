@@ -1,7 +1,5 @@
 """Lists and watches against a simulated swarm, with shared histories and as `kubectl proxy`."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import random

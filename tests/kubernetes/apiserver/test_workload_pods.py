@@ -1,7 +1,5 @@
 """The pods of a workload have unique names, can be labeled, and can outlive the workload."""
 
-from __future__ import annotations
-
 import copy
 from types import SimpleNamespace
 

@@ -1,7 +1,5 @@
 """The Events that clients write are bounded, and need only the permissions of Kubernetes."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import yaml

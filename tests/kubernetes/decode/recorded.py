@@ -3,8 +3,6 @@
 To re-record them, run `python -m tests.kubernetes.decode.recorded` and review the diff.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import yaml

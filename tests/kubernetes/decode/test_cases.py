@@ -1,7 +1,5 @@
 """Every manifest in `cases` decodes to its recorded output."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

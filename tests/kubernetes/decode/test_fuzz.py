@@ -1,7 +1,5 @@
 """A corrupted manifest is either decoded or rejected; it never crashes the decoder."""
 
-from __future__ import annotations
-
 import contextlib
 import copy
 from collections.abc import Iterator

@@ -3,8 +3,6 @@
 Each field takes effect, causes a warning, or is rejected with a remedy.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from typing import Any

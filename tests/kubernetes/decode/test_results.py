@@ -1,7 +1,5 @@
 """The outcome that is reported for each applied object."""
 
-from __future__ import annotations
-
 import pytest
 
 from swarmpy.kubernetes.decode.load import apply_outcomes

@@ -1,7 +1,5 @@
 """Which `//` is a comment and which is part of a value."""
 
-from __future__ import annotations
-
 import pytest
 
 from swarmpy.errors import InvalidManifest

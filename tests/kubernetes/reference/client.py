@@ -1,7 +1,5 @@
 """A small Kubernetes API client that sends the same request to two servers and compares them."""
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import copy

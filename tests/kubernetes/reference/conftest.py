@@ -3,8 +3,6 @@
 All tests share them, so a test works in its own `namespace`, and removes what it adds outside it.
 """
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Iterator
 from pathlib import Path

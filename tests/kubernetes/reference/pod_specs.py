@@ -3,8 +3,6 @@
 Values are plausible, but not all are valid. kube-apiserver decides which ones are.
 """
 
-from __future__ import annotations
-
 import copy
 import random
 from collections.abc import Iterator

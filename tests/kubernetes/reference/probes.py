@@ -3,8 +3,6 @@
 A probe's title is the first cell of its row in the table of differences, if it has one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any

@@ -1,7 +1,5 @@
 """Generates seeded sequences of API requests, and finds where two servers answer differently."""
 
-from __future__ import annotations
-
 import itertools
 import json
 import random

@@ -1,7 +1,5 @@
 """Starts the real kube-apiserver with etcd, and a SwarmPy manager, on loopback addresses."""
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import json

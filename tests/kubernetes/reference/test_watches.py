@@ -3,8 +3,6 @@
 Streaming lists are not compared: kube-apiserver refuses them with the etcd that the tests use.
 """
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """An HTTPS server for webhooks that tests define as functions."""
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import json

@@ -1,7 +1,5 @@
 """Cluster settings, autolock, the unlock key and backups."""
 
-from __future__ import annotations
-
 import pytest
 
 from swarmpy.errors import InvalidInput, WrongState

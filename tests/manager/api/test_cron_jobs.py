@@ -1,7 +1,5 @@
 """Creating, updating, running and removing cron jobs."""
 
-from __future__ import annotations
-
 import pytest
 
 from swarmpy.errors import AlreadyExists, Conflict, InUse, InvalidInput, NotFound

@@ -1,7 +1,5 @@
 """Updating a config or secret creates a version, and workloads that follow it are updated."""
 
-from __future__ import annotations
-
 import pytest
 
 from swarmpy.errors import AlreadyExists, InUse, InvalidInput, NotFound

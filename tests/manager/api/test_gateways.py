@@ -1,7 +1,5 @@
 """Which gateway a deployment gives a network whose default one a service requests."""
 
-from __future__ import annotations
-
 import pytest
 
 from swarmpy.core.cluster.capabilities import RELEASE_0_6

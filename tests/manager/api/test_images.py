@@ -1,7 +1,5 @@
 """Which tags are looked up, and which digests an update keeps."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Creating, updating and removing load balancers, and reporting their backends."""
 
-from __future__ import annotations
-
 import pytest
 
 from swarmpy.errors import AlreadyExists, Conflict, InvalidInput, NotFound

@@ -1,7 +1,5 @@
 """A deployment loads only the configs and secrets that are relevant to it."""
 
-from __future__ import annotations
-
 import pytest
 
 from swarmpy.manager.queries.stack_state import relevant_files

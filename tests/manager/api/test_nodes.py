@@ -1,7 +1,5 @@
 """Looking up, listing and updating nodes and tasks; explanations, events and networks."""
 
-from __future__ import annotations
-
 import pytest
 
 from swarmpy.errors import AlreadyExists, Ambiguous, InUse, InvalidInput, NotFound, StateConflict

@@ -1,7 +1,5 @@
 """Objects of several stacks are applied and deleted atomically, and other objects are unchanged."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Rebalancing tasks, and maintenance windows of nodes."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

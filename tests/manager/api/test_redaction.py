@@ -1,7 +1,5 @@
 """Control API responses never contain secret data, token hashes or the CA key."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from typing import Any

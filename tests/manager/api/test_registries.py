@@ -1,7 +1,5 @@
 """Registry credentials are stored and sent to the nodes that need them, but never returned."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 

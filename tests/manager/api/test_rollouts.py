@@ -1,7 +1,5 @@
 """Rolling back, pausing and resuming services, and their revision history."""
 
-from __future__ import annotations
-
 import pytest
 
 from swarmpy.core.model.actions import SetRollout

@@ -1,7 +1,5 @@
 """Listing routes with their problems, explaining URLs, and route certificates."""
 
-from __future__ import annotations
-
 import pytest
 
 from swarmpy.core.cluster.capabilities import CAPABILITIES, RELEASE_0_6

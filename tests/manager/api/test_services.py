@@ -1,7 +1,5 @@
 """Creating, updating and removing services. The spec version changes only with the task spec."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """A deployment changes only what is its own, and deploys what the file means."""
 
-from __future__ import annotations
-
 from contextlib import contextmanager
 
 import pytest

@@ -1,7 +1,5 @@
 """Planning a deployment as a dry run, and rolling a stack back."""
 
-from __future__ import annotations
-
 import pytest
 
 from swarmpy.core.stack.history import REVISIONS_KEPT

@@ -1,7 +1,5 @@
 """A stack is deployed atomically."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """MeasureTasks and GetMetricHistory return the current resource usage of tasks and hosts."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

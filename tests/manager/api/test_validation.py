@@ -1,7 +1,5 @@
 """Invalid and contradictory specs are rejected with the field, a reason and a remedy."""
 
-from __future__ import annotations
-
 import pytest
 
 from swarmpy.errors import InvalidInput

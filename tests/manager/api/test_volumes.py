@@ -1,7 +1,5 @@
 """Creating volumes, listing them with their users, and removing unused ones."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

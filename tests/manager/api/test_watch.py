@@ -1,7 +1,5 @@
 """A watch starts with the full state, and resyncs a client that falls behind."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 

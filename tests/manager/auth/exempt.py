@@ -4,8 +4,6 @@ A new field must be added here or get a rule: tests/manager/auth/test_field_rule
 protobuf descriptors and fails otherwise.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 ADMINISTRATORS_ONLY = frozenset(

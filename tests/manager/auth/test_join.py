@@ -1,7 +1,5 @@
 """A new node gets a certificate for a valid token, and a clear error otherwise."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass

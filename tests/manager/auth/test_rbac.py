@@ -1,7 +1,5 @@
 """RBAC over real gRPC: an account can do what its roles allow, on any manager."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A member renews an expired certificate: by proof of possession, or later with a node token."""
 
-from __future__ import annotations
-
 import pytest
 
 from swarmpy.core.validation.stack import validate_cluster_settings

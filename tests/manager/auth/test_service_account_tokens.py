@@ -1,7 +1,5 @@
 """Bearer tokens: who gets one, what it is valid for, and when it is renewed and ends."""
 
-from __future__ import annotations
-
 import base64
 import json
 import random

@@ -1,7 +1,5 @@
 """Single sign-on against a real provider, with a follower that forwards to the leader."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import subprocess

@@ -1,7 +1,5 @@
 """Every node probes the others, and nodes that do not report in time are listed."""
 
-from __future__ import annotations
-
 import asyncio
 
 from swarmpy.manager.brokers.connectivity import TIMEOUT_S

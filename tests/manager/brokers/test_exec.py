@@ -1,7 +1,5 @@
 """A command's input and output pass between a client and the agent that runs it."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """A search asks every node, merges by time, and says what it could not read."""
 
-from __future__ import annotations
-
 import pytest
 
 from swarmpy.core.cluster.capabilities import RELEASE_0_6

@@ -1,7 +1,5 @@
 """Logs are merged from every responsive node, and other nodes cause a warning."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """ACME certificates: issuance by a real server, renewal, and retries after failures."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Each action is written to one transaction, and task states never move backwards."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """The leader samples the usage of autoscaled tasks and scales their services."""
 
-from __future__ import annotations
-
 from swarmpy.manager.brokers.stats import TIMEOUT_S
 from swarmpy.pb.dispatcher_pb2 import TaskUsage, UsageReport
 from swarmpy.pb.types_pb2 import TASK_STATE_RUNNING, AutoscaleConfig

@@ -1,7 +1,5 @@
 """A controller reconciles the current state after a change or at a requeue time."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import AsyncIterator, Iterable

@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 from swarmpy.core.cluster.keyring import PROPAGATION_MS, ROTATION_INTERVAL_MS, URGENT_PROPAGATION_MS
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.gossip_keys import GossipKeyRotator

@@ -1,7 +1,5 @@
 """The orchestrators converge when they run concurrently and commit independently."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Coroutine

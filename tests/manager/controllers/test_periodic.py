@@ -1,7 +1,5 @@
 """A periodic task is retried after an expected error, and stops on a bug."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 

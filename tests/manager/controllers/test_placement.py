@@ -1,7 +1,5 @@
 """The allocator and the scheduler, on a real store without Raft."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections import Counter

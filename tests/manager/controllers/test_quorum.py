@@ -1,7 +1,5 @@
 """Raft membership follows the desired roles, and a demotion never loses quorum."""
 
-from __future__ import annotations
-
 import pytest
 
 from swarmpy.errors import WrongState

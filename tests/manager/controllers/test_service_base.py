@@ -1,7 +1,5 @@
 """Service controllers handle task changes that arrive late, and skip irrelevant ones."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import AsyncIterator

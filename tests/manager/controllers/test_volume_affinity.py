@@ -1,7 +1,5 @@
 """A task is scheduled on the node that has its volumes, or reports why it is pending."""
 
-from __future__ import annotations
-
 import pytest
 
 from swarmpy.pb.objects_pb2 import Task, Volume

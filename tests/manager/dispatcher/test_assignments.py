@@ -1,7 +1,5 @@
 """A node is assigned what its tasks need, and nothing that only other nodes need."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

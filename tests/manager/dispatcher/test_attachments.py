@@ -1,7 +1,5 @@
 """A node reserves and releases addresses for its own standalone containers."""
 
-from __future__ import annotations
-
 import pytest
 
 from swarmpy.errors import InUse, InvalidInput, NotFound, PermissionDenied, WrongState

@@ -1,7 +1,5 @@
 """A node receives only the services that it publishes or can reach."""
 
-from __future__ import annotations
-
 from swarmpy.manager.dispatcher.balancers import AffectedNodes, Balancers
 from swarmpy.pb.objects_pb2 import LoadBalancer, Network, NetworkPolicy, Node, Service, Stack, Task
 from swarmpy.pb.specs_pb2 import (

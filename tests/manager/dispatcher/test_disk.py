@@ -1,7 +1,5 @@
 """A node's disk pressure is stored, and each change records one event."""
 
-from __future__ import annotations
-
 from swarmpy.pb.dispatcher_pb2 import DiskReport
 from tests.manager.fake_agent import Swarm
 from tests.manager.stopped_clock import settle

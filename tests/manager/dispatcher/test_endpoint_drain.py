@@ -1,7 +1,5 @@
 """An agent is notified once no node routes new requests to its stopping task."""
 
-from __future__ import annotations
-
 from swarmpy.manager.dispatcher.endpoint_drain import EndpointDrainTracker
 from swarmpy.pb.http_pb2 import TaskTraffic
 from swarmpy.pb.objects_pb2 import Service

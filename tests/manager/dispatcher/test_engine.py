@@ -1,7 +1,5 @@
 """A node with an unresponsive engine gets no new tasks, and is down after a grace period."""
 
-from __future__ import annotations
-
 from swarmpy.core.model.node import is_schedulable
 from swarmpy.manager.settings import ManagerSettings
 from swarmpy.pb.dispatcher_pb2 import EngineReport

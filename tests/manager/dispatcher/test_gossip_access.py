@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 from swarmpy.manager.dispatcher.gossip_access import ADDRESSES_MAX, seed_addresses
 from swarmpy.pb.objects_pb2 import ManagerStatus, Node, NodeStatus
 from swarmpy.store.view import View

@@ -1,7 +1,5 @@
 """A node is down after exactly three missed heartbeats, and ready again with its next message."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

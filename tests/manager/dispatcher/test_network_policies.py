@@ -1,7 +1,5 @@
 """Network policies are recompiled incrementally."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Mapping
 

@@ -1,7 +1,5 @@
 """A burst passes at once, and a steady load is limited to one batch in each interval."""
 
-from __future__ import annotations
-
 from swarmpy.manager.dispatcher.pacer import BURST, Pacer
 
 

@@ -1,7 +1,5 @@
 """An agent first receives its full assignment set, and then only diffs."""
 
-from __future__ import annotations
-
 from itertools import count
 
 import pytest

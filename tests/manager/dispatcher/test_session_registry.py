@@ -1,7 +1,5 @@
 """A commit wakes only the sessions that it can affect."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Task statuses are stored in batches, and only from the node that runs the task."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Pushed images from the SDK through two managers to three nodes with fake engines."""
 
-from __future__ import annotations
-
 import asyncio
 import gzip
 import random

@@ -1,7 +1,5 @@
 """The first task to report an image digest pins it, and a rollback restores it."""
 
-from __future__ import annotations
-
 from swarmpy.manager.api.workloads.rollouts import Rollouts
 from swarmpy.manager.api.workloads.services import Services
 from swarmpy.manager.context import ManagerContext

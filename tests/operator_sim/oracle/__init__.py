@@ -4,8 +4,6 @@ It knows the files, what the commands printed and returned, the records that tas
 results of requests. It imports nothing from SwarmPy, which an import contract enforces.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 
 from tests.operator_sim.observations import Run

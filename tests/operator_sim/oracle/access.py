@@ -1,7 +1,5 @@
 """Promise 2: a version never answers a client that its own file refuses."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from tests.operator_sim.observations import Request

@@ -3,8 +3,6 @@
 The other modules judge a commit as a deployment, with its recorded outcome as the exit code.
 """
 
-from __future__ import annotations
-
 import itertools
 import re
 from collections.abc import Iterator

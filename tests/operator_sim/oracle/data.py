@@ -3,8 +3,6 @@
 Records that a recovery loses beyond what it announced are reported here too, under promise 3.
 """
 
-from __future__ import annotations
-
 import bisect
 import itertools
 import math

@@ -4,8 +4,6 @@ the exit code and the history say which it was.
 A deployment is judged only if no fault affects it, except that no fault may undo a good one.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Iterator
 from dataclasses import replace

@@ -5,8 +5,6 @@ command, or `failure_action: rollback`, may then start an earlier version on it.
 `StaysDown` or `KeepsRunning`, that command must report a risk.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import pairwise
 

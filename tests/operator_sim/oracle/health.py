@@ -3,8 +3,6 @@
 A task's health follows from its file and from when it hung, not from what the swarm reports.
 """
 
-from __future__ import annotations
-
 import itertools
 import math
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """What the operator has asked for at each point of a run, according to the commands' output."""
 
-from __future__ import annotations
-
 import math
 import re
 from bisect import bisect_left

@@ -1,7 +1,5 @@
 """Promise 3: data that goes back to before a migration is reported, and migrated on request."""
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """Promise 5: what a plan says happens, and a command changes nothing that belongs to others."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Iterator

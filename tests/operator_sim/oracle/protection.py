@@ -3,8 +3,6 @@
 data.py checks how many records a recovery loses.
 """
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Iterator
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Promise 2: after a failure, the stack equals its last good file, except as the failure says."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 

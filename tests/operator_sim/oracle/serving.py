@@ -1,7 +1,5 @@
 """Promise 6: a node that boots without a leader starts its servers again, and nothing unsafe."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from tests.operator_sim.observations import Fault, Task

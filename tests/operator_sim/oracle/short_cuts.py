@@ -3,8 +3,6 @@
 After the recovery, no request fails, although replicas may move back.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from tests.operator_sim.observations import Fault, Task

@@ -1,7 +1,5 @@
 """Promise 4: `status` names the cause of failures within a minute, and is otherwise quiet."""
 
-from __future__ import annotations
-
 import itertools
 import math
 from collections import defaultdict

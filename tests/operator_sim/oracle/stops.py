@@ -1,7 +1,5 @@
 """Promise 5: a stop, a start and a deployment of one service do what they say, and no more."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """A broken promise, and the rule by which a finding excuses it."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 

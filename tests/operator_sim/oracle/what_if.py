@@ -1,7 +1,5 @@
 """Promise 3: the loss of a node costs no more than `node what-if` has said just before."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from tests.operator_sim.oracle.data import Use, uses_by_data

@@ -4,8 +4,6 @@ Each member runs a private copy of the module on its `Stock`'s clock, driven onl
 Pickle is replaced by Python literals.
 """
 
-from __future__ import annotations
-
 import ast
 import logging
 from collections import deque

@@ -3,8 +3,6 @@
 Each class reproduces one defect and checks that SwarmPy does not have it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import os

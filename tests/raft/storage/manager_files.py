@@ -7,8 +7,6 @@
 Entries 2 to 40 are durable. One more was written, but not acknowledged, when the power failed.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Callable

@@ -5,8 +5,6 @@ A manager that starts has a prefix of the log that includes every durable entry.
 is truncation of the durable end of the last file, which is indistinguishable from a crash.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from dataclasses import dataclass, field

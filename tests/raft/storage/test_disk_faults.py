@@ -1,7 +1,5 @@
 """A full disk is temporary and a failed disk is fatal. Neither loses acknowledged writes."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

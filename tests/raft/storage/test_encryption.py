@@ -1,7 +1,5 @@
 """Encryption at rest: log and snapshot files reveal nothing without the key."""
 
-from __future__ import annotations
-
 import base64
 import random
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Asynchronous fdatasync through Linux AIO."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """LocalDisk on a real file system."""
 
-from __future__ import annotations
-
 import errno
 import resource
 import signal

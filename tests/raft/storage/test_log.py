@@ -1,7 +1,5 @@
 """The write-ahead log recovers what was synced, after a crash at any byte."""
 
-from __future__ import annotations
-
 import errno
 import random
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Offline access to a stopped manager's files: reading, force-new-cluster and snapshot restore."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

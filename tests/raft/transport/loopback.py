@@ -1,7 +1,5 @@
 """A cluster port without TLS, for tests on real sockets. The caller sends its name first."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections.abc import AsyncIterator, Awaitable, Callable

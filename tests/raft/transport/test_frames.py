@@ -1,7 +1,5 @@
 """Received frames are validated before they are processed."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """Two managers keep one link, whichever dials. Non-members and oversized frames are rejected."""
 
-from __future__ import annotations
-
 import asyncio
 import ctypes
 import socket

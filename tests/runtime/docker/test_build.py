@@ -1,7 +1,5 @@
 """Images are built by a real engine, and tagged by their content."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import shutil

@@ -1,7 +1,5 @@
 """Devices, log drivers and exit messages, on a real engine."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import Any

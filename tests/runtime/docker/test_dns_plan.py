@@ -1,7 +1,5 @@
 """Containers use the node's DNS server where it listens, and engine aliases do not shadow it."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

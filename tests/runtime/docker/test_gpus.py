@@ -1,7 +1,5 @@
 """Which GPUs are in use, given the engine's container list."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Host options such as sysctls and ulimits take effect on a real engine."""
 
-from __future__ import annotations
-
 import pytest
 
 from swarmpy.pb.objects_pb2 import Task

@@ -1,7 +1,5 @@
 """Pulls from a real registry: by tag or digest, with or without a login, with progress."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import io

@@ -1,7 +1,5 @@
 """The kubelet's rules that need a real engine: restarts from the image, logs and exit messages."""
 
-from __future__ import annotations
-
 import pytest
 from docker import APIClient
 

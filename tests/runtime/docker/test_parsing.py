@@ -1,7 +1,5 @@
 """Parsing of engine responses. These tests need no engine."""
 
-from __future__ import annotations
-
 import struct
 from typing import Any
 

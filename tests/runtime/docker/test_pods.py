@@ -1,7 +1,5 @@
 """Pods on a real engine: what their containers share, and what outlives them."""
 
-from __future__ import annotations
-
 import asyncio
 import urllib.request
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The engine's per-layer pull events are summarized in one line, and its errors explained."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """A mount of the engine's socket is replaced with the node's Docker API socket."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """The record of pulled images, the engine's directories, log limits, and task files."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import time

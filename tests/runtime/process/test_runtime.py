@@ -1,7 +1,5 @@
 """Behavior specific to the process runtime. Shared behavior is tested in tests/conformance."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

@@ -1,7 +1,5 @@
 """Volume archives: what they keep, how GNU tar reads them, and what a restore refuses."""
 
-from __future__ import annotations
-
 import asyncio
 import gzip
 import hashlib

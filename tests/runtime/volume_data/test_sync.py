@@ -1,7 +1,5 @@
 """The incremental copy of a volume to another node."""
 
-from __future__ import annotations
-
 import mmap
 import os
 import random

@@ -1,7 +1,5 @@
 """Directory trees with every kind of entry, and nodes that keep volumes in plain directories."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import stat

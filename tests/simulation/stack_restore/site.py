@@ -1,7 +1,5 @@
 """A stack with every kind of data on two nodes, which was upgraded after a restore point."""
 
-from __future__ import annotations
-
 import asyncio
 from functools import partial
 

@@ -1,7 +1,5 @@
 """Power cuts and lost nodes at each step of a stack's restore leave all old or all new data."""
 
-from __future__ import annotations
-
 import pytest
 
 from swarmpy.core.model.volumes import is_held

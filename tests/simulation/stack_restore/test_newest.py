@@ -1,7 +1,5 @@
 """Which restore point a stack gets after a step of the clock, and beside an unreadable one."""
 
-from __future__ import annotations
-
 import pytest
 
 from swarmpy.errors import StorageCorrupt

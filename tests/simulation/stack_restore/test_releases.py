@@ -1,7 +1,5 @@
 """A restore returns what ran at its point, and is no more open than the stack is today."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """What the restore of a stack returns, keeps and refuses, in a whole swarm."""
 
-from __future__ import annotations
-
 import pytest
 
 from swarmpy.core.stack.history import rollback_target

@@ -3,8 +3,6 @@
 manager/storage/restore_points/README.md has the protocol.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """Serves the streams of core/storage/backups/transfers.py, and removes what backups leave here."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Mapping
 from contextlib import AsyncExitStack, asynccontextmanager, suppress

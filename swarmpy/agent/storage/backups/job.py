@@ -1,7 +1,5 @@
 """Makes one consistent backup of a volume: from a snapshot, a local copy or a command."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
 from contextlib import aclosing, asynccontextmanager, suppress
@@ -178,7 +176,7 @@ class VolumeBackup:
                 "standby, which gives the volume snapshots",
             ) from error
 
-    async def _command_output(self) -> AsyncGenerator[bytes, None]:
+    async def _command_output(self) -> AsyncGenerator[bytes]:
         """Yield the command's stdout. Raises unless it succeeds and all of that was read."""
         job, argv = self._job, list(self._volume.spec.backup.command.args)
         what = f"the backup command of volume {self._name!r}"

@@ -1,7 +1,5 @@
 """Keeps the deadline of each container in the fence equal to the end of its volumes' leases."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Collection, Iterable, Mapping
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Loads the code for leases only on a node that holds or renews one."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from dataclasses import dataclass
 from typing import TYPE_CHECKING

@@ -1,7 +1,5 @@
 """Exchanges a node's leases with the leader, and stores them."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """What the modules for leases get from the agent."""
 
-from __future__ import annotations
-
 import asyncio
 import shlex
 from collections.abc import Callable, Mapping, Sequence

@@ -7,8 +7,6 @@ restart ────────────────────────
 prevent an automatic failover
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Collection
 from contextlib import suppress

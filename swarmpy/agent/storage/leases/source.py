@@ -4,8 +4,6 @@ A lease is enforced only after the standby has renewed it once. If the two nodes
 other, the volume therefore has no automatic failover, and lost quorum cannot stop its tasks.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Collection, Iterable, Sequence
 from contextlib import suppress
@@ -155,7 +153,7 @@ class Source:
                 response = await self._parts.port.renew(
                     grant.standby_address, grant.terms.standby_node_id, request
                 )
-        except (SwarmPyError, TimeoutError):
+        except SwarmPyError, TimeoutError:
             cause = f"there is no connection to {grant.standby_address}"
         for lease in leases:
             if lease.grant.terms.id in response.lease_ids:

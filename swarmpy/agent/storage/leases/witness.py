@@ -1,7 +1,5 @@
 """Renews the leases of other nodes as their standby, also while there is no leader."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from swarmpy.interfaces import Clock

@@ -1,7 +1,5 @@
 """Registers the streams of standby copies, and loads their handlers on first use."""
 
-from __future__ import annotations
-
 import asyncio
 from functools import cache
 from typing import TYPE_CHECKING

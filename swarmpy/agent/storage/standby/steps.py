@@ -1,7 +1,5 @@
 """Runs the leader's steps on this node's pools, as in core/storage/standby/transfers.py."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from contextlib import AsyncExitStack

@@ -13,8 +13,6 @@
 other signals are empty frames. The leader sends `go` once the volume's tasks have stopped.
 """
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from functools import partial

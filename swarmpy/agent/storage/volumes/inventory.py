@@ -1,7 +1,5 @@
 """Reports which volumes this node holds, and removes those that the managers want removed."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 

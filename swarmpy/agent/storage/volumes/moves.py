@@ -1,7 +1,5 @@
 """Serves this node's part of volume moves, as in core/storage/volumes/transfers.py."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from functools import partial

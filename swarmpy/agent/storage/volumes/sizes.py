@@ -1,7 +1,5 @@
 """Measures this node's copies of volumes when the leader asks for their sizes."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from typing import Final

@@ -1,7 +1,5 @@
 """Issues the account credential of a kubeconfig or a Docker context."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Annotated
 

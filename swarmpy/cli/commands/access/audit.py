@@ -1,7 +1,5 @@
 """`swarmpy audit`: searches the audit logs of all managers."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Annotated
 

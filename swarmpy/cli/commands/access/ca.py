@@ -1,7 +1,5 @@
 """`swarmpy swarm ca`: prints the CA certificate, and rotates the CA."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

@@ -1,7 +1,5 @@
 """Stores one credential for three clients: as a context, a kubeconfig and a Docker context."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """`swarmpy context`: manages named connections to swarms."""
 
-from __future__ import annotations
-
 import os
 from dataclasses import asdict
 from pathlib import Path

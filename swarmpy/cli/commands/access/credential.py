@@ -1,7 +1,5 @@
 """`swarmpy credential`: lists and revokes the certificates of accounts."""
 
-from __future__ import annotations
-
 import base64
 import re
 from pathlib import Path

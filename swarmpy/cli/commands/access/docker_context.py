@@ -3,8 +3,6 @@
 It writes the CLI's context store itself, so the CLI does not have to be installed yet.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import os
@@ -180,7 +178,7 @@ def _read_object(path: Path) -> dict[str, Any]:
         return {}
     except OSError as error:
         raise InvalidInput(f"cannot read {path}: {error.strerror}") from error
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         value = None
     if not isinstance(value, dict):
         raise InvalidInput(f"{path} does not contain a JSON object", remedy="repair or remove it")

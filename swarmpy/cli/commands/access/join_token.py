@@ -1,7 +1,5 @@
 """`swarmpy swarm join-token`: Docker's command for join tokens, except that tokens expire."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

@@ -1,7 +1,5 @@
 """`swarmpy kubeconfig`: gives kubectl, helm and other Kubernetes clients access to the swarm."""
 
-from __future__ import annotations
-
 import os
 import tempfile
 from pathlib import Path

@@ -1,7 +1,5 @@
 """`swarmpy login`: gets a short-lived credential through the swarm's single sign-on provider."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import queue

@@ -1,7 +1,5 @@
 """Receives the provider's redirect for `swarmpy login` on a loopback port (RFC 8252, 7.3)."""
 
-from __future__ import annotations
-
 import hmac
 import queue
 import socketserver

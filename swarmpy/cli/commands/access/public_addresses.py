@@ -1,7 +1,5 @@
 """Records where this client reaches the managers, which a host behind NAT cannot know itself."""
 
-from __future__ import annotations
-
 import ipaddress
 import socket
 from collections.abc import Sequence
@@ -54,7 +52,7 @@ def public_host(ssh: Ssh, advertised: str) -> str:
         return ""
     try:
         found = [str(one[4][0]) for one in socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)]
-    except (OSError, UnicodeError):
+    except OSError, UnicodeError:
         return ""
     if own in found or ipaddress.ip_address(found[0]).is_loopback:
         return ""

@@ -1,7 +1,5 @@
 """`swarmpy sso`: sets up single sign-on with an OpenID Connect provider."""
 
-from __future__ import annotations
-
 import sys
 from typing import Annotated, Any
 

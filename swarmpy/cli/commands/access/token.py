@@ -1,7 +1,5 @@
 """`swarmpy token`: manages join tokens."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

@@ -1,7 +1,5 @@
 """`swarmpy user`: manages the members of namespaces, and accepts an invitation."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 

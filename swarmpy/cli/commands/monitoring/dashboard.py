@@ -1,7 +1,5 @@
 """`swarmpy dashboard`: serves the web dashboard on the managers, and creates login links."""
 
-from __future__ import annotations
-
 import socket
 import ssl
 from concurrent.futures import ThreadPoolExecutor

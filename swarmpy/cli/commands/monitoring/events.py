@@ -1,7 +1,5 @@
 """`swarmpy events`: lists and follows events."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

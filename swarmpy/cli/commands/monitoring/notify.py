@@ -1,7 +1,5 @@
 """`swarmpy notify`: manages the receivers that are told of the swarm's problems."""
 
-from __future__ import annotations
-
 from typing import Annotated, Literal
 
 import typer

@@ -1,7 +1,5 @@
 """`swarmpy ui`: serves the web dashboard on the loopback interface."""
 
-from __future__ import annotations
-
 import os
 import secrets
 import sys

@@ -1,7 +1,5 @@
 """`swarmpy why`: shows what a stack runs, or the result of every scheduler filter on every node."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import Annotated
 

@@ -1,7 +1,5 @@
 """`swarmpy balancer`: manages load balancers, which select tasks by label."""
 
-from __future__ import annotations
-
 import contextlib
 import re
 from collections.abc import Iterable, Iterator

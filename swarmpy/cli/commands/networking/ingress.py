@@ -1,7 +1,5 @@
 """`swarmpy ingress`: inspects HTTP routes and their traffic, and configures ACME."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from pathlib import Path

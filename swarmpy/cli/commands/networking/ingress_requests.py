@@ -1,7 +1,5 @@
 """`swarmpy ingress logs`, and the busiest clients for `swarmpy ingress top`."""
 
-from __future__ import annotations
-
 from typing import Annotated, Any, Final
 
 import typer

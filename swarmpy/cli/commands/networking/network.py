@@ -1,7 +1,5 @@
 """`swarmpy network`: manages networks and shows per-task traffic."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Annotated

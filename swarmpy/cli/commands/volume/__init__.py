@@ -1,7 +1,5 @@
 """`swarmpy volume`: manages volumes."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from contextlib import nullcontext
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """`swarmpy volume backup` and `swarmpy volume restore`."""
 
-from __future__ import annotations
-
 import signal
 import sys
 import threading

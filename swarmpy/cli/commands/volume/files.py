@@ -1,7 +1,5 @@
 """`swarmpy volume files`: lists and downloads the files of a backup."""
 
-from __future__ import annotations
-
 import os
 import stat
 from dataclasses import replace

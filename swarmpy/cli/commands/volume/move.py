@@ -1,7 +1,5 @@
 """`swarmpy volume move` and `failover`, and the moves of `swarmpy node drain --move-volumes`."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Annotated
 

@@ -1,7 +1,5 @@
 """`swarmpy volume pools`: lists the pools of nodes, and removes an orphaned one."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import socket

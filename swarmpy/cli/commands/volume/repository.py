@@ -1,7 +1,5 @@
 """`swarmpy repository`: manages the restic repositories that backups are stored in."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Annotated
 

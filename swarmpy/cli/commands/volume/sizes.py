@@ -1,7 +1,5 @@
 """Shows the sizes in `swarmpy volume ls --size`."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
 

@@ -1,7 +1,5 @@
 """Restores of volumes from repositories, for `swarmpy volume restore` and `swarmpy restore`."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from functools import partial
 from typing import Annotated

@@ -1,7 +1,5 @@
 """`swarmpy volume snapshots`, and the backup of a volume to a repository."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

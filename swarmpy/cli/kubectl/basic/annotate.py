@@ -1,7 +1,5 @@
 """`kubectl annotate`: add or remove annotations on workloads and Services."""
 
-from __future__ import annotations
-
 from swarmpy.cli.kubectl.basic.label import MetadataUpdate, OverwriteOption
 from swarmpy.cli.kubectl.change import change_objects
 from swarmpy.cli.kubectl.flags import (

@@ -1,7 +1,5 @@
 """`kubectl create`: create new objects from manifests or from flags."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Annotated
 

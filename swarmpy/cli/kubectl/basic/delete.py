@@ -1,7 +1,5 @@
 """`kubectl delete`: delete objects by name, label selector, kind or manifest."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Annotated
 

@@ -1,7 +1,5 @@
 """`kubectl edit`: open objects in an editor and apply the changes to the swarm."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import subprocess

@@ -1,7 +1,5 @@
 """`kubectl explain`: list the fields of a resource type that SwarmPy recognizes."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

@@ -1,7 +1,5 @@
 """`kubectl expose`: create a Service for a workload or pod."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Annotated, Any
 

@@ -1,7 +1,5 @@
 """`kubectl get`: list objects and optionally watch them for changes."""
 
-from __future__ import annotations
-
 import gc
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager

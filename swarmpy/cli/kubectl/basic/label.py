@@ -1,7 +1,5 @@
 """`kubectl label`, and the argument parsing that it shares with `annotate`."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Annotated, Self

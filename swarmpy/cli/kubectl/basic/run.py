@@ -1,7 +1,5 @@
 """`kubectl run`: run an image in a single pod."""
 
-from __future__ import annotations
-
 from typing import Annotated, Any
 
 import typer

@@ -1,7 +1,5 @@
 """`kubectl set`: change one setting of a workload's containers, or a Service's selector."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Annotated, Any
 

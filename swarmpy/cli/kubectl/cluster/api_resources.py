@@ -1,7 +1,5 @@
 """`kubectl api-resources`: list the supported resource types."""
 
-from __future__ import annotations
-
 from swarmpy.cli.kubectl.verb import Verb, verb
 from swarmpy.cli.output.table import align_rows, write_lines
 from swarmpy.kubernetes.encode.kinds import KINDS

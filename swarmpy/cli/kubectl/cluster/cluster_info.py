@@ -1,7 +1,5 @@
 """`kubectl cluster-info`: display the addresses of the managers."""
 
-from __future__ import annotations
-
 from swarmpy import SyncClient
 from swarmpy.cli.kubectl.verb import Verb, verb
 from swarmpy.cli.output.table import write_lines

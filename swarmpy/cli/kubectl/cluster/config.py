@@ -1,7 +1,5 @@
 """`kubectl config`: display the context and the namespace that the verbs use."""
 
-from __future__ import annotations
-
 import os
 from typing import Annotated
 

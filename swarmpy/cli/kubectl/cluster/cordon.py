@@ -1,7 +1,5 @@
 """`kubectl cordon`: mark nodes as unschedulable."""
 
-from __future__ import annotations
-
 from swarmpy import SyncClient
 from swarmpy.cli.kubectl.nodes import node_verb
 from swarmpy.pb.objects_pb2 import Node

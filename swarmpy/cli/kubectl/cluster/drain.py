@@ -1,7 +1,5 @@
 """`kubectl drain`: evict all pods from nodes, as fast as disruption budgets allow."""
 
-from __future__ import annotations
-
 import time
 from contextlib import suppress
 from typing import Annotated

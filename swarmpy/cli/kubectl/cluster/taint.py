@@ -1,7 +1,5 @@
 """`kubectl taint`: add or remove node taints."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

@@ -1,7 +1,5 @@
 """`kubectl top`: display the CPU and memory usage of pods, services and nodes."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from typing import Annotated
 

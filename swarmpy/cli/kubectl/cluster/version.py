@@ -1,7 +1,5 @@
 """`kubectl version`: print the client and server versions."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

@@ -1,7 +1,5 @@
 """`kubectl attach`: connect to the input and output of a container's main process."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

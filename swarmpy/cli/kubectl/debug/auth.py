@@ -1,7 +1,5 @@
 """`kubectl auth`: inspect permissions and the current identity."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

@@ -1,7 +1,5 @@
 """`kubectl cp`: copy files and directories to or from a container, which must have tar."""
 
-from __future__ import annotations
-
 import io
 import tarfile
 from pathlib import Path
@@ -62,7 +60,7 @@ def _find_task(client: SyncClient, name: str, namespace: str) -> str:
     """Return the id of a pod's task, or else of a service's."""
     try:
         return str(find_pods(client, name, Selection(namespace))[0]["metadata"]["uid"])
-    except (NotFound, PermissionDenied):
+    except NotFound, PermissionDenied:
         found = find_native(client, in_project(client, name))
         if found is None:
             raise

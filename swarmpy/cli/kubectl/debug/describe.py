@@ -1,7 +1,5 @@
 """`kubectl describe`: show the details and events of objects."""
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Iterable, Iterator
 from typing import Any

@@ -1,7 +1,5 @@
 """`kubectl exec`: run a command in a container on any node."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

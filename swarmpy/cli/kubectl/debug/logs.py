@@ -1,7 +1,5 @@
 """`kubectl logs`: print the logs of a pod, a workload's first pod, or pods matching a selector."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import aclosing
 from dataclasses import dataclass

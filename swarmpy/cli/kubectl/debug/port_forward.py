@@ -1,7 +1,5 @@
 """`kubectl port-forward`: forward local ports to a pod."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from contextlib import AbstractAsyncContextManager, closing

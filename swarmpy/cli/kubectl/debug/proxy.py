@@ -1,7 +1,5 @@
 """`kubectl proxy`: serve the Kubernetes API on a local port."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

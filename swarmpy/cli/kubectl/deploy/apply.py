@@ -1,7 +1,5 @@
 """`kubectl apply`: create or update the objects in Kubernetes manifests, and optionally prune."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from functools import partial
 from typing import Annotated

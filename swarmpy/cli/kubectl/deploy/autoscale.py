@@ -1,7 +1,5 @@
 """`kubectl autoscale`: create a HorizontalPodAutoscaler for a workload."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

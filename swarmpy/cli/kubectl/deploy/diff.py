@@ -1,7 +1,5 @@
 """`kubectl diff`: show what `apply` would change."""
 
-from __future__ import annotations
-
 import typer
 
 from swarmpy import SyncClient

@@ -1,7 +1,5 @@
 """`kubectl patch`: update objects with a strategic merge, JSON merge or JSON patch."""
 
-from __future__ import annotations
-
 import json
 from typing import Annotated
 

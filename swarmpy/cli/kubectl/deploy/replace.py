@@ -1,7 +1,5 @@
 """`kubectl replace`: replace existing objects from Kubernetes manifests."""
 
-from __future__ import annotations
-
 from swarmpy.cli.flags.base import with_flags
 from swarmpy.cli.kubectl.manifests import ApplyFlags, apply_manifests
 from swarmpy.cli.kubectl.verb import Verb, verb

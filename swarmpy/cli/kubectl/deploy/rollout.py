@@ -1,7 +1,5 @@
 """`kubectl rollout`: show, pause, resume, restart and undo the rollouts of workloads."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Annotated

@@ -1,7 +1,5 @@
 """`kubectl scale`: set the number of replicas of a workload."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Annotated
 

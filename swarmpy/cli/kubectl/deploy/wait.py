@@ -1,7 +1,5 @@
 """`kubectl wait`: wait until objects meet a condition or are deleted."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Annotated
 

@@ -5,8 +5,6 @@ for all of its containers. A resumed request therefore starts early enough for a
 the cursor drops the lines that it has admitted before.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Merges streams of log lines by time, and holds one batch of each stream that has begun."""
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import AsyncGenerator, Iterable
 from dataclasses import dataclass, field
@@ -10,7 +8,7 @@ from typing import TypeAlias
 
 from swarmpy.pb.dispatcher_pb2 import LogLine
 
-Batches: TypeAlias = AsyncGenerator[list[LogLine], None]
+Batches: TypeAlias = AsyncGenerator[list[LogLine]]
 """Lines in time order. A batch may be empty."""
 
 BATCH_BYTES = 256 << 10

@@ -4,8 +4,6 @@ Case is ignored unless the text has a capital letter, as with `journalctl --grep
 between its words are ignored too. RE2 does this in linear time and bounded memory.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator
 from typing import Final

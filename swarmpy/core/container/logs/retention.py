@@ -1,7 +1,5 @@
 """The rules for retained logs: who owns them, which ones a request selects, and which go first."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from typing import Final, NamedTuple

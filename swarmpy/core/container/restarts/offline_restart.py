@@ -12,8 +12,6 @@ The agent cannot tell lost quorum from a partition behind which the task has bee
 `offline_restart_ban` therefore excludes every task for which a second instance could do harm.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 from swarmpy.core.model.binds import sources_only_on

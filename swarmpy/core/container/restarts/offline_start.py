@@ -4,8 +4,6 @@ A restart in place (offline_restart.py) continues a task that ran a moment ago. 
 swarm may have replaced the task or failed its volumes over, so more conditions apply.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 

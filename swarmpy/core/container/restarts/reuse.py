@@ -10,8 +10,6 @@ its exit code, and that uses up no restart attempt. The new container has no tri
 The exit and the start are recorded as those of a restart without a leader (offline_restart.py).
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from swarmpy.core.container.messages import RESTARTED, SHUT_DOWN

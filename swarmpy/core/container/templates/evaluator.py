@@ -1,7 +1,5 @@
 """Evaluates a parsed template. Templates can only read their context, and their work is limited."""
 
-from __future__ import annotations
-
 from collections import ChainMap
 from collections.abc import Callable, Iterator, Mapping, MutableMapping, Sequence
 from contextlib import contextmanager

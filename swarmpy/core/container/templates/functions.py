@@ -5,8 +5,6 @@ Where Go's `printf` would write a marker such as `%!d(string=1)` into the output
 Sources: https://pkg.go.dev/text/template#hdr-Functions; https://pkg.go.dev/fmt
 """
 
-from __future__ import annotations
-
 import operator
 import re
 from collections.abc import Callable, Mapping

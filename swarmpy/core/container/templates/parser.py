@@ -6,8 +6,6 @@ parentheses, comments, trim markers, and the actions if, else, with, range and e
 Source: https://pkg.go.dev/text/template
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -266,5 +264,5 @@ def _unquote(quoted: str, tokens: _Tokens) -> str:
 
     try:
         return _ESCAPE.sub(unescape, quoted[1:-1].encode()).decode()
-    except (KeyError, ValueError, OverflowError):
+    except KeyError, ValueError, OverflowError:
         raise tokens.error("invalid escape sequence", "UTF-8 text without NUL") from None

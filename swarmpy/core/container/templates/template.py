@@ -15,8 +15,6 @@ https://docs.docker.com/reference/cli/docker/service/create/#create-services-usi
 https://kubernetes.io/docs/tasks/inject-data-application/define-interdependent-environment-variables/
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Mapping, Sequence
 

@@ -1,7 +1,5 @@
 """Findings about Ingresses and the routes of Gateway API."""
 
-from __future__ import annotations
-
 from swarmpy.core.findings.finding import warning
 
 _ENFORCE = (

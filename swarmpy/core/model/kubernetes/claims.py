@@ -4,8 +4,6 @@ Deleting a claim or its namespace removes the volume, unless it is retained. It 
 it keeps its name, node and data, and only a claim of the same namespace and name gets it again.
 """
 
-from __future__ import annotations
-
 from swarmpy.core.model.service import NO_STACK
 from swarmpy.core.model.volumes import names_of
 from swarmpy.pb.objects_pb2 import RECLAIM_POLICY_RETAIN, Stack, Volume

@@ -5,8 +5,6 @@ different task spec, which must not replace the pods. They get the new fields wi
 of their template, or with `kubectl rollout restart`.
 """
 
-from __future__ import annotations
-
 import re
 
 from swarmpy.core.container.images import is_latest

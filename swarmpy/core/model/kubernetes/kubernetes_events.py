@@ -3,8 +3,6 @@
 They are rows of `kubernetes_objects`. The swarm's own events have their own table and limit.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable
 from typing import Final

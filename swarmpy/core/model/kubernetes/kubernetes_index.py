@@ -1,7 +1,5 @@
 """The index terms of stored Kubernetes objects, for finding related objects without a scan."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator, Mapping
 from functools import lru_cache

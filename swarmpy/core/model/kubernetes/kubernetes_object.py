@@ -1,7 +1,5 @@
 """Converts between a Kubernetes object and the row that stores it."""
 
-from __future__ import annotations
-
 import json
 from datetime import UTC, datetime
 from typing import Any, Final, Protocol, TypeAlias

@@ -5,8 +5,6 @@ https://kubernetes.io/docs/reference/labels-annotations-taints/
 https://kubernetes.io/docs/concepts/services-networking/service/#environment-variables
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import re

@@ -4,8 +4,6 @@ A node cannot tell a broken path from a peer that is down. A report therefore co
 nodes are in service, and reports that share a node are taken to have one cause.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final, NamedTuple

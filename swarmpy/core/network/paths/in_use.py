@@ -1,7 +1,5 @@
 """Computes the paths on which a node's traffic reaches the tasks of other nodes."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping
 from enum import StrEnum
 from typing import NamedTuple

@@ -4,8 +4,6 @@ A probe covers either the path between two nodes, or one node's own DNS, virtual
 ports as its containers and clients see them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 

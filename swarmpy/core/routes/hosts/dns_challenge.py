@@ -1,7 +1,5 @@
 """Decides which hosts are validated by DNS-01 (RFC 8555, 8.4), and checks the settings for it."""
 
-from __future__ import annotations
-
 import ipaddress
 import re
 from collections.abc import Iterable

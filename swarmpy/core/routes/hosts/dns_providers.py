@@ -3,8 +3,6 @@
 tests/manager/certs/test_dns_provider.py classifies every provider of dns-lexicon.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 SINGLE_VALUE: Final = frozenset({"duckdns"})

@@ -1,7 +1,5 @@
 """Decides which hosts need a managed certificate, and when to renew or retry."""
 
-from __future__ import annotations
-
 import zlib
 from collections.abc import Iterable
 

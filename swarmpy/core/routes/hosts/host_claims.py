@@ -5,8 +5,6 @@ requests for a pattern belong to the most specific claimed pattern that covers i
 claims of that pattern to the oldest.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Iterable
 from typing import NamedTuple

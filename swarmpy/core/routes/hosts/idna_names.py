@@ -3,8 +3,6 @@
 Source: https://url.spec.whatwg.org/#idna (UTS 46, non-transitional)
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Recognizes a proxy that finds its sites through the Docker socket, and so sees only one node."""
 
-from __future__ import annotations
-
 import re
 
 from swarmpy.core.container.docker_socket import is_engine_socket

@@ -1,7 +1,5 @@
 """A service that publishes a port of the built-in ingress takes that port over."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from swarmpy.core.routes.role import is_ingress_node

@@ -6,8 +6,6 @@ requests to a stopping task until its next poll.
 Source: https://doc.traefik.io/traefik/providers/swarm/
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable
 

@@ -1,7 +1,5 @@
 """Explains which route a URL matches, using the same parser and matcher as the routers."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 

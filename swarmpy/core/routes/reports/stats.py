@@ -1,7 +1,5 @@
 """Request statistics per service, and merging of the reports of a node's workers."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections import Counter
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """Describes the problems that keep a route's requests from reaching its services."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import TypeAlias
 

@@ -1,7 +1,5 @@
 """Combines the reports of routers on their traffic to draining tasks."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from swarmpy.pb.http_pb2 import TaskTraffic

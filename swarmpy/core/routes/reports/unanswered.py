@@ -5,8 +5,6 @@ long polls beside answered requests. It counts whether it still waits, its clien
 it has timed out, so the result depends on no timeout.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

@@ -4,8 +4,6 @@ A filter runs only if it applies to the task. `passes` is on the hot path and bu
 `explain` builds the user-facing message, for passing and failing nodes alike.
 """
 
-from __future__ import annotations
-
 import re
 from abc import ABC, abstractmethod
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """The filter for the sources of bind mounts and the devices that only some nodes have."""
 
-from __future__ import annotations
-
 from swarmpy.core.model.binds import BindLocation
 from swarmpy.core.scheduler.filters.base import Filter, TaskRequirements
 from swarmpy.core.scheduler.node_info import NodeInfo

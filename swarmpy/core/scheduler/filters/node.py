@@ -1,7 +1,5 @@
 """Node filters: conditions on a node's own attributes, which placing a task does not change."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterable
 

@@ -1,7 +1,5 @@
 """The filter pipeline, in the order in which explanations list the filters."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from swarmpy.core.scheduler.filters.base import Filter, TaskRequirements

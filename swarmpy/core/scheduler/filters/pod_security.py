@@ -1,7 +1,5 @@
 """The filter that keeps tasks under a Pod Security Standard off nodes that cannot uphold it."""
 
-from __future__ import annotations
-
 from swarmpy.core.auth.pod_security import runs_host_processes
 from swarmpy.core.scheduler.filters.base import Filter, TaskRequirements
 from swarmpy.core.scheduler.node_info import NodeInfo

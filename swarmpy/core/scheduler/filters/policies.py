@@ -1,7 +1,5 @@
 """The filter that keeps new services off nodes that cannot enforce their network policies."""
 
-from __future__ import annotations
-
 from swarmpy.core.scheduler.filters.base import Filter, TaskRequirements
 from swarmpy.core.scheduler.node_info import NodeInfo
 

@@ -3,8 +3,6 @@
 Except for `DiskPressure`, their results can change with every placement.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 
 from swarmpy.core.container.devices import ALL

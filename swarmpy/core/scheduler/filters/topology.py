@@ -1,7 +1,5 @@
 """Filters on the tasks in a node's topology domain: affinity, anti-affinity and topology spread."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from swarmpy.core.scheduler.affinity import AffinityTerm

@@ -8,8 +8,6 @@ A `Release` is a revision with the workloads that run as an earlier one describe
 points record it, and restores deploy it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from copy import deepcopy
 from typing import Any, NamedTuple

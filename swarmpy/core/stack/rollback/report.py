@@ -8,8 +8,6 @@ The report is derived from the history and the tasks, so it follows later change
 rollout or a rollback may use it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Sequence
 from copy import deepcopy
 from dataclasses import replace

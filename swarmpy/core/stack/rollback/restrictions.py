@@ -5,8 +5,6 @@ must stay while an old task may get a request. A restriction that a failed relea
 too. Both are `Route.restricted_parts`, so the route's spec is always that of a revision.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from copy import deepcopy
 

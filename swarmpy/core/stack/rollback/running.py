@@ -1,7 +1,5 @@
 """Says which services a stack's newest revision has changed, and which version each one runs."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from swarmpy.core.model.service import (

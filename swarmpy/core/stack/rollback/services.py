@@ -13,8 +13,6 @@ If the failed services, updated or new, all keep running and may yet become heal
 ones stay too, so that the deployment can still succeed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from copy import deepcopy
 

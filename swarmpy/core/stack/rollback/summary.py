@@ -1,7 +1,5 @@
 """Writes the line of a stack's history that says what it had when its automatic rollback ended."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 
 from swarmpy.core.model.service import (

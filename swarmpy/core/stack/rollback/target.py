@@ -8,8 +8,6 @@ A rollback adds no revision. Its report names the revision to which each service
 returned, so `rollback_spec` also tells what ran after an earlier failure.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from copy import deepcopy
 from functools import cached_property

@@ -1,7 +1,5 @@
 """Paths of files in a snapshot. They are bytes, because a file name need not be UTF-8."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from swarmpy.errors import InvalidInput

@@ -12,8 +12,6 @@ is a backup's own time, or if it is earlier, the time of a backup that is known 
     corrected time    09:00   11:00       11:00   │               12:00
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Sequence
 from typing import NamedTuple, TypeAlias, TypeVar

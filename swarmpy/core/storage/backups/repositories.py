@@ -1,7 +1,5 @@
 """Validates repositories, chooses among them, and hides their credentials."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from typing import Final

@@ -1,7 +1,5 @@
 """Decides which snapshots retention removes."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import datetime

@@ -1,7 +1,5 @@
 """Decides when a volume is backed up, and records the outcomes in its `BackupStatus`."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from swarmpy.core.model.clock_steps import is_in_future

@@ -25,8 +25,6 @@ The engine adds `root=UID:GID:MODE` for a directory, and `empty=true` if that ha
 A member of a restore point also has the tags of core/storage/restore_points/tags.py.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Decides where a volume's backup runs: on which node, and for a command in which container."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from copy import deepcopy
 

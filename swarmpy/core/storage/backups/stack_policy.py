@@ -3,8 +3,6 @@
 The loader applies it to named volumes, which have a declaration.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from copy import deepcopy
 

@@ -5,8 +5,6 @@ leader ── CAPTURE ──> node   one CaptureJob, and then CaptureProgress fr
 leader ── OPEN ──> node      one RepositoryAccess; the node ends the stream if that opens
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from swarmpy.pb.backups_pb2 import BackupPolicy

@@ -3,8 +3,6 @@
 Their tags are unreadable too, so each may be the newest backup of anything in the repository.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
 from typing import Final
 

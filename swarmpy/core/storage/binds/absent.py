@@ -9,8 +9,6 @@ out of reach, and a file can no longer be added under that name. So there are th
 - Tasks wait for a source that may have had data, and for one that no directory can stand for.
 """
 
-from __future__ import annotations
-
 import json
 import posixpath
 import re
@@ -113,7 +111,7 @@ def _placeholders(container: ContainerSpec) -> list[str]:
     """Return the targets in a container's label, which a user may have overwritten."""
     try:
         found = json.loads(container.labels.get(PLACEHOLDERS_LABEL, "[]"))
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return []
     return [one for one in found if isinstance(one, str)] if isinstance(found, list) else []
 

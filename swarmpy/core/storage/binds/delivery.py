@@ -12,8 +12,6 @@ the content tells whether something else has written to a path.
 The last two rules do not apply to a directory that is marked as `project`.
 """
 
-from __future__ import annotations
-
 import hashlib
 import posixpath
 from collections.abc import Iterable, Mapping

@@ -4,8 +4,6 @@ Older clients, and the SDK without `bind_sources`, send only absolute paths of t
 Taken as paths on the nodes, these would replace the project files and directories that a stack has.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterator, Mapping
 
 from swarmpy.core.model.binds import (

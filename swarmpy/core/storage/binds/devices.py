@@ -1,7 +1,5 @@
 """Restricts the workloads of a stack to the nodes that have their devices."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from swarmpy.core.container.devices import parse_device

@@ -3,8 +3,6 @@
 The records are in the rows of the nodes, because a stack's own row is deleted with the stack.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import Final, NamedTuple
 

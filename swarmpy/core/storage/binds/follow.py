@@ -4,8 +4,6 @@ The files are a secret that the mount refers to. So an edit is an ordinary updat
 version of a service names its own files. The node decides again when it starts a task.
 """
 
-from __future__ import annotations
-
 import posixpath
 import shlex
 from collections.abc import Callable, Iterable, Iterator, Sequence

@@ -1,7 +1,5 @@
 """Chooses the node of a new bind directory, before its tasks exist."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
 from functools import cached_property

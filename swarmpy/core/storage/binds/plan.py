@@ -4,8 +4,6 @@ A directory is created only here, by a deployment, and never by a task. One that
 therefore stops its tasks from starting, and is not replaced by an empty one.
 """
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager

@@ -15,8 +15,6 @@ The first rule that matches applies:
 Under a Pod Security Standard, a path of the project is always in the stack's own directory.
 """
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Groups a stack's bind mounts by source, and derives the names and paths of each source."""
 
-from __future__ import annotations
-
 import hashlib
 import posixpath
 import re

@@ -1,7 +1,5 @@
 """What is known about a stack's bind sources before a deployment."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property

@@ -1,7 +1,5 @@
 """File trees: the form in which a project's files and directories travel to the nodes."""
 
-from __future__ import annotations
-
 import hashlib
 import posixpath
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """Decides from the silence of a source whether its lease has ended, and whether to fail over."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 

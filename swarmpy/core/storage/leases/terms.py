@@ -1,7 +1,5 @@
 """The terms of a volume's lease: whether it can have one, how long it lasts, and who renews it."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Final, NamedTuple
 

@@ -11,8 +11,6 @@ The times are the corrected ones of backups/order.py, so a clock that was ahead 
 A trial that began after the original's last snapshot looks like a real restore.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import Final

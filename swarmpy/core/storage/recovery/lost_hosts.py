@@ -1,7 +1,5 @@
 """Prepares the volumes of a restored state, and says which data a restore does not return."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator
 
 from swarmpy.core.findings.causes import set_message

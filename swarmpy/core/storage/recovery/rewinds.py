@@ -5,8 +5,6 @@ snapshot      migration      restore
 to_ms            lost        at_ms
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

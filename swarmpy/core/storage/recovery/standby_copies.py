@@ -4,8 +4,6 @@ The copy's pool names its volume, and the id of its snapshot has the time. A cop
 becomes the volume, as in a failover. Any other stays in its pool, which no node owns.
 """
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Collection, Iterable

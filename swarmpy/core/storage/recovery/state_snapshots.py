@@ -11,8 +11,6 @@ The tags are a stored format. They extend those of core/storage/backups/snapshot
     subject=TEXT    NAMESPACE/CONTENT_ID
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterable, Sequence
 from typing import Final

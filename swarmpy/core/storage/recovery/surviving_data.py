@@ -10,8 +10,6 @@ records of where the data was. They are ordered as backups are, and the latest o
 So a copy is never current if the backup was made from another copy afterwards.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final

@@ -1,7 +1,5 @@
 """Chooses the snapshot and the node of a volume's restore, and decides what a failure means."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Decides which volumes form a stack's set, and when they are saved alone."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection
 from typing import Final

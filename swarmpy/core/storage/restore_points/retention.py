@@ -1,7 +1,5 @@
 """Keeps restore points whole during retention, and decides which revisions they still need."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 

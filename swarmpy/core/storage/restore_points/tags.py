@@ -16,8 +16,6 @@ The tags are a stored format. They extend those of core/storage/backups/snapshot
     point-key=TEXT          the member's name in the file, percent-encoded
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from contextlib import suppress

@@ -4,8 +4,6 @@ Those are logins, allowed addresses, TLS and limits. An earlier port returns unl
 one of them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from copy import deepcopy
 

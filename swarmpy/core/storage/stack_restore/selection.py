@@ -1,7 +1,5 @@
 """Selects the snapshots of a stack's restore, and the release that belongs to them."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Sequence
 from typing import NamedTuple

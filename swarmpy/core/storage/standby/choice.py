@@ -1,7 +1,5 @@
 """Decides which volumes are snapshotted together, which node is their standby, and when."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from copy import deepcopy

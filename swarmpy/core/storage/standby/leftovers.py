@@ -6,8 +6,6 @@ Nothing is removed while the volume's own node is away or has lost it, unless th
 being removed. A record stays until its node has confirmed the removal.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 
 from swarmpy.core.model.events import node_name

@@ -1,7 +1,5 @@
 """Counts the pools of a namespace toward its storage quota, and limits their growth."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Decides the size of a pool file. It never shrinks."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from swarmpy.core.cluster.free_disk import STORAGE_RESERVE

@@ -7,8 +7,6 @@
 A node with a snapshot stays the standby until its successor has a newer one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Iterator, Mapping
 from dataclasses import dataclass
 

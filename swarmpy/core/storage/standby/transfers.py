@@ -7,8 +7,6 @@ The subject of STEPS lists the volumes. The node sends an empty frame once no ot
 them, and then answers each StandbyStep with a StandbyStepResult. An error ends the stream.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from typing import Final

@@ -5,8 +5,6 @@ version. After the end-of-archive blocks, where tar readers stop, follows one bl
 of everything before it.
 """
 
-from __future__ import annotations
-
 import hashlib
 from typing import Final
 

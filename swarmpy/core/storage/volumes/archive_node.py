@@ -1,7 +1,5 @@
 """Decides which node's data a backup reads, and which node a restore writes to."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 
 from swarmpy.core.model.events import down_node_hint, lost_node_hint, node_name

@@ -12,8 +12,6 @@ gathers a service on one node. Only the volume's scope, a data policy or the clu
 Binding copies and removes nothing: the other nodes that have a copy become the volume's candidates.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from copy import deepcopy

@@ -9,8 +9,6 @@ neither. `swarmpy volume move VOLUME NODE`, with the volume's own node, repeats 
 deployment that changes the standby setting.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 
 from swarmpy.core.findings.causes import cause_of

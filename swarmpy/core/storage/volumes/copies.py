@@ -8,8 +8,6 @@ down. If the node is removed first, the record of a full copy stays, so that the
 reattached to outdated data when that host joins again (reattach.py).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

@@ -5,8 +5,6 @@ have the outdated data. So it counts as missing until the other nodes have repor
 If one has a copy that the backup does not know, an operator chooses with `swarmpy volume reattach`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from swarmpy.core.cluster.capabilities import VOLUME_MOVES, has_capability

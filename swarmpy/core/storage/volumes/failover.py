@@ -10,8 +10,6 @@ The first is a planned failover. In the last, nothing can stop the source's task
 has to confirm that its host is off.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 
 from swarmpy.core.model.actions import Action

@@ -5,8 +5,6 @@ NEW, because the allocator admits no task with a held volume (model/volumes.py).
 allocated earlier is caught by the transaction that would assign it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from typing import TypeAlias
 

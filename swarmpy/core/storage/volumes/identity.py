@@ -11,8 +11,6 @@ The agent checks this before each container starts (agent/storage/volume_guard.p
 `Volume.missing` from the node's inventory (manager/storage/volumes/inventory.py).
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator
 
 from swarmpy.core.findings.causes import cause_in, cause_of, coded

@@ -22,8 +22,6 @@ The leader's copier (manager/storage/volumes/copier.py) has the nodes do a phase
 `phase_complete`. That work can be repeated, so a new leader starts the current phase again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Final
 

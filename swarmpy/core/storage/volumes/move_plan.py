@@ -5,8 +5,6 @@ node that is connected to the requested one through a task, or through a task th
 job would create.
 """
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress

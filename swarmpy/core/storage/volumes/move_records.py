@@ -1,7 +1,5 @@
 """The records of a move in its volumes: the move itself, its copies, its hold and its events."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import Final
 

@@ -16,8 +16,6 @@ A volume is reattached automatically only when all of these are true:
 Otherwise an operator decides, with `swarmpy volume reattach`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Mapping
 
 from swarmpy.core.model import events

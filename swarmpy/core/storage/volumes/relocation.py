@@ -12,8 +12,6 @@ another one if a task needs both. A pause or a no-schedule taint stops no runnin
 task that shares its volume waits.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import Final

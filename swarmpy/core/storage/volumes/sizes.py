@@ -1,7 +1,5 @@
 """Decides where the size of a volume is measured, and describes the results."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

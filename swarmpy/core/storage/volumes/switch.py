@@ -3,8 +3,6 @@
 move.py describes the phases.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Final
 

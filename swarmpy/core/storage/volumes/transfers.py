@@ -11,8 +11,6 @@ The leader sends one frame: the Volume, or for IMAGES an AssignmentSet with the 
 registry credentials. The node answers with SyncProgress frames.
 """
 
-from __future__ import annotations
-
 import shlex
 from typing import Final
 

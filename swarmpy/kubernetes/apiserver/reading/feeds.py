@@ -5,8 +5,6 @@ request is authorized and audited by a call of its own, which also returns the c
 history must have reached for the response to include all earlier writes.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextvars
 from collections.abc import AsyncGenerator, Callable, Iterator, Sequence
@@ -35,7 +33,7 @@ AUDIT_SOURCE = "watch cache"
 
 def watch_index(
     client: Client, resource: ResourcePath, verb: str, *, with_rows: bool = False
-) -> AsyncGenerator[Changes, None]:
+) -> AsyncGenerator[Changes]:
     """Authorize a read, and yield the leader's index. The stream fails when access is revoked."""
     return client.watch(
         resource.kind.tables,

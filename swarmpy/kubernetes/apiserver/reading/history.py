@@ -8,8 +8,6 @@ A commit's events have consecutive resource versions, and a list has the last ve
 Events are ordered by their content alone, so every manager gives them the same versions.
 """
 
-from __future__ import annotations
-
 import json
 from bisect import bisect_right
 from collections.abc import Collection, Iterator, Sequence

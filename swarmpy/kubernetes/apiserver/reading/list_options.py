@@ -3,8 +3,6 @@
 Source: https://kubernetes.io/docs/reference/using-api/api-concepts/#resource-versions
 """
 
-from __future__ import annotations
-
 import base64
 import json
 import re
@@ -94,7 +92,7 @@ def continue_token(version: int, after: Key) -> str:
 def _parse_token(token: str) -> tuple[int, Key]:
     try:
         parsed = json.loads(base64.urlsafe_b64decode(f"{token}=="))
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         parsed = None
     match parsed:
         case [int(version), str(first), str(second), str(uid)] if version >= 0:

@@ -7,8 +7,6 @@ There are two stages, because a stored object and a view are combined by name:
                   stored object ───────┘   (by namespace and name)
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Hashable, Iterable, Iterator
 from typing import Any, Generic, TypeAlias, TypeVar

@@ -1,7 +1,5 @@
 """Serves get, list and watch requests."""
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Callable, Iterable
 from contextlib import aclosing, suppress

@@ -4,8 +4,6 @@ A watch has no queue, only its position in a history. One that falls behind the 
 Source: https://kubernetes.io/docs/reference/using-api/api-concepts/#efficient-detection-of-changes
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from contextlib import aclosing, suppress
@@ -60,7 +58,7 @@ class Start(NamedTuple):
 class Access(NamedTuple):
     """The caller's permission to watch."""
 
-    stream: AsyncGenerator[Changes, None]
+    stream: AsyncGenerator[Changes]
     """The rest of `watch_index`, which fails when the permission or the credential is revoked."""
     version: int
     """The leader's latest resource version when the stream was opened."""

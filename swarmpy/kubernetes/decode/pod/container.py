@@ -1,7 +1,5 @@
 """Decodes one container of a pod, including its environment variables and ports."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 

@@ -1,7 +1,5 @@
 """The downward API: pod fields exposed as variables (`fieldRef`) or files (`downwardAPI`)."""
 
-from __future__ import annotations
-
 from swarmpy.core.model.kubernetes.pod_identity import (
     JOB_PREFIX,
     POD_INDEX_LABEL,

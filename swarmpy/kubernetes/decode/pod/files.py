@@ -3,8 +3,6 @@
 The files are updated in place, as in Kubernetes.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping, MutableSequence, Sequence
 from functools import partial

@@ -3,8 +3,6 @@
 A priority is a number, or the name of a PriorityClass.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import product
 from math import prod

@@ -1,7 +1,5 @@
 """Decodes a PodSpec, from a Pod or from the template of a workload."""
 
-from __future__ import annotations
-
 from swarmpy.core.auth.service_accounts import DEFAULT_ACCOUNT
 from swarmpy.core.model.kubernetes.pod_identity import DNS_LABEL
 from swarmpy.core.model.pod import all_containers

@@ -1,7 +1,5 @@
 """Decodes the probes and lifecycle hooks of a container."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import TypeAlias
 

@@ -1,7 +1,5 @@
 """Decodes a container's resource requests and limits, and `resourceFieldRef` references to them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from decimal import Decimal
 from math import ceil

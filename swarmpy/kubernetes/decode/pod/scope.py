@@ -1,7 +1,5 @@
 """State and helpers shared by the decoders of one pod: its scope, names, references and ports."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field

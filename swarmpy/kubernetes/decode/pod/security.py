@@ -1,7 +1,5 @@
 """Decodes the security context of a container, and the host namespaces that it shares."""
 
-from __future__ import annotations
-
 from swarmpy.core.findings.catalogue.manifest import PRIVILEGED
 from swarmpy.kubernetes.decode.context import DecodeContext
 from swarmpy.manifest.reader import Reader

@@ -1,7 +1,5 @@
 """Decodes the `volumeMounts` of a container."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 

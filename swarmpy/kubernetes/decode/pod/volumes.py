@@ -1,7 +1,5 @@
 """Decodes the `volumes` of a pod into functions that mount them in a container."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Collection, Mapping
 from typing import TypeAlias

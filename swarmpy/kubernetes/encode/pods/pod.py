@@ -5,8 +5,6 @@ as in Kubernetes. Tasks of stateful services and standalone pods keep their name
 appears only after its predecessor has disappeared.
 """
 
-from __future__ import annotations
-
 import copy
 import json
 from collections.abc import Iterable, Iterator

@@ -4,8 +4,6 @@ A task that runs as a pod reports the status of each container. A plain task is 
 container exits, so its restart count and last state come from the task that it replaces.
 """
 
-from __future__ import annotations
-
 import re
 from operator import attrgetter
 from typing import Any

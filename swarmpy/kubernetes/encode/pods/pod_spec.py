@@ -3,8 +3,6 @@
 Settings that Kubernetes cannot express are omitted; `swarmpy service inspect` shows the full spec.
 """
 
-from __future__ import annotations
-
 import re
 import secrets
 from collections.abc import Callable, Iterable, Iterator

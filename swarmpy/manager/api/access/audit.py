@@ -1,7 +1,5 @@
 """Searches the audit log: the leader queries every manager and merges the results."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any, Final
 

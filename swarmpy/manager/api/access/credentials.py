@@ -4,8 +4,6 @@ A join token expires, and its secret is returned once and stored only as a hash.
 are created as objects of a stack.
 """
 
-from __future__ import annotations
-
 from cryptography import x509
 
 from swarmpy.core.auth.ca_rotation import pending_nodes, trusted_roots

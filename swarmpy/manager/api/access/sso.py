@@ -1,7 +1,5 @@
 """Handlers for the settings of single sign-on."""
 
-from __future__ import annotations
-
 from swarmpy.core.auth import sso
 from swarmpy.errors import WrongState
 from swarmpy.manager.auth.oidc.sign_in import check_provider

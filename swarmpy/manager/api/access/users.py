@@ -1,7 +1,5 @@
 """Handlers that add, list and remove users, and exchange an invitation for a credential."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

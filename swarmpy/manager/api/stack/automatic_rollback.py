@@ -1,7 +1,5 @@
 """Writes a part of an automatic rollback, with the current permissions of the deployer."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from functools import partial
 
@@ -45,7 +43,7 @@ async def restore(
         with acting_as(KubernetesAuthor(user=user), None), reported_to(lambda _: None):
             located = await _with_nodes(ctx, broker, restoration)
             await ctx.write(partial(_write, ctx, revision.stack_id, located))
-    except (Conflict, NotLeader, OutcomeUnknown, StorageFull):
+    except Conflict, NotLeader, OutcomeUnknown, StorageFull:
         await ctx.clock.sleep(RETRY_S)
         return None
     except SwarmPyError as error:

@@ -3,8 +3,6 @@
 manager/controllers/retirement.py removes it when the deployment has succeeded.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 

@@ -4,8 +4,6 @@
 reports their findings. `commit` runs `plan` in a write, which the origin can refuse.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial

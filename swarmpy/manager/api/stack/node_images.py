@@ -5,8 +5,6 @@ data. Tasks pull by digest, so after `stack rm` the node's tag may be older, and
 record applies instead.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Iterator
 

@@ -1,7 +1,5 @@
 """Renders a deployment's findings for clients and programs that do not read them."""
 
-from __future__ import annotations
-
 from swarmpy.core.findings.catalogue import binds, protection, storage, traffic
 from swarmpy.core.findings.finding import KINDS, is_risk, sentence
 from swarmpy.pb.control_pb2 import DeployStackRequest, DeployStackResponse

@@ -3,8 +3,6 @@
 The revision still describes the whole stack: the selected services, and the others as they are.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from copy import deepcopy
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """What differs between the deployment of a file, of some of its services, and of a revision."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from swarmpy.core.stack.history import is_good

@@ -1,7 +1,5 @@
 """Writes the plan for a stack to one transaction."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from copy import deepcopy
 from dataclasses import dataclass, field, replace

@@ -1,7 +1,5 @@
 """Finds out, before a deployment is committed, where its data and its tasks will be."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from copy import deepcopy
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Finds the effects of a stack's deployment or removal that its caller may not intend."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from copy import deepcopy
 

@@ -1,7 +1,5 @@
 """Handlers for stacks. A manifest is planned and deployed atomically, in one transaction."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from swarmpy.core.findings.finding import merged, sentence

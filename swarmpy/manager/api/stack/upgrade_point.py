@@ -1,7 +1,5 @@
 """Makes a restore point before an upgrade, while the old version serves. Nothing here restores."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from typing import Final

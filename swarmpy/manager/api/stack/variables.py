@@ -1,7 +1,5 @@
 """Handlers for the variables that a stack stores. None of them deploys anything."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from swarmpy.core.stack.stored_inputs import VARIABLES_FORMAT, validate_variables

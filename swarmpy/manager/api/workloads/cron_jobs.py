@@ -1,7 +1,5 @@
 """Handlers that create, update, run, remove and list cron jobs."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from copy import deepcopy
 from dataclasses import replace

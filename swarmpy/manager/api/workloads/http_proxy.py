@@ -3,8 +3,6 @@
 The leader writes the request itself, because its method decides which permission it needs.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import ssl

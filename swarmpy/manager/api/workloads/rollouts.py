@@ -1,7 +1,5 @@
 """Handlers that roll back, pause, resume, promote and restart services, and list revisions."""
 
-from __future__ import annotations
-
 from swarmpy.core.model.canary import can_promote
 from swarmpy.core.model.references import resolve_references
 from swarmpy.core.update.canary import promote

@@ -4,8 +4,6 @@ These functions change only the service that they are given. Conflicts between p
 also checked here, so that a request fails immediately instead of waiting for the allocator.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Mapping
 
 from swarmpy.core.allocator.ports import addresses_overlap

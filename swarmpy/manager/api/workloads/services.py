@@ -1,7 +1,5 @@
 """Handlers that create, update, scale, remove and list services."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from swarmpy.core.container.images import changed_digests, validate_digests

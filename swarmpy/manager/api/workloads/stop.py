@@ -3,8 +3,6 @@
 manager/controllers/stop.py orders a stop, and core/orchestrator/depends_on.py a start.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from copy import deepcopy
 from typing import TypeAlias

@@ -3,8 +3,6 @@
 Controllers create tasks, except for the replacement of a deleted pod that keeps its version.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 
 from swarmpy.core.container.step import should_stop

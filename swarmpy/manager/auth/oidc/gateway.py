@@ -4,8 +4,6 @@ The dashboard calls it directly. `swarmpy login` reaches it on the cluster port,
 verifies the manager as a joining node does.
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any, Final
 

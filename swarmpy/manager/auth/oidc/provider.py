@@ -6,8 +6,6 @@ rare, and a key that the provider adds or withdraws then counts from the next on
 Source: https://openid.net/specs/openid-connect-core-1_0.html, section 3.1
 """
 
-from __future__ import annotations
-
 import io
 import ssl
 from collections.abc import Iterator

@@ -8,8 +8,6 @@ The state, the nonce and the PKCE verifier are derived from the attempt with a k
 managers have. So nothing is stored for an anonymous client, and any leader can finish a sign-in.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hmac
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Handlers for repositories, and for the snapshots of volumes. None returns a credential."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Callable, Iterator
@@ -197,7 +195,7 @@ class Repositories:
                 f"backups to repository {row.name} are running",
                 remedy="repeat the command when they have finished",
             ) from None
-        except (NotLeader, InUse):
+        except NotLeader, InUse:
             raise
         except SwarmPyError as error:
             failure = error

@@ -1,7 +1,5 @@
 """Has a volume's node make one backup, and stores the outcome."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import defaultdict
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterable, Mapping

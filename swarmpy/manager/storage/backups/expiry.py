@@ -1,7 +1,5 @@
 """Looks up which snapshots a deployment would have deleted."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from typing import Final

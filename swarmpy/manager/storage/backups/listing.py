@@ -1,7 +1,5 @@
 """Lists a repository's snapshots, and records those that cannot be read, for `status`."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from contextlib import suppress
 from typing import NamedTuple

@@ -3,8 +3,6 @@
 restic has locks too, but a command that meets one fails instead of waiting.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager

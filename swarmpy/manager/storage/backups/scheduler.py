@@ -5,8 +5,6 @@ Everything follows from the stored `BackupStatus`, so a new leader repeats an in
 
 # ruff: noqa: PLC0415
 
-from __future__ import annotations
-
 import asyncio
 from collections import defaultdict
 from collections.abc import Callable, Coroutine, Iterator

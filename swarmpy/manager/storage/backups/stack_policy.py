@@ -1,7 +1,5 @@
 """Stores a stack's backup setting, and keeps the rows that it covers up to date."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import ClassVar
 

@@ -3,8 +3,6 @@
 What is stored already is not checked again, so a swarm that has lost a manager can still deploy.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import partial
 

@@ -1,7 +1,5 @@
 """Begins and cancels the planned failovers that a stopping node asks for, and reports on them."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from swarmpy.core.model.events import node_name

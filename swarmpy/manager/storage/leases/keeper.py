@@ -1,7 +1,5 @@
 """Watches the leases: begins automatic failovers, and stores why there can be none."""
 
-from __future__ import annotations
-
 import math
 from contextlib import suppress
 from functools import partial

@@ -1,7 +1,5 @@
 """Loads the code for leases only in a swarm that has one."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from functools import cached_property
 from typing import TYPE_CHECKING

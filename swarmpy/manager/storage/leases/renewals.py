@@ -1,7 +1,5 @@
 """Answers the nodes' calls about leases, and remembers when each lease was last renewed."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass

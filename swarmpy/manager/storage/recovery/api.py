@@ -1,7 +1,5 @@
 """Handlers that start and cancel restores from repositories, and download from snapshots."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Callable, Iterator

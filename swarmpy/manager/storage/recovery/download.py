@@ -3,8 +3,6 @@
 The node discards the staging copy when the stream ends.
 """
 
-from __future__ import annotations
-
 from swarmpy.core.model.volumes import ANY_IDENTITY
 from swarmpy.core.storage.volumes.archive import RESTORE_PREFIX
 from swarmpy.errors import Unavailable

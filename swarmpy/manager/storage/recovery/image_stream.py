@@ -1,7 +1,5 @@
 """Reads a pushed image from a node as an archive for `docker load`, in constant memory."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator
 from contextlib import aclosing
@@ -25,7 +23,7 @@ class ImageUnavailable(Unavailable):
 
 async def image_archive(
     transfers: TransferBroker, node_id: str, image: PushedImage
-) -> AsyncGenerator[bytes, None]:
+) -> AsyncGenerator[bytes]:
     """Yield the archive. The node verifies each layer. Raises ImageUnavailable."""
     try:
         async with (
@@ -38,7 +36,7 @@ async def image_archive(
         raise ImageUnavailable(error.message) from error
 
 
-async def _archive(stream: TransferStream, image: PushedImage) -> AsyncGenerator[bytes, None]:
+async def _archive(stream: TransferStream, image: PushedImage) -> AsyncGenerator[bytes]:
     offer = ImageOffer.FromString(await _receive(stream))
     config = parse_config(offer.config)
     if config.content_id != image.content_id or len(config.layers) != len(offer.layer_sizes):

@@ -1,7 +1,5 @@
 """Tells which data a migration has changed, and whether that has since gone back."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from swarmpy.core.findings.catalogue.protection import DATA_MAY_PREDATE_MIGRATION

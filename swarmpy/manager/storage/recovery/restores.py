@@ -4,8 +4,6 @@ The jobs follow from `Volume.restore`, so a new leader starts them again. An att
 a staging copy under a hold, and then stops the tasks and commits the copy, as for an archive.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from contextlib import suppress
@@ -143,7 +141,7 @@ class RestoreJob:
         await self._set_committing(row, is_committing=True)
         try:
             identity = await download.commit()
-        except (InUse, AlreadyExists):  # the node refuses before it changes anything
+        except InUse, AlreadyExists:  # the node refuses before it changes anything
             await self._set_committing(row, is_committing=was_committing)
             raise
         await self._ctx.write(lambda tx: self._record_success(tx, node, source, identity))

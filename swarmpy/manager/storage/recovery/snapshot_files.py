@@ -1,7 +1,5 @@
 """Reads the files of one snapshot for a client: a listing, a file, or a directory as an archive."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import AsyncGenerator
 from contextlib import aclosing
@@ -39,7 +37,7 @@ class SnapshotFiles:
         self._is_empty = EMPTY_TAG in snapshot.tags
         """restic has only a placeholder then."""
 
-    async def listing(self, path: bytes) -> AsyncGenerator[BackupOutputChunk, None]:
+    async def listing(self, path: bytes) -> AsyncGenerator[BackupOutputChunk]:
         """Yield the entries of a directory, or the entry of anything else."""
         chunk, exists = BackupOutputChunk(), not path
         if not self._is_empty:
@@ -55,7 +53,7 @@ class SnapshotFiles:
             raise self._not_found(path)
         yield chunk
 
-    async def download(self, path: bytes) -> AsyncGenerator[BackupOutputChunk, None]:
+    async def download(self, path: bytes) -> AsyncGenerator[BackupOutputChunk]:
         """Yield the entry of a file or a directory, and then its content."""
         file = await self._find(path) if path else await self._whole()
         if file is None:
@@ -73,7 +71,7 @@ class SnapshotFiles:
             async for chunk in chunks:
                 yield chunk
 
-    async def content(self, name: str) -> AsyncGenerator[BackupOutputChunk, None]:
+    async def content(self, name: str) -> AsyncGenerator[BackupOutputChunk]:
         async with aclosing(self._engine.dump(self._access, self._snapshot.id, name)) as parts:
             async for data in parts:
                 yield BackupOutputChunk(data=data)

@@ -3,8 +3,6 @@
 A backup is due by the repository's schedule, and soon after a change that a restore would miss.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import AsyncGenerator
 from contextlib import suppress
@@ -111,7 +109,7 @@ class StateBackups:
         tags = state_tags(view.cluster.id, row, map(subject_of, view.pushed_images))
         tags |= sequence_tags(content.index, view.cluster.raft_log)
 
-        async def chunks() -> AsyncGenerator[bytes, None]:
+        async def chunks() -> AsyncGenerator[bytes]:
             yield data
 
         engine = ctx.backup_engine()

@@ -1,7 +1,5 @@
 """Handlers that make and list restore points."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from swarmpy.core.findings.catalogue.protection import RESTORE_POINT_OMITS_DATA

@@ -1,7 +1,5 @@
 """Makes one restore point: captures the members, pins the revision, and uploads the copies."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping
 from contextlib import AsyncExitStack

@@ -1,7 +1,5 @@
 """Has several nodes copy their volumes while all writers are paused. README.md has the protocol."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator, Mapping
 from contextlib import AsyncExitStack, contextmanager

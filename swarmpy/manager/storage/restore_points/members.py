@@ -1,7 +1,5 @@
 """Finds a stack's data, and gives each piece the name that it has in the file."""
 
-from __future__ import annotations
-
 import posixpath
 from collections import Counter
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Makes and lists the restore points of stacks, and follows their schedules."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import defaultdict
 from collections.abc import Callable

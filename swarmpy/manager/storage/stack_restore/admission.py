@@ -1,7 +1,5 @@
 """Keeps commands from changing a stack while it is being restored."""
 
-from __future__ import annotations
-
 from swarmpy.errors import InUse
 from swarmpy.pb.objects_pb2 import Stack
 from swarmpy.pb.stack_restore_pb2 import STACK_RESTORE_PHASE_REPLACING

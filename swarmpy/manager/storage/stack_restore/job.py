@@ -1,7 +1,5 @@
 """Runs the restore of one stack. It follows from `Stack.restore`, so a new leader continues it."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Sequence
 from contextlib import AsyncExitStack, suppress

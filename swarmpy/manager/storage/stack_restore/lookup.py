@@ -1,7 +1,5 @@
 """Finds the restore point or the snapshots that a request selects in the repositories."""
 
-from __future__ import annotations
-
 from swarmpy.core.model.events import format_utc_time
 from swarmpy.core.storage.backups.repositories import repository_to_read
 from swarmpy.core.storage.backups.snapshots import (

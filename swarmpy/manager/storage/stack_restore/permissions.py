@@ -1,7 +1,5 @@
 """The permissions of a stack's restore, which are checked at its start and at its commit point."""
 
-from __future__ import annotations
-
 from swarmpy.core.auth.rbac import EVERYTHING
 from swarmpy.core.model.volumes import describe
 from swarmpy.errors import PermissionDenied

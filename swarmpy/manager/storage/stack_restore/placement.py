@@ -1,7 +1,5 @@
 """Chooses the nodes that get the data of a stack's restore."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from swarmpy.core.model.events import down_node_hint, node_display_name

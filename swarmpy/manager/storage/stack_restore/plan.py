@@ -1,7 +1,5 @@
 """Plans the restore of a stack: which volume gets which snapshot, and what stands in the way."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Container, Iterable, Iterator, Mapping
 from functools import partial

@@ -1,7 +1,5 @@
 """Deploys the revision of a restore as `stack rollback` does, with no automatic way back."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 

@@ -1,7 +1,5 @@
 """The transactions that take a stack's restore from one phase to the next."""
 
-from __future__ import annotations
-
 from swarmpy.core.model.events import (
     down_node_hint,
     format_utc_time,

@@ -4,8 +4,6 @@ The jobs follow from the stored volumes, so a new leader continues where the las
 the history of failures is in memory; losing it delays a rebuild.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Hashable, Iterator, Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Starts the leader's jobs for standby copies once a volume needs them."""
 
-from __future__ import annotations
-
 from swarmpy.manager.brokers.transfer import TransferBroker
 from swarmpy.manager.context import ManagerContext
 

@@ -1,7 +1,5 @@
 """Has nodes set diverged copies aside, and remove them and unused pools, whenever they return."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterator
 from functools import partial
 from typing import Final

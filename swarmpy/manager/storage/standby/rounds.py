@@ -9,8 +9,6 @@
 A round can stop at any point: the stored snapshot stays on the standby until a newer one is stored.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """Limits the growth of pools by their namespace's quota, and checks the nodes' room for them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 from typing import Final

@@ -1,7 +1,5 @@
 """What the standby jobs share: steps on a node's pools, and edits of `Volume.standby`."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable, Iterable, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager

@@ -4,8 +4,6 @@ Both hold the volume for the whole call, so a lost client or leader starts its t
 frames of the transfer streams are described in agent/storage/volumes/archives.py.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress

@@ -1,7 +1,5 @@
 """Binds the volumes of a task to its node, in the transaction that assigns the task."""
 
-from __future__ import annotations
-
 from swarmpy.core.model.pod import follows_kubernetes_rules
 from swarmpy.core.model.standby import wanted_storage
 from swarmpy.core.model.volumes import (

@@ -1,7 +1,5 @@
 """Controllers for holds, moves and conversions. The decisions are in core/storage/volumes/."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from functools import partial
 from typing import ClassVar

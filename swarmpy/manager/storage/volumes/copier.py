@@ -4,8 +4,6 @@ The jobs follow from the stored volumes. A job is cancelled when its phase ends,
 starts the same jobs again. Only the controller changes a move's phase, except for a failure.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from functools import partial

@@ -9,8 +9,6 @@ The hold is a lease in the store. If it cannot be released, for example after a 
 expires and the tasks start again.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress

@@ -1,7 +1,5 @@
 """Records what nodes report about volumes: their identities, and who else holds their data."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import partial
 

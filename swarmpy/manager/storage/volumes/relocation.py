@@ -1,7 +1,5 @@
 """Moves bound plain volumes with their tasks, as core/storage/volumes/relocation.py decides."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import ClassVar
 

@@ -1,7 +1,5 @@
 """Records the effect of a restore on its volume, from an archive or a repository."""
 
-from __future__ import annotations
-
 from swarmpy.core.findings.causes import set_message
 from swarmpy.core.model.actions import SetVolumeIdentity
 from swarmpy.core.model.events import node_display_name, volume_event

@@ -1,7 +1,5 @@
 """Records what a build reads from the deploying machine. The docker CLI opens those files."""
 
-from __future__ import annotations
-
 import csv
 import os
 import posixpath

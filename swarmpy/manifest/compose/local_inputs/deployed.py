@@ -4,8 +4,6 @@ A deployment records which parts of the stack came from the deploying machine: `
 `without_local_inputs` replaces those parts of the text with what runs, and reports the others.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import replace
 

@@ -5,8 +5,6 @@ Interpolation notes the stored variables in the position of each value (`SourceP
 Every reader of a local file or variable passes that position here.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping

@@ -3,8 +3,6 @@
 Source: https://github.com/compose-spec/compose-spec/blob/main/build.md
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Mapping
 from dataclasses import replace

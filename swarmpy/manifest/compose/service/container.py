@@ -1,7 +1,5 @@
 """Reads the container-level keys of a service. A pod's other containers use the same keys."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Reads `container_name`, and replaces references to that name with references to its service."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from dataclasses import replace
 

@@ -11,8 +11,6 @@ The labels are those of swarm-cronjob, which starts services in a Docker Swarm.
 Sources: https://crazymax.dev/swarm-cronjob/usage/docker-labels/; robfig/cron, its cron library.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 

@@ -1,7 +1,5 @@
 """Reads the dependencies between services: `depends_on`, `links` and `external_links`."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from graphlib import CycleError, TopologicalSorter
 

@@ -4,8 +4,6 @@
 `restart`, `scale`, `platform`, and resource keys such as `mem_limit`, `cpus` and `pids_limit`.
 """
 
-from __future__ import annotations
-
 import re
 
 from swarmpy.core.container.platforms import SYSTEMS, parse_platform

@@ -1,7 +1,5 @@
 """A container's environment variables and labels, from the Compose file and from env files."""
 
-from __future__ import annotations
-
 import os
 from collections import ChainMap
 from collections.abc import Mapping, MutableMapping

@@ -31,8 +31,6 @@ x-swarmpy:
       - {key: node.labels.zone, max_skew: 1, schedule_anyway: true}
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from swarmpy.core.container.docker_socket import ENGINE, SOCKET_LABEL, SWARM

@@ -3,8 +3,6 @@
 Source: https://github.com/compose-spec/compose-spec/blob/main/05-services.md#post_start
 """
 
-from __future__ import annotations
-
 import shlex
 
 from swarmpy.manifest.compose.merge import merge, remove_merge_tags

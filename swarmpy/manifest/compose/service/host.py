@@ -1,7 +1,5 @@
 """Reads a container's host-level keys: devices, namespaces, security, limits, DNS and logging."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from swarmpy.core.container.devices import CDI_NAME, cdi_requests

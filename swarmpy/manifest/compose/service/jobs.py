@@ -9,8 +9,6 @@
 Each becomes a cron job. One without a schedule is suspended; `swarmpy cronjob run` starts it.
 """
 
-from __future__ import annotations
-
 from swarmpy.manifest.compose.context import Context
 from swarmpy.manifest.compose.service.container import Declarations
 from swarmpy.manifest.compose.service.service import read_service

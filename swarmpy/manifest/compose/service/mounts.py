@@ -1,7 +1,5 @@
 """Reads a service's mounts: `volumes` in either syntax, `tmpfs`, `x-swarmpy.data`."""
 
-from __future__ import annotations
-
 import posixpath
 import re
 from collections.abc import Iterable, Iterator, Mapping

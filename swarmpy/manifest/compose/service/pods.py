@@ -15,8 +15,6 @@
 Probes and hooks next to `containers` apply to the service's main container.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from typing import TypeAlias

@@ -1,7 +1,5 @@
 """Reads a service's `ports`: "8080:80", "8000-8002:9000-9002/udp", or a mapping."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from ipaddress import ip_address

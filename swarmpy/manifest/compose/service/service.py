@@ -1,7 +1,5 @@
 """Converts one Compose service to a ServiceSpec."""
 
-from __future__ import annotations
-
 from swarmpy.manifest.compose.context import Context
 from swarmpy.manifest.compose.networks import read_attachments
 from swarmpy.manifest.compose.service.container import Declarations, read_container

@@ -4,8 +4,6 @@ A service with `service:vpn` in `network_mode`, `ipc` or `pid` becomes another c
 of `vpn`. The containers of a pod always share their network and IPC namespaces.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from copy import deepcopy
 from graphlib import CycleError, TopologicalSorter

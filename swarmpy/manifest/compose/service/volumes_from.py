@@ -3,8 +3,6 @@
 An anonymous volume belongs to one container, so one that is shared becomes a volume of the stack.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 from collections.abc import Collection, Iterable, Mapping

@@ -1,7 +1,5 @@
 """Finds, mounts and removes anonymous volumes on the Docker Engine."""
 
-from __future__ import annotations
-
 import contextlib
 import math
 import posixpath

@@ -1,7 +1,5 @@
 """Records which slot each anonymous volume belongs to, because such a volume has no labels."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Iterable

@@ -8,8 +8,6 @@ under every name and id, so the task has to prove its access with a pull of its 
 Source: https://www.kubernetes.dev/resources/keps/2535/
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from concurrent.futures import Future

@@ -5,8 +5,6 @@ The engine's API has no such request, so this one goes straight to the registry.
 Source: https://distribution.github.io/distribution/spec/auth/token/
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Mapping
@@ -39,7 +37,7 @@ def head_digest(image: str, login: Mapping[str, str]) -> str:
             session.trust_env = False  # no login from ~/.netrc
             session.max_redirects = 0
             response = _head(session, image, login)
-    except (OSError, ValueError, LookupError, AttributeError, RecursionError):
+    except OSError, ValueError, LookupError, AttributeError, RecursionError:
         return ""
     return response.headers.get("Docker-Content-Digest", "") if response.status_code == 200 else ""
 

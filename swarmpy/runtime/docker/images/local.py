@@ -1,7 +1,5 @@
 """Inspects the images that an engine has, and creates the pause image."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Any
 

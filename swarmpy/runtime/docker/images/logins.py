@@ -5,8 +5,6 @@ The host's `docker login` is read for every request, because tokens expire and g
 Source: https://docs.docker.com/reference/cli/docker/login/#credential-helper-protocol
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -4,8 +4,6 @@ The engine itself waits indefinitely for a registry that stops sending. It cance
 client closes the connection.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import queue
@@ -277,6 +275,6 @@ def error_text(response: Response) -> str:
     """Return the message of the engine's error response, on one line."""
     try:
         text = str(response.json()["message"])
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         text = response.text
     return " ".join(text.split()) or f"HTTP status {response.status_code}"

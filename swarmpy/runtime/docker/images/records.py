@@ -5,8 +5,6 @@ evidence that an image's digest exists at a registry. After a record is lost, th
 removed, and every namespace may run it.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import threading

@@ -2,8 +2,6 @@
 settings apply. Only the check that a tag is unchanged does without it.
 """
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 

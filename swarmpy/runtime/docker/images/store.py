@@ -1,7 +1,5 @@
 """Loads, exports and tags the images that were pushed to the swarm."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Iterator, Sequence

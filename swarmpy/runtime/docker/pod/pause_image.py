@@ -11,8 +11,6 @@ header, and these instructions.
 Sources: elf(5); System V ABI, x86-64 and AArch64; signal(7); the kernel's struct sigaction.
 """
 
-from __future__ import annotations
-
 import io
 import struct
 import tarfile

@@ -8,8 +8,6 @@ therefore opened safely and bind-mounted on a staging path, which is the source 
 gets. The staging mount exists only while the container is being started.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -4,8 +4,6 @@ Each container is planned like that of a plain task and then joined to the sandb
 sandbox owns the networks, published ports, hostname and /etc/hosts.
 """
 
-from __future__ import annotations
-
 import asyncio
 import copy
 import re

@@ -1,7 +1,5 @@
 """The engine and node that pools belong to."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import Awaitable, Callable

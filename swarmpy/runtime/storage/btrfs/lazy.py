@@ -1,7 +1,5 @@
 """Loads the code for pools when a node first needs it."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from swarmpy.runtime.storage.btrfs.host import PoolHost

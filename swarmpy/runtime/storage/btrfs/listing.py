@@ -1,7 +1,5 @@
 """Lists and removes the pools of an engine, whichever node has created them."""
 
-from __future__ import annotations
-
 from swarmpy.core.storage.standby.transfers import newest_round_ms
 from swarmpy.errors import InUse, WrongState
 from swarmpy.pb.objects_pb2 import Volume

@@ -1,7 +1,5 @@
 """One volume's pool on disk. The README describes the layout. Methods block and raise OSError."""
 
-from __future__ import annotations
-
 import errno
 import fcntl
 import json
@@ -284,7 +282,7 @@ class Pool:
     def _limit_bytes(self) -> int:
         try:
             return int(self._limit.read_text())
-        except (FileNotFoundError, ValueError):
+        except FileNotFoundError, ValueError:
             return 0
 
     def _next_size_bytes(self) -> int:

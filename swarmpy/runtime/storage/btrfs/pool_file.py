@@ -5,8 +5,6 @@ Two loop devices on one file would destroy that file system. The device therefor
 the file, and one that is still attached is used again. It is freed with its last mount.
 """
 
-from __future__ import annotations
-
 import errno
 import fcntl
 import os

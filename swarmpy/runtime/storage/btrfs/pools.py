@@ -1,7 +1,5 @@
 """Finds and creates a node's pools, and enlarges them while tasks write. Methods block."""
 
-from __future__ import annotations
-
 import threading
 from contextlib import suppress
 from itertools import count

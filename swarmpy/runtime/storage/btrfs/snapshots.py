@@ -1,7 +1,5 @@
 """Implements `VolumeSnapshots` for the pools of a Docker Engine."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 from contextlib import suppress

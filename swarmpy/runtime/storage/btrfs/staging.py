@@ -5,8 +5,6 @@ manifest.1        as in volume_data/staging.py
 ready.1           the id of the subvolume, written once the copy is verified and durable
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from swarmpy.runtime.storage.btrfs import subvolumes

@@ -7,8 +7,6 @@
 Each command of the output has a checksum of its own.
 """
 
-from __future__ import annotations
-
 import errno
 import fcntl
 import os

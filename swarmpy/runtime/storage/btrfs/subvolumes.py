@@ -3,8 +3,6 @@
 Source: linux/btrfs.h. The request numbers are those of x86, Arm and RISC-V, and need Linux 4.18.
 """
 
-from __future__ import annotations
-
 import ctypes
 import errno
 import fcntl

@@ -1,7 +1,5 @@
 """Finds out whether a host can store volumes in btrfs. Every node imports this module."""
 
-from __future__ import annotations
-
 import errno
 import os
 import shutil

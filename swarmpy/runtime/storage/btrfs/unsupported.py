@@ -1,7 +1,5 @@
 """Implements `VolumeSnapshots` for a runtime that cannot store volumes in btrfs."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from swarmpy.errors import WrongState

@@ -9,8 +9,6 @@ A volume exists while it has both parts. The engine's part is created first and 
 - A subvolume without its engine volume was removed, perhaps by `docker volume rm`, and is freed.
 """
 
-from __future__ import annotations
-
 import asyncio
 import errno
 from collections.abc import Callable, Iterator

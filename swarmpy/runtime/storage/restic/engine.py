@@ -1,7 +1,5 @@
 """Implements `BackupEngine` with restic 0.14 or later."""
 
-from __future__ import annotations
-
 import asyncio
 import io
 import json
@@ -183,21 +181,19 @@ class Restic:
 
     def files(
         self, access: RepositoryAccess, snapshot_id: str, path: bytes
-    ) -> AsyncGenerator[VolumeFile, None]:
-        def lines(*flags: str) -> AsyncGenerator[bytes, None]:
+    ) -> AsyncGenerator[VolumeFile]:
+        def lines(*flags: str) -> AsyncGenerator[bytes]:
             arguments = ["ls", "--no-lock", "--quiet", *flags, "--", snapshot_id]
             return lines_of(self._stream(access, [*arguments, f"/{os.fsdecode(path)}"]))
 
-        async def records() -> AsyncGenerator[Mapping[str, Any], None]:
+        async def records() -> AsyncGenerator[Mapping[str, Any]]:
             async with aclosing(lines("--json")) as printed:
                 async for line in printed:
                     yield _parse(line)
 
         return listed_files(records(), lines)
 
-    def dump(
-        self, access: RepositoryAccess, snapshot_id: str, name: str
-    ) -> AsyncGenerator[bytes, None]:
+    def dump(self, access: RepositoryAccess, snapshot_id: str, name: str) -> AsyncGenerator[bytes]:
         return self._stream(access, ["dump", "--no-lock", "--quiet", "--", snapshot_id, f"/{name}"])
 
     async def forget(
@@ -302,7 +298,7 @@ class Restic:
 
     async def _stream(
         self, access: RepositoryAccess, arguments: Sequence[str]
-    ) -> AsyncGenerator[bytes, None]:
+    ) -> AsyncGenerator[bytes]:
         """Yield a command's output as it arrives. Raises at the end if the command has failed."""
         async with running(access, arguments, self._cache) as command:
             while True:
@@ -399,7 +395,7 @@ def _expire_snapshots(cache: Path, now_s: float) -> None:
                 file.unlink()
 
 
-async def _empty_notice() -> AsyncGenerator[bytes, None]:
+async def _empty_notice() -> AsyncGenerator[bytes]:
     yield b"The directory was empty.\n"
 
 

@@ -3,8 +3,6 @@
 Before 0.17, restic exits with 1 for every failure, so the cause is taken from the text.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Sequence

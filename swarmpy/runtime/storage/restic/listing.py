@@ -5,8 +5,6 @@ exact bytes, but does not show whether a newline is part of a name. Both have th
 path from the JSON tells which lines of the plain output belong to it.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import AsyncGenerator, Callable, Mapping
 from contextlib import AsyncExitStack, aclosing, suppress
@@ -30,7 +28,7 @@ _TYPES: Final = {
 }
 
 
-async def lines_of(chunks: AsyncGenerator[bytes, None]) -> AsyncGenerator[bytes, None]:
+async def lines_of(chunks: AsyncGenerator[bytes]) -> AsyncGenerator[bytes]:
     """Yield each line without its newline."""
     rest = b""
     async with aclosing(chunks):
@@ -41,9 +39,9 @@ async def lines_of(chunks: AsyncGenerator[bytes, None]) -> AsyncGenerator[bytes,
 
 
 async def listed_files(
-    records: AsyncGenerator[Mapping[str, Any], None],
-    plain_lines: Callable[[], AsyncGenerator[bytes, None]],
-) -> AsyncGenerator[VolumeFile, None]:
+    records: AsyncGenerator[Mapping[str, Any]],
+    plain_lines: Callable[[], AsyncGenerator[bytes]],
+) -> AsyncGenerator[VolumeFile]:
     """Yield the files in the JSON records. The plain output is read only if a name needs it."""
     async with AsyncExitStack() as stack:
         await stack.enter_async_context(aclosing(records))
@@ -63,7 +61,7 @@ async def listed_files(
             yield _file(record, await _exact_path(path, plain))
 
 
-async def _exact_path(path: str, plain: AsyncGenerator[bytes, None]) -> bytes:
+async def _exact_path(path: str, plain: AsyncGenerator[bytes]) -> bytes:
     exact = b"\n".join([await anext(plain, b"") for _ in path.split("\n")])
     if re.sub("[\udc80-\udcff]", REPLACEMENT, exact.decode(errors="surrogateescape")) != path:
         raise WrongState(

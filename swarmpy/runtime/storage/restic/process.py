@@ -1,7 +1,5 @@
 """Runs one restic command, with its credentials in the environment."""
 
-from __future__ import annotations
-
 import asyncio
 import io
 import os

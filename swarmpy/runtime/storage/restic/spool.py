@@ -4,8 +4,6 @@ restic takes the end of its input for the end of the data, so it must get only c
 A slow upload also must not stall the command that produces the stream.
 """
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import tempfile

@@ -1,7 +1,5 @@
 """Converts POSIX ACLs between the kernel's attribute value and the text form in tar archives."""
 
-from __future__ import annotations
-
 import struct
 
 PAX_KEYS = {
@@ -43,5 +41,5 @@ def from_text(text: bytes) -> bytes | None:
             identifier = int(number[0] if number else who) if who else _NO_ID
             rules.append((_TAGS[name, bool(who)], identifier, bits))
         return _HEADER + b"".join(_RULE.pack(tag, bits, who) for tag, who, bits in sorted(rules))
-    except (ValueError, KeyError, struct.error):
+    except ValueError, KeyError, struct.error:
         return None

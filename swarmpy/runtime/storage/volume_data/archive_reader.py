@@ -4,8 +4,6 @@ The standard library's tarfile takes some damaged headers for the end of the arc
 extended headers of any size into memory. This reader reports both.
 """
 
-from __future__ import annotations
-
 import gzip
 import hashlib
 import os

@@ -4,8 +4,6 @@ The standard library's tarfile cannot write sparse files or nanosecond times. Ex
 ACLs and sparse files (format 1.0) use the same pax keywords as GNU tar.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 import stat

@@ -1,7 +1,5 @@
 """What a runtime provides so that the data of its volumes can be copied."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Final, Protocol
 

@@ -1,7 +1,5 @@
 """The description of one file, directory or link of a volume, and the totals of a copy."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Finds a host path to copy, and prepares its replacement. Functions block, and raise OSError."""
 
-from __future__ import annotations
-
 import os
 import stat
 import zlib

@@ -5,8 +5,6 @@ Every node creates this object, and few use it, so the modules that copy are imp
 
 # ruff: noqa: PLC0415
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import os

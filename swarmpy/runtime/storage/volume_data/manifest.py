@@ -5,8 +5,6 @@ one `CHUNK` for each block of its data, and `END_OF_CHUNKS`. Both sides read it 
 A file that was cloned has no chunks, so none of its blocks counts as known.
 """
 
-from __future__ import annotations
-
 import stat
 import struct
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """Updates a copy of a volume on the volume's own node, with reflinks where that is possible."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import math

@@ -1,7 +1,5 @@
 """Runs blocking file work in a thread, and lets it read and write a transfer stream as bytes."""
 
-from __future__ import annotations
-
 import asyncio
 import concurrent.futures
 import threading

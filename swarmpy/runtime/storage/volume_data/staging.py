@@ -9,8 +9,6 @@ The copy is committed if `tree` no longer has that inode number, so the commit i
 and needs no further record. Methods block, and raise OSError.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 from collections.abc import Callable, Iterator

@@ -8,8 +8,6 @@ A file is skipped if its stamp is unchanged. Otherwise both sides read it: the s
 digest of every block and the data of those that differ, and the target verifies every digest.
 """
 
-from __future__ import annotations
-
 import os
 import stat
 import struct

@@ -1,7 +1,5 @@
 """File system calls that Python does not expose. All functions block and raise OSError."""
 
-from __future__ import annotations
-
 import ctypes
 import errno
 import fcntl

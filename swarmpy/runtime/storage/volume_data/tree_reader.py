@@ -5,8 +5,6 @@ access goes through that handle. A name that is replaced with a symbolic link or
 therefore neither followed nor opened.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import stat
@@ -61,7 +59,7 @@ class Found:
         return entry
 
 
-def walk(root: int, totals: Totals, skipped: Container[bytes] = ()) -> Generator[Found, None, None]:
+def walk(root: int, totals: Totals, skipped: Container[bytes] = ()) -> Generator[Found]:
     """Yield the root and everything below it: parents first, and names in byte order.
 
     Sockets, names that disappear and the paths in `skipped` are left out. Memory grows only with

@@ -1,7 +1,5 @@
 """Applies one pass to a copy of a tree, and writes the copy's next manifest."""
 
-from __future__ import annotations
-
 import os
 import stat
 from collections.abc import Iterator

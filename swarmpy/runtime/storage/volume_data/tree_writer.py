@@ -1,7 +1,5 @@
 """Creates entries below a directory, and never follows a symbolic link while doing so."""
 
-from __future__ import annotations
-
 import errno
 import os
 import stat
@@ -167,7 +165,7 @@ class TreeWriter:
                 )
         except UnsafePath as error:
             raise UnsafePath(f"{what}, and its target {error}") from None
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             target = quoted(entry.target)
             raise UnsafePath(f"{what} to {target}, which is not an earlier entry") from None
         finally:

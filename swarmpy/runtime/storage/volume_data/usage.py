@@ -1,7 +1,5 @@
 """Measures the disk space of a directory tree. Functions block, and raise OSError."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Container
 from contextlib import closing

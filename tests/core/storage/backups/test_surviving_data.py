@@ -1,7 +1,5 @@
 """Which copy on a surviving node counts as current."""
 
-from __future__ import annotations
-
 import pytest
 
 from swarmpy.core.storage.backups.snapshots import Snapshot

@@ -1,7 +1,5 @@
 """What becomes of a bind source that neither the project nor a node has."""
 
-from __future__ import annotations
-
 import pytest
 
 from swarmpy.core.cluster.capabilities import CAPABILITIES, RELEASE_0_6

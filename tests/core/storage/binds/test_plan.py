@@ -1,7 +1,5 @@
 """Which case applies to the source of a bind mount, and on which nodes."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from pathlib import Path
 

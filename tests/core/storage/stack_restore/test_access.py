@@ -1,7 +1,5 @@
 """Which routes and ports a restored revision has, given the stack's current ones."""
 
-from __future__ import annotations
-
 import pytest
 
 from swarmpy.core.storage.stack_restore.access import with_current_access

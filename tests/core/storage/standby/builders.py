@@ -3,8 +3,6 @@
 The source is node `a` and the standby is node `b`. A change is a function that edits a `Cluster`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, field
 

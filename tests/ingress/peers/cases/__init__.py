@@ -1,7 +1,5 @@
 """The exchanges that are compared. A comment names real software that behaves like a case."""
 
-from __future__ import annotations
-
 from tests.ingress.peers.cases import characters, connections, requests, responses
 
 _NAMED_GROUPS = requests.GROUPS | responses.GROUPS | connections.GROUPS

@@ -1,7 +1,5 @@
 """Every byte in each part of a message."""
 
-from __future__ import annotations
-
 import string
 from collections.abc import Callable
 from dataclasses import replace

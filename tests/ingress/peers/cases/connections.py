@@ -1,7 +1,5 @@
 """Reused connections, upgrades, TLS, other backend protocols, crowds and long waits."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from functools import partial
 from ssl import TLSVersion

@@ -1,7 +1,5 @@
 """Untidy and large requests."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from tests.ingress.peers.case import (

@@ -1,7 +1,5 @@
 """Untidy and large responses."""
 
-from __future__ import annotations
-
 from tests.ingress.peers.case import (
     GZIP_HOST,
     HTTP1,
