@@ -5,9 +5,7 @@ import sys
 from collections.abc import AsyncIterator, Awaitable, Iterable
 from contextlib import asynccontextmanager
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, TypeVar
-
-T = TypeVar("T")
+from typing import TYPE_CHECKING, Any
 
 _RECANCELS = sys.version_info >= (3, 13)
 
@@ -59,7 +57,7 @@ async def cancel_and_wait(tasks: Iterable[asyncio.Task[Any]]) -> None:
         await asyncio.wait(pending)
 
 
-async def shielded(work: Awaitable[T]) -> T:
+async def shielded[T](work: Awaitable[T]) -> T:
     """Await `work`. If the caller is cancelled, it goes on, and this caller discards its outcome.
 
     `asyncio.shield` logs a later error as unhandled. Since Python 3.14 it does so even if another
@@ -75,7 +73,7 @@ async def shielded(work: Awaitable[T]) -> T:
     return future.result()
 
 
-async def uninterrupted(future: asyncio.Future[T]) -> T:
+async def uninterrupted[T](future: asyncio.Future[T]) -> T:
     """Await `future`, and delay a cancellation of the caller until it is done."""
     try:
         return await shielded(future)

@@ -15,7 +15,7 @@ import signal
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from pathlib import Path
-from typing import Final, Literal, NamedTuple, TypeAlias
+from typing import Final, Literal, NamedTuple
 
 from swarmpy.linux import pidfd_open, pidfd_send_signal
 
@@ -33,8 +33,8 @@ DUMP_SIGNAL: Final = signal.SIGVTALRM
 STACKS_SIGNAL: Final = signal.SIGUSR1
 STDERR: Final = 2
 
-Cause: TypeAlias = Literal["stopped", "blocked", "spinning"]
-Sleep: TypeAlias = Callable[[float], Awaitable[None]]
+type Cause = Literal["stopped", "blocked", "spinning"]
+type Sleep = Callable[[float], Awaitable[None]]
 
 
 class Sample(NamedTuple):

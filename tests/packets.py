@@ -5,13 +5,12 @@ import socket
 import struct
 from collections.abc import Iterator, Sequence
 from ipaddress import ip_address
-from typing import TypeAlias
 
 from swarmpy.core.network.overlay import mac_of
 from swarmpy.dataplane.overlay.diff import VXLAN_PORT
 from swarmpy.dataplane.overlay.namespace import inside
 
-SocketAddress: TypeAlias = tuple[str, int]
+type SocketAddress = tuple[str, int]
 """IPv4 address and port."""
 ETH_P_ALL = 3
 DEFAULT_PAYLOAD_BYTES = 60

@@ -8,12 +8,11 @@ import time
 from collections.abc import Iterator, Mapping, Sequence
 from datetime import datetime
 from pathlib import Path
-from typing import TypeAlias
 
 from bench.node.systems import SWARMPY
 from bench.report import row
 
-Step: TypeAlias = tuple[float, str]
+type Step = tuple[float, str]
 """A Unix time in seconds, and what happened then."""
 
 CLI_STEPS = {

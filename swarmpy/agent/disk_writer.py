@@ -4,11 +4,11 @@ import asyncio
 import errno
 from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
-from typing import Final, Protocol, TypeAlias
+from typing import Final, Protocol
 
 STALL_CHECK_S: Final = 0.5
 
-Write: TypeAlias = Callable[[], object]
+type Write = Callable[[], object]
 
 
 class DiskWriter(Protocol):

@@ -1,7 +1,6 @@
 """Monitors the engine's disk and the host's memory, and reports them with the node's faults."""
 
 from collections.abc import Callable, Iterable
-from typing import TypeAlias
 
 import structlog
 
@@ -18,9 +17,9 @@ log = structlog.get_logger()
 INTERVAL_S = 10.0
 """With a longer interval, more tasks are scheduled on a node whose disk has just filled up."""
 
-MemoryReader: TypeAlias = Callable[[], tuple[int, int]]
+type MemoryReader = Callable[[], tuple[int, int]]
 """Returns the host's available and total memory in bytes."""
-FaultSource: TypeAlias = Callable[[], Iterable[NodeFault]]
+type FaultSource = Callable[[], Iterable[NodeFault]]
 """Returns the lasting faults that a check has found, without waiting."""
 
 

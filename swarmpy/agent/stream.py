@@ -1,18 +1,15 @@
 """Wraps a bidirectional gRPC stream and translates its errors to SwarmPyError."""
 
 import asyncio
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 import grpc
 
 from swarmpy.errors import Unavailable
 from swarmpy.rpc.grpc_errors import convert_grpc_errors
 
-Sent = TypeVar("Sent")
-Received = TypeVar("Received")
 
-
-class Stream(Generic[Sent, Received]):
+class Stream[Sent, Received]:
     """The client side of a call. It allows many senders but only one reader.
 
     Cancelling the reader cancels the call. A closed channel keeps its connection while one of its

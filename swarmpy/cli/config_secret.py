@@ -4,7 +4,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 from inspect import Signature, signature
-from typing import Annotated, Generic, Protocol, TypeVar
+from typing import Annotated, Protocol
 
 import typer
 
@@ -36,8 +36,6 @@ from swarmpy.cli.output.serialize import plain
 from swarmpy.cli.output.table import Columns
 from swarmpy.core.model.file_versions import family_of, version_number
 from swarmpy.pb.objects_pb2 import Config, Secret
-
-T = TypeVar("T", Config, Secret)
 
 StackOption = Annotated[
     str,
@@ -73,7 +71,7 @@ class WriteMethod(Protocol):
 
 
 @dataclass(frozen=True)
-class FileResource(Generic[T]):
+class FileResource[T: (Config, Secret)]:
     """The differences between configs and secrets: their name and their client methods."""
 
     name: str
@@ -92,7 +90,7 @@ class FileResource(Generic[T]):
     """Replaces `update` with --allow-empty-secrets."""
 
 
-def add_commands(app: typer.Typer, resource: FileResource[T]) -> None:
+def add_commands[T: (Config, Secret)](app: typer.Typer, resource: FileResource[T]) -> None:
     """Add `create`, `update`, `inspect`, `ls` and `rm` to `app`."""
     kind = resource.name
     columns: Columns[T] = {

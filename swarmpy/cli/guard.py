@@ -7,7 +7,7 @@ they would do, and `decide` turns that into a question or none.
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import partial
-from typing import TYPE_CHECKING, TypeAlias, TypeVar
+from typing import TYPE_CHECKING
 
 from swarmpy import SyncClient
 from swarmpy.cli.output import render
@@ -30,9 +30,7 @@ from swarmpy.rpc.grpc_errors import UNSUPPORTED_CALL
 if TYPE_CHECKING:
     from swarmpy.client._deployment import Deployment
 
-T = TypeVar("T")
-R = TypeVar("R")
-Estimate: TypeAlias = Callable[[], Iterable[Effect]]
+type Estimate = Callable[[], Iterable[Effect]]
 """Returns the effects of a command as far as the client can tell, for a manager of release 0.6."""
 
 _DELETIONS = {EFFECT_KIND_DELETES_DATA, EFFECT_KIND_DELETES_VALUE}
@@ -74,12 +72,12 @@ class Guard:
         self._confirmed_effects: list[Effect] = []
         self._confirmed_findings = identities(())
 
-    def run(self, call: Callable[[], R], estimate: Estimate = tuple) -> R:
+    def run[R](self, call: Callable[[], R], estimate: Estimate = tuple) -> R:
         """Make an SDK call, after a question if it needs one. Raises as `confirm`."""
         self.confirm(self.effects(call, estimate))
         return call()
 
-    def each(
+    def each[T, R](
         self, call: Callable[[T], R], targets: Sequence[T], estimate: Estimate = tuple
     ) -> Iterator[tuple[T, R]]:
         """Ask once about all targets. Then make the call for each, and yield it with its result."""

@@ -10,7 +10,7 @@ from difflib import get_close_matches
 from functools import cache
 from importlib.util import find_spec
 from keyword import iskeyword
-from typing import Any, ClassVar, TypeVar
+from typing import Any, ClassVar
 
 import typer
 import typer.main
@@ -21,13 +21,13 @@ from typer.models import CommandInfo
 from swarmpy.cli.go_flags import DockerCommand
 from swarmpy.cli.parameters import LateValidation
 
-F = TypeVar("F", bound=Callable[..., Any])
-
 
 class _App(typer.Typer):
     """An app whose commands accept Docker's flag syntax unless they name another class."""
 
-    def command(self, name: str | None = None, **settings: Any) -> Callable[[F], F]:
+    def command[F: Callable[..., Any]](
+        self, name: str | None = None, **settings: Any
+    ) -> Callable[[F], F]:
         settings.setdefault("cls", DockerCommand)
         return super().command(name, **settings)
 

@@ -10,7 +10,7 @@ Failover from an unresponsive manager is in link.py.
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterator, Sequence
 from contextlib import aclosing, asynccontextmanager, contextmanager, suppress
-from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Any
 
 import grpc
 
@@ -44,13 +44,10 @@ if TYPE_CHECKING:
     from swarmpy.pb.control_pb2_grpc import ControlAsyncStub
     from swarmpy.pb.objects_pb2 import Node
 
-Q = TypeVar("Q")
-A = TypeVar("A")
-R = TypeVar("R")
-Unary: TypeAlias = "Callable[[ControlAsyncStub], grpc.aio.UnaryUnaryMultiCallable[Q, A]]"
-Streaming: TypeAlias = "Callable[[ControlAsyncStub], grpc.aio.UnaryStreamMultiCallable[Q, A]]"
-Both: TypeAlias = "Callable[[ControlAsyncStub], grpc.aio.StreamStreamMultiCallable[Q, A]]"
-Stream: TypeAlias = "grpc.aio.UnaryStreamCall[Q, A] | grpc.aio.StreamStreamCall[Q, A]"
+type Unary[Q, A] = Callable[[ControlAsyncStub], grpc.aio.UnaryUnaryMultiCallable[Q, A]]
+type Streaming[Q, A] = Callable[[ControlAsyncStub], grpc.aio.UnaryStreamMultiCallable[Q, A]]
+type Both[Q, A] = Callable[[ControlAsyncStub], grpc.aio.StreamStreamMultiCallable[Q, A]]
+type Stream[Q, A] = grpc.aio.UnaryStreamCall[Q, A] | grpc.aio.StreamStreamCall[Q, A]
 
 CALL_S = 30.0
 """Deadline of one call. A group commit on a slow disk takes well under a second."""
@@ -163,7 +160,7 @@ class Connection:
         """Return the addresses at which this kind of connection reaches the managers."""
         return [one.api_address for one in client_endpoints(nodes) if one.api_address]
 
-    async def read(self, pick: Unary[Q, A], request: Q, *, extra_s: float = 0) -> A:
+    async def read[Q, A](self, pick: Unary[Q, A], request: Q, *, extra_s: float = 0) -> A:
         """Make a read-only call. Raises the manager's error, or Unavailable once retries
         time out. `extra_s` extends the time limit, for a call that waits for other systems.
         """
@@ -178,7 +175,7 @@ class Connection:
 
         return await self._retry(attempt_once, may_pass)
 
-    async def write(self, pick: Unary[Q, A], request: Q, *, extra_s: float = 0) -> A:
+    async def write[Q, A](self, pick: Unary[Q, A], request: Q, *, extra_s: float = 0) -> A:
         """Make a mutating call, which is applied at most once.
 
         Raises:
@@ -199,7 +196,7 @@ class Connection:
 
         return await self._retry(attempt_once, nothing_was_written)
 
-    async def stream(self, pick: Streaming[Q, A], request: Q) -> AsyncGenerator[A]:
+    async def stream[Q, A](self, pick: Streaming[Q, A], request: Q) -> AsyncGenerator[A]:
         """Make a server-streaming call. It is retried only until the first item arrives."""
 
         def begin(stub: ControlAsyncStub) -> Stream[Q, A]:
@@ -209,7 +206,7 @@ class Connection:
             async for item in items:
                 yield item
 
-    async def converse(
+    async def converse[Q, A](
         self,
         pick: Both[Q, A],
         frames: Callable[[], AsyncIterator[Q]],
@@ -261,7 +258,7 @@ class Connection:
 
     # --- retries and links
 
-    async def _open(
+    async def _open[Q, A](
         self,
         begin: Callable[[ControlAsyncStub], Stream[Q, A]],
         request: Q | None,
@@ -298,7 +295,7 @@ class Connection:
                 async for item in items:
                     yield item
 
-    async def _retry(
+    async def _retry[R](
         self, attempt_once: Callable[[], Awaitable[R]], is_retryable: Callable[[SwarmPyError], bool]
     ) -> R:
         """Return the result of `attempt_once`, retrying while `is_retryable` and time remains."""

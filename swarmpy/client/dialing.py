@@ -4,14 +4,13 @@ import asyncio
 import os
 from collections.abc import Callable
 from pathlib import Path
-from typing import TypeAlias
 
 import grpc
 
 from swarmpy.errors import DaemonUnreachable, PermissionDenied, lost_managers_hint
 from swarmpy.rpc.grpc_channel import METADATA_MAX_BYTES, RESPONSE_MAX_BYTES
 
-Dial: TypeAlias = Callable[[str], grpc.aio.Channel]
+type Dial = Callable[[str], grpc.aio.Channel]
 """Creates a channel to an address. May raise DaemonUnreachable or PermissionDenied."""
 
 CONNECT_S = 5.0

@@ -17,7 +17,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from functools import cached_property
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 import grpc
 
@@ -29,7 +29,6 @@ from swarmpy.task_group import TaskGroup
 if TYPE_CHECKING:
     from swarmpy.pb.control_pb2_grpc import ControlAsyncStub
 
-T = TypeVar("T")
 
 HEALTH_CHECK = "/grpc.health.v1.Health/Check"
 QUIET_S = 1.0
@@ -103,7 +102,7 @@ class Link:
         if self.is_lost:
             raise DaemonUnreachable(self._lost_message())
 
-    async def receive(self, response: Awaitable[T]) -> T:
+    async def receive[T](self, response: Awaitable[T]) -> T:
         """Await a response on this channel.
 
         Raises:

@@ -4,7 +4,7 @@ import asyncio
 import time
 from collections.abc import Awaitable, Callable
 from pathlib import Path
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from swarmpy.client.dialing import dial_local, reachable
 from swarmpy.errors import TimedOut, Unavailable, WrongState
@@ -24,7 +24,6 @@ from swarmpy.rpc.grpc_errors import convert_grpc_errors
 if TYPE_CHECKING:
     from swarmpy.pb.local_pb2_grpc import LocalAsyncStub
 
-T = TypeVar("T")
 
 CALL_TIMEOUT_S = 15.0
 OPEN_TIMEOUT_S = 30.0
@@ -103,7 +102,7 @@ class LocalClient:
             remedy="check its log; swarmpy doctor shows the location",
         )
 
-    async def _call(self, rpc: Callable[[LocalAsyncStub], Awaitable[T]]) -> T:
+    async def _call[T](self, rpc: Callable[[LocalAsyncStub], Awaitable[T]]) -> T:
         channel = dial_local(self._address)
         try:
             await reachable(channel, self._address)

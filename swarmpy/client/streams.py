@@ -5,7 +5,6 @@ import time
 from collections.abc import AsyncGenerator, AsyncIterable, AsyncIterator, Mapping, Sequence
 from contextlib import aclosing
 from dataclasses import dataclass
-from typing import TypeAlias
 
 from swarmpy.client.calls import Calls
 from swarmpy.client.connection import PATIENCE_S, delays, may_pass
@@ -53,7 +52,7 @@ from swarmpy.pb.objects_pb2 import (
     Volume,
 )
 
-Row: TypeAlias = (
+type Row = (
     Node
     | Service
     | Revision

@@ -7,21 +7,19 @@ from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine, Iter
 from concurrent import futures
 from pathlib import Path
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Self, TypeVar
+from typing import TYPE_CHECKING, Any, Concatenate, Self
 
 from swarmpy.client.client import Client
 
 if TYPE_CHECKING:
     from swarmpy.security.node_identity import NodeIdentity
 
-P = ParamSpec("P")
-R = TypeVar("R")
 
 CANCEL_S = 5.0
 """How long to wait for an interrupted call to be cancelled."""
 
 
-def _blocking(
+def _blocking[**P, R](
     call: Callable[Concatenate[Client, P], Coroutine[Any, Any, R]],
 ) -> Callable[Concatenate[SyncClient, P], R]:
     """Wrap an async method as a blocking method."""
@@ -33,7 +31,7 @@ def _blocking(
     return method
 
 
-def _blocking_iterator(
+def _blocking_iterator[**P, R](
     call: Callable[Concatenate[Client, P], AsyncGenerator[R]],
 ) -> Callable[Concatenate[SyncClient, P], Iterator[R]]:
     """Wrap an async generator method as a blocking iterator method."""
@@ -102,7 +100,7 @@ class SyncClient:
         assert self._client is not None, "not connected; use SyncClient.connect()"
         return self._client
 
-    def run(self, awaitable: Awaitable[R]) -> R:
+    def run[R](self, awaitable: Awaitable[R]) -> R:
         """Run `awaitable` on the client's thread and return its result.
 
         On Ctrl-C, it is cancelled before the KeyboardInterrupt propagates.
@@ -126,7 +124,7 @@ class SyncClient:
             futures.wait([self._start(cancel())], CANCEL_S)
             raise
 
-    def _start(self, work: Coroutine[Any, Any, R]) -> futures.Future[R]:
+    def _start[R](self, work: Coroutine[Any, Any, R]) -> futures.Future[R]:
         """Run `work` on the client's thread without waiting for it. `close` cancels it."""
         return asyncio.run_coroutine_threadsafe(work, self._loop)
 

@@ -10,7 +10,7 @@ from contextlib import aclosing, asynccontextmanager, contextmanager, suppress
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import BinaryIO, TypeAlias, TypeVar
+from typing import BinaryIO
 
 from swarmpy.client.calls import Calls
 from swarmpy.errors import InvalidInput, StorageCorrupt, StorageFull, SwarmPyError, Unavailable
@@ -26,8 +26,7 @@ from swarmpy.pb.volume_archive_pb2 import (
     VolumeArchiveSummary,
 )
 
-T = TypeVar("T")
-File: TypeAlias = str | os.PathLike[str] | BinaryIO
+type File = str | os.PathLike[str] | BinaryIO
 
 CHUNK_BYTES = 1 << 20
 
@@ -55,7 +54,7 @@ class BackupDownload:
     """The symbolic links that lead outside a downloaded directory; on Windows, all links."""
 
 
-OnProgress: TypeAlias = Callable[[ArchiveProgress], None]
+type OnProgress = Callable[[ArchiveProgress], None]
 
 
 class VolumeArchiveCalls(Calls):
@@ -432,7 +431,7 @@ def _file_errors(verb: str, file: File) -> Iterator[None]:
         raise InvalidInput(message, remedy="check the path and its permissions") from error
 
 
-async def _in_thread(work: Callable[[], T]) -> T:
+async def _in_thread[T](work: Callable[[], T]) -> T:
     """Like `asyncio.to_thread`, but a call that blocks on a pipe does not delay the exit."""
     future: concurrent.futures.Future[T] = concurrent.futures.Future()
     future.set_running_or_notify_cancel()

@@ -6,7 +6,6 @@ from collections.abc import AsyncGenerator, AsyncIterator, Collection, Iterable
 from contextlib import aclosing, asynccontextmanager, suppress
 from dataclasses import dataclass, replace
 from math import inf
-from typing import TypeAlias
 
 from swarmpy.client.cache import ObjectCache
 from swarmpy.client.progress import Progress, ServiceProgress, progress_of
@@ -53,7 +52,7 @@ from swarmpy.pb.objects_pb2 import (
 from swarmpy.pb.types_pb2 import TASK_STATE_STARTING, TaskState
 from swarmpy.rpc.call_warnings import warn
 
-Asked: TypeAlias = Service | DeployStackResponse | GetStackResponse | SetStoppedResponse
+type Asked = Service | DeployStackResponse | GetStackResponse | SetStoppedResponse
 """The target of a wait: a service, or the response of a call about several."""
 
 _FALLBACK_S = 30.0

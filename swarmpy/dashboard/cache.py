@@ -4,7 +4,7 @@ import asyncio
 from collections import defaultdict
 from collections.abc import Callable, Collection, Hashable
 from contextlib import aclosing
-from typing import Any, TypeVar
+from typing import Any
 
 from swarmpy.client.cache import TABLE_OF
 from swarmpy.client.client import Client
@@ -12,8 +12,6 @@ from swarmpy.client.streams import Changes
 from swarmpy.core.model.node import is_schedulable
 from swarmpy.errors import NotFound, PermissionDenied, SwarmPyError
 from swarmpy.pb.objects_pb2 import Node, Service, Stack, Task, Verdict
-
-T = TypeVar("T")
 
 TABLES = ("nodes", "stacks", "services", "tasks", "routes", "load_balancers", "cron_jobs",
           "volumes", "networks", "events", "revisions")  # fmt: skip
@@ -95,7 +93,7 @@ class SwarmState:
         )
         return Verdict() if row is None else row.verdict
 
-    def derived(self, owner: Any, compute: Callable[[SwarmState, Any], T]) -> T:
+    def derived[T](self, owner: Any, compute: Callable[[SwarmState, Any], T]) -> T:
         """Return `compute(self, owner)`, cached until that service or node or its tasks change."""
         key = owner.id
         if owner is not (self.services.get(key) or self.nodes.get(key)):
@@ -137,7 +135,7 @@ class SwarmState:
         return self._find("task", self.tasks, task_id, lambda _: "")
 
     @staticmethod
-    def _find(kind: str, rows: dict[str, T], ref: str, name_of: Callable[[T], str]) -> T:
+    def _find[T](kind: str, rows: dict[str, T], ref: str, name_of: Callable[[T], str]) -> T:
         found = rows.get(ref) or next((row for row in rows.values() if name_of(row) == ref), None)
         if found is None or not ref:
             raise NotFound(f"{kind} {ref!r} does not exist, or you may not read it")

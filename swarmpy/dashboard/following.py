@@ -3,20 +3,17 @@
 import asyncio
 from collections.abc import AsyncGenerator, Awaitable, Callable
 from contextlib import aclosing
-from typing import TypeVar
 
 from swarmpy.dashboard.views import Json, ViewContext
 from swarmpy.errors import SwarmPyError, Unavailable
 from swarmpy.task_group import TaskGroup
-
-T = TypeVar("T")
 
 PAUSE_MIN_S, PAUSE_MAX_S = 0.2, 5.0
 PAUSE_PER_BUSY_S = 4
 RETRY_S = 2.0
 
 
-async def newest(source: AsyncGenerator[T], refresh_s: float | None = None) -> AsyncGenerator[T]:
+async def newest[T](source: AsyncGenerator[T], refresh_s: float | None = None) -> AsyncGenerator[T]:
     """Read `source` at its own pace, and yield its newest item whenever the caller is ready.
 
     With `refresh_s`, an item is repeated after that time. The source's error is raised last.
@@ -57,7 +54,7 @@ async def newest(source: AsyncGenerator[T], refresh_s: float | None = None) -> A
         raise errors[0]
 
 
-async def rendered(
+async def rendered[T](
     ctx: ViewContext,
     open_source: Callable[[], AsyncGenerator[T]],
     render: Callable[[T], Awaitable[Json]],

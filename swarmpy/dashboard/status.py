@@ -4,7 +4,7 @@ from collections import Counter
 from collections.abc import Iterable
 from dataclasses import dataclass
 from functools import partial
-from typing import Literal, NamedTuple, TypeAlias
+from typing import Literal, NamedTuple
 
 from swarmpy.core.container.messages import describe_exit_code
 from swarmpy.core.model.enums import enum_value_name
@@ -35,7 +35,7 @@ from swarmpy.pb.objects_pb2 import (
 )
 from swarmpy.pb.types_pb2 import AVAILABILITY_PAUSE, TASK_STATE_RUNNING, NodeState, TaskState
 
-Tone: TypeAlias = Literal["bad", "warn", "info", "ok", "neutral"]
+type Tone = Literal["bad", "warn", "info", "ok", "neutral"]
 URGENCY: dict[Tone, int] = {"bad": 0, "warn": 1, "info": 2, "ok": 3, "neutral": 3}
 """Lists show the lowest first."""
 

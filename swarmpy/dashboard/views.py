@@ -4,7 +4,7 @@ import asyncio
 import base64
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import asdict, dataclass
-from typing import Any, Literal, TypeAlias, TypeVar
+from typing import Any, Literal
 
 from swarmpy.client.client import Client
 from swarmpy.dashboard.auth import Session
@@ -14,8 +14,7 @@ from swarmpy.errors import InvalidInput, SwarmPyError
 from swarmpy.interfaces.clock import Clock
 from swarmpy.pb.access_pb2 import AccessQuestion
 
-T = TypeVar("T")
-Json: TypeAlias = dict[str, Any]
+type Json = dict[str, Any]
 
 PAGE_SIZE = 50
 NUMBER_MAX = 2**53
@@ -139,7 +138,7 @@ class Stream:
     messages: Callable[[ViewContext], AsyncGenerator[Json]]
 
 
-Action: TypeAlias = Callable[[Client, Params], Awaitable[Json]]
+type Action = Callable[[Client, Params], Awaitable[Json]]
 """Handles a POST. The `message` of its result is shown to the user, and so are its `commands`,
 which are pairs of a description and a command to copy.
 """
@@ -203,7 +202,7 @@ async def permitted(ctx: ViewContext, subject: str, offers: Iterable[Offer]) -> 
     ]
 
 
-async def map_in_steps(
+async def map_in_steps[T](
     function: Callable[[Any], T], items: Iterable[Any], step: int = ITEMS_PER_STEP
 ) -> list[T]:
     """Map over many items without holding up the event loop."""
@@ -215,7 +214,7 @@ async def map_in_steps(
     return results
 
 
-async def searched(
+async def searched[T](
     ctx: ViewContext, items: Sequence[T], text_of: Callable[[T], str]
 ) -> Sequence[T]:
     """Return the items whose `text_of` contains every word of the parameter `search`."""
@@ -227,7 +226,7 @@ async def searched(
     ]
 
 
-async def paged(
+async def paged[T](
     ctx: ViewContext,
     items: Sequence[T],
     row_of: Callable[[T], Json],

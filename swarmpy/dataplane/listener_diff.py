@@ -3,12 +3,11 @@
 from collections import Counter
 from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import TypeAlias
 
 from swarmpy.core.model.diff import changed_keys
 from swarmpy.core.network.routing import Endpoint, Listener
 
-Ports: TypeAlias = Mapping[Listener, tuple[Endpoint, ...]]
+type Ports = Mapping[Listener, tuple[Endpoint, ...]]
 
 
 @dataclass(frozen=True, slots=True)

@@ -4,7 +4,7 @@ import asyncio
 import socket
 from collections.abc import Mapping
 from dataclasses import replace
-from typing import Final, TypeAlias
+from typing import Final
 
 import structlog
 
@@ -15,7 +15,7 @@ from swarmpy.rpc.address import is_ip_address
 log = structlog.get_logger()
 
 TIMEOUT_S: Final = 2.0
-Endpoints: TypeAlias = tuple[Endpoint, ...]
+type Endpoints = tuple[Endpoint, ...]
 
 
 class EndpointResolver:

@@ -5,13 +5,13 @@
 
 import asyncio
 from collections.abc import Mapping
-from typing import Any, TypeAlias
+from typing import Any
 
 from starlette.types import Scope
 
 from swarmpy.httpapi.server import ClientCertificateProtocol
 
-Stream: TypeAlias = tuple[asyncio.StreamReader, asyncio.StreamWriter]
+type Stream = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
 CONNECTION = "swarmpy.connection"
 SERVER_OPTIONS: Mapping[str, Any] = {

@@ -6,12 +6,11 @@ differently from this module.
 
 import re
 from dataclasses import dataclass
-from typing import TypeAlias
 from urllib.parse import quote, unquote
 
 from swarmpy.dockerapi.errors import DockerError
 
-Version: TypeAlias = tuple[int, int]
+type Version = tuple[int, int]
 
 MIN_VERSION: Version = (1, 24)
 MAX_VERSION: Version = (1, 52)

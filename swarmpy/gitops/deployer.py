@@ -10,7 +10,7 @@ from copy import deepcopy
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
-from typing import Final, Protocol, TypeVar
+from typing import Final, Protocol
 
 from swarmpy.core.container.images import always_pulled, images_of, replace_image, stack_tasks
 from swarmpy.core.findings.catalogue.git import OVERRIDE_NOT_READ
@@ -60,8 +60,6 @@ from swarmpy.pb.objects_pb2 import DeploymentOrigin
 from swarmpy.pb.specs_pb2 import StackSpec
 from swarmpy.pb.stack_variables_pb2 import ListStackVariablesRequest, ReadStackVariablesRequest
 from swarmpy.rpc.call_warnings import warn
-
-T = TypeVar("T")
 
 NOMINAL_DIRECTORY: Final = Path("/var/lib/swarmpy-git")
 
@@ -154,7 +152,7 @@ class GitDeployer:
             calls, loaded, inputs, commit, findings, spec.silence[:], unbuilt, origin
         )
 
-    async def _confined(self, checkout: Checkout, work: Callable[[], T]) -> T:
+    async def _confined[T](self, checkout: Checkout, work: Callable[[], T]) -> T:
         context = copy_context()
         context.run(CHECKOUT.set, checkout)
         try:

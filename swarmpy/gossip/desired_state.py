@@ -5,7 +5,7 @@ process.
 import itertools
 from collections import deque
 from collections.abc import Iterable, Iterator
-from typing import Final, TypeAlias
+from typing import Final
 
 from swarmpy.gossip.pipe import ENTRIES_PER_MESSAGE
 from swarmpy.pb.gossip_local_pb2 import (
@@ -24,7 +24,7 @@ JOIN_MAX: Final = 32
 FORGOTTEN_MAX: Final = 256
 """Limit on the removed nodes replayed to a process. Other members have dropped the older ones."""
 
-Key: TypeAlias = tuple[str, str]
+type Key = tuple[str, str]
 
 
 class DesiredState:

@@ -4,7 +4,7 @@ import asyncio
 import socket
 import ssl
 from collections.abc import Awaitable, Callable
-from typing import Final, TypeAlias
+from typing import Final
 
 from swarmpy.errors import WrongState
 from swarmpy.rpc.address import split_address
@@ -16,7 +16,7 @@ MAX_CONNECTIONS: Final = 64
 HANDSHAKE_TIMEOUT_S: Final = 3.0
 ACCEPT_RETRY_S: Final = 0.1
 
-Handler: TypeAlias = Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]]
+type Handler = Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]]
 
 
 class Listener:

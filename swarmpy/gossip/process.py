@@ -9,6 +9,7 @@ import random
 import signal
 import socket
 from collections.abc import Callable
+from contextlib import suppress
 from typing import Final, assert_never
 
 from swarmpy.core.cluster.gossip_profile import DAEMON_ABSENT, PROFILES
@@ -65,10 +66,8 @@ async def run(sock: socket.socket, on_bound: Callable[[], None] = lambda: None) 
         on_bound()
         for signum in (signal.SIGUSR1, signal.SIGUSR2):
             asyncio.get_running_loop().add_signal_handler(signum, process.on_signal, signum)
-        try:
+        with suppress(ConnectionError):  # the daemon has exited
             await process.run(reader)
-        except* ConnectionError:
-            pass  # the daemon has exited
     except asyncio.IncompleteReadError, OSError:
         return  # the daemon has exited
     finally:

@@ -6,7 +6,7 @@ daemon therefore causes no growing queue and misses only intermediate states.
 
 import itertools
 from collections.abc import Iterable, Iterator, Mapping
-from typing import Final, TypeVar
+from typing import Final
 
 from swarmpy.gossip.pipe import ENTRIES_PER_MESSAGE
 from swarmpy.gossip.swim.events import (
@@ -32,8 +32,6 @@ from swarmpy.pb.gossip_local_pb2 import (
     GossipSighting,
 )
 from swarmpy.pb.gossip_pb2 import GossipEndpoint
-
-K = TypeVar("K")
 
 RESYNC_INTERVAL_S: Final = 10.0
 """How often all members are reported again, because no event signals that one was dropped."""
@@ -123,5 +121,5 @@ class Reporter:
         return changes
 
 
-def _next_keys(pending: Mapping[K, object]) -> list[K]:
+def _next_keys[K](pending: Mapping[K, object]) -> list[K]:
     return list(itertools.islice(pending, ENTRIES_PER_MESSAGE))

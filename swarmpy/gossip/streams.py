@@ -19,7 +19,7 @@ from collections import deque
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import asynccontextmanager
 from enum import Enum, auto
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from swarmpy.core.cluster.protocol_versions import GOSSIP, SUPPORTED, alpn_names
 from swarmpy.errors import InvalidInput, PermissionDenied, Unavailable
@@ -41,8 +41,8 @@ MAX_OUTSTANDING_REQUESTS: Final = 8
 MAX_QUEUED_REQUESTS: Final = 1024
 """Limit on queued follow-up requests. The client closes the stream if it is exceeded."""
 
-Receive: TypeAlias = Callable[[GossipFrame], Iterator[GossipFrame]]
-StreamPair: TypeAlias = tuple[asyncio.StreamReader, asyncio.StreamWriter]
+type Receive = Callable[[GossipFrame], Iterator[GossipFrame]]
+type StreamPair = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
 
 class StreamResult(Enum):

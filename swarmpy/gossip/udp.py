@@ -6,7 +6,7 @@ import socket
 from collections.abc import Callable
 from contextlib import suppress
 from functools import lru_cache
-from typing import Final, TypeAlias
+from typing import Final
 
 from swarmpy.errors import InvalidInput, WrongState
 from swarmpy.rpc.address import join_address, split_address
@@ -21,7 +21,7 @@ BUFFER_BYTES: Final = 1 << 20
 READ_BYTES: Final = 2048
 """Larger than any gossip packet."""
 
-OnDatagram: TypeAlias = Callable[[bytes, tuple[str, int]], int]
+type OnDatagram = Callable[[bytes, tuple[str, int]], int]
 """Handles a packet and its unverified source address; returns the number of entries in it."""
 
 

@@ -19,7 +19,7 @@ import random
 import struct
 from dataclasses import dataclass, field
 from enum import StrEnum
-from typing import Final, TypeAlias, TypeVar
+from typing import Final
 
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
@@ -29,9 +29,6 @@ from swarmpy.core.network.replay import ReplayWindow
 from swarmpy.errors import InvalidInput
 from swarmpy.gossip.rate_limit import PEER_RATE, UNAUTHENTICATED_RATE, Rate, TokenBucket
 from swarmpy.pb.types_pb2 import GossipKeyRing
-
-K = TypeVar("K")
-V = TypeVar("V")
 
 VERSION: Final = SUPPORTED[GOSSIP].newest
 KEYS_MAX: Final = 3
@@ -46,7 +43,7 @@ PEERS_MAX: Final = 32_768
 MAX_REPLAY_WINDOWS: Final = 65_536
 COUNTER_LIMIT: Final = 1 << 32
 
-Source: TypeAlias = tuple[str, int]
+type Source = tuple[str, int]
 """The unverified source host and port of a packet."""
 
 
@@ -196,7 +193,7 @@ def validate_key_ring(ring: GossipKeyRing) -> None:
         raise InvalidInput(f"primary key {ring.primary_id} is not in the gossip key ring")
 
 
-def _evict_if_full(table: dict[K, V], limit: int) -> None:
+def _evict_if_full[K, V](table: dict[K, V], limit: int) -> None:
     """Evict the oldest entry if the table is full."""
     if len(table) >= limit:
         del table[next(iter(table))]

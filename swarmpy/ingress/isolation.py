@@ -7,7 +7,7 @@ tried instead of counting failed requests, because such a node soon gets no more
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
-from typing import Final, TypeAlias
+from typing import Final
 
 from swarmpy.core.routes.table import IngressTable
 from swarmpy.core.routes.url import DASHBOARD_ROUTE_ID
@@ -16,7 +16,7 @@ INTERVAL_S: Final = 2.0
 TIMEOUT_S: Final = 2.0
 BATCH_SIZE: Final = 128
 
-Address: TypeAlias = tuple[str, int]
+type Address = tuple[str, int]
 
 
 class IsolationChecker:

@@ -3,7 +3,7 @@
 from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Protocol, TypeAlias
+from typing import Protocol
 
 from swarmpy.core.storage.backups.snapshots import Snapshot
 from swarmpy.errors import WrongState
@@ -21,7 +21,7 @@ class Saved:
     added_bytes: int
 
 
-Content: TypeAlias = Callable[[], AsyncGenerator[bytes]]
+type Content = Callable[[], AsyncGenerator[bytes]]
 """Produces a byte stream."""
 
 
@@ -135,7 +135,7 @@ class BackupEngine(Protocol):
         """
 
 
-BackupEngineFactory: TypeAlias = Callable[[], BackupEngine]
+type BackupEngineFactory = Callable[[], BackupEngine]
 """Returns a node's engine. A node that never calls it does not load one."""
 
 

@@ -6,7 +6,7 @@ from collections.abc import (
     Mapping,
     Sequence,
 )
-from typing import Protocol, TypeAlias
+from typing import Protocol
 
 from swarmpy.core.container.requests import ServerSockets
 from swarmpy.core.dns.zone import Zone
@@ -77,7 +77,7 @@ class ConnectionResetter(Protocol):
         """Return how many were reset. Raises OSError; calling again is safe."""
 
 
-PidLookup: TypeAlias = Callable[[str], int | None]
+type PidLookup = Callable[[str], int | None]
 """Task id -> a process in its network namespace; 0 while none is known, and None for a task of
 another node. Any thread may call it.
 """

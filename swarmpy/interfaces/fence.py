@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from contextlib import AbstractContextManager
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Protocol, TypeAlias
+from typing import TYPE_CHECKING, Protocol
 
 if TYPE_CHECKING:
     from swarmpy.pb.leases_pb2 import LeaseRenewal
@@ -44,7 +44,7 @@ class Fence(Protocol):
         """Return whether the container has a process. The engine is not asked."""
 
 
-RenewalHandler: TypeAlias = "Callable[[str, LeaseRenewal], LeaseRenewal]"
+type RenewalHandler = Callable[[str, LeaseRenewal], LeaseRenewal]
 """Returns the response, given the id of the authenticated node and its request."""
 
 

@@ -2,7 +2,7 @@
 
 from collections.abc import Awaitable, Callable
 from contextlib import AbstractAsyncContextManager
-from typing import Final, Protocol, TypeAlias
+from typing import Final, Protocol
 
 MAX_FRAME_BYTES: Final = 1 << 20
 
@@ -28,7 +28,7 @@ class TransferStream(Protocol):
         """Send no more frames. Receiving continues."""
 
 
-TransferHandler: TypeAlias = Callable[[TransferStream, str], Awaitable[None]]
+type TransferHandler = Callable[[TransferStream, str], Awaitable[None]]
 """Serves one stream, given its subject, which the leader has authorized. Returning ends the stream,
 and the caller receives a SwarmPyError that the handler raises. The handler is cancelled when the
 node's session with the leader ends.

@@ -4,7 +4,7 @@ import asyncio
 import socket
 from collections.abc import AsyncIterator
 from contextlib import aclosing, asynccontextmanager, closing, suppress
-from typing import Final, TypeAlias
+from typing import Final
 
 from swarmpy.client.client import Client
 from swarmpy.errors import SwarmPyError
@@ -13,7 +13,7 @@ from swarmpy.task_group import TaskGroup, shielded
 
 CHUNK_BYTES: Final = 64 * 1024
 
-StreamPair: TypeAlias = tuple[asyncio.StreamReader, asyncio.StreamWriter]
+type StreamPair = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
 
 class PodPorts:

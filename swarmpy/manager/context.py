@@ -8,7 +8,7 @@ import random
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 from swarmpy.errors import Conflict, InvalidInput, NotLeader, WrongState
 from swarmpy.ids import IdSource
@@ -41,8 +41,6 @@ from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import TrackedView, View
 from swarmpy.task_group import shielded
 
-T = TypeVar("T")
-
 
 class WriteGuard(Protocol):
     """Takes part in a write or a dry run. Both methods refuse it by raising."""
@@ -54,7 +52,7 @@ class WriteGuard(Protocol):
         """Accept the transaction, once all its findings are reported."""
 
 
-def _guarded(
+def _guarded[T](
     decide: Callable[[Transaction], T], guard: WriteGuard | None
 ) -> Callable[[Transaction], T]:
     if guard is None:
@@ -71,7 +69,7 @@ def _guarded(
 class Executor(Protocol):
     """Runs a long computation without blocking the event loop. Simulations use no thread."""
 
-    def __call__(self, work: Callable[[], T], /) -> Awaitable[T]: ...
+    def __call__[T](self, work: Callable[[], T], /) -> Awaitable[T]: ...
 
 
 BATCH_WRITES_MAX = 64
@@ -141,7 +139,7 @@ class WriteSequencer:
         self._shared: asyncio.Task[None] | None = None
         """The task of the newest batch that other writes may join."""
 
-    async def write(self, store: Store, decide: Callable[[Transaction], T], *, alone: bool) -> T:
+    async def write[T](self, store: Store, decide: Callable[[Transaction], T], *, alone: bool) -> T:
         """Commit what `decide` writes and return its result. Raises as `Store.update`.
 
         Unless the write is `alone`, a Conflict may be due to another write of its batch.
@@ -159,7 +157,7 @@ class WriteSequencer:
         await batch.add(tx)
         return result
 
-    async def _decide(
+    async def _decide[T](
         self, store: Store, decide: Callable[[Transaction], T]
     ) -> tuple[Transaction, T]:
         """Run `decide` again until no pending write changes what it read, even if it raised."""
@@ -278,7 +276,7 @@ class ManagerContext:
         await self.consensus.read_barrier()
         return self.store.view
 
-    async def dry_run(
+    async def dry_run[T](
         self, decide: Callable[[Transaction], T], guard: WriteGuard | None = None
     ) -> T:
         """Return or raise what `write` would, without committing anything."""
@@ -298,7 +296,9 @@ class ManagerContext:
             guard.confirm()
         return result
 
-    async def write(self, decide: Callable[[Transaction], T], guard: WriteGuard | None = None) -> T:
+    async def write[T](
+        self, decide: Callable[[Transaction], T], guard: WriteGuard | None = None
+    ) -> T:
         """Commit what `decide` writes and return its result.
 
         Writes are serializable: a name that `decide` found unused is still unused when the object

@@ -2,13 +2,13 @@
 
 import asyncio
 from collections.abc import Callable, Coroutine, Hashable, Iterable
-from typing import Any, TypeAlias
+from typing import Any
 
 from swarmpy.store.store import Store
 from swarmpy.task_group import TaskGroup
 
-Job: TypeAlias = Callable[[], Coroutine[Any, Any, None]]
-KeyedJob: TypeAlias = tuple[Hashable, Job]
+type Job = Callable[[], Coroutine[Any, Any, None]]
+type KeyedJob = tuple[Hashable, Job]
 
 
 async def run_keyed_jobs(

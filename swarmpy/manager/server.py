@@ -13,7 +13,7 @@ import re
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass
-from typing import Any, Protocol, TypeAlias
+from typing import Any, Protocol
 
 import grpc
 from google.protobuf.descriptor import MethodDescriptor, ServiceDescriptor
@@ -24,8 +24,8 @@ from swarmpy.errors import Unavailable
 from swarmpy.rpc.peer import Peer
 from swarmpy.task_group import shielded
 
-Context: TypeAlias = grpc.aio.ServicerContext[Any, Any]
-Send: TypeAlias = Callable[[Any], Awaitable[None]]
+type Context = grpc.aio.ServicerContext[Any, Any]
+type Send = Callable[[Any], Awaitable[None]]
 
 LAST_MESSAGE_TIMEOUT_S = 1.0
 """How long a cancelled call waits for a slow caller to accept the message in flight."""
@@ -55,7 +55,7 @@ class Method:
         return self.name.startswith(prefixes)
 
 
-Behaviour: TypeAlias = Callable[..., Awaitable[Any]]
+type Behaviour = Callable[..., Awaitable[Any]]
 """(request or request iterator, context) -> the response, or None after streaming responses."""
 
 

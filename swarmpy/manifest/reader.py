@@ -4,7 +4,6 @@ Each accessor marks its key as known, and `done` reports all other keys.
 """
 
 from collections.abc import Callable, Collection, Iterator, Mapping
-from typing import TypeVar
 
 from swarmpy.core.findings.catalogue.manifest import NO_EFFECT, POSSIBLE_TYPO
 from swarmpy.core.model import durations
@@ -23,8 +22,6 @@ from swarmpy.manifest.tree import (
     scalars_in,
 )
 from swarmpy.pb.types_pb2 import Budget
-
-T = TypeVar("T")
 
 INTEGER_MAX = (1 << 31) - 1
 """The default upper bound of numbers."""
@@ -131,7 +128,7 @@ class Reader:
             key, "a number of tasks or a percentage such as 25%", units.budget, Budget()
         )
 
-    def choice(
+    def choice[T](
         self,
         key: str,
         choices: Mapping[str, T],
@@ -147,7 +144,7 @@ class Reader:
             return default
         return self.scalar(key, "one of " + ", ".join(filter(None, choices)), choices.get, default)
 
-    def scalar(self, key: str, expected: str, parse: Callable[[str], T | None], default: T) -> T:
+    def scalar[T](self, key: str, expected: str, parse: Callable[[str], T | None], default: T) -> T:
         """Parse a scalar with `parse`. If that returns None, record an error with `expected`."""
         value = self.value(key)
         if value is None:

@@ -5,7 +5,7 @@ Aliases share nodes, so their fields are `Final`. Frozen dataclasses would be sl
 
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, field, replace
-from typing import Final, TypeAlias
+from typing import Final
 
 RESET = "!reset"
 OVERRIDE = "!override"
@@ -76,7 +76,7 @@ class MappingNode:
         return iter(self.entries)
 
 
-Value: TypeAlias = Scalar | SequenceNode | MappingNode
+type Value = Scalar | SequenceNode | MappingNode
 
 
 def describe_value(value: Value) -> str:

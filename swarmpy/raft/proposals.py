@@ -8,7 +8,6 @@ propose ──> queued ──(step)──> appended ──(durable on a majority
 
 import asyncio
 from collections import deque
-from typing import TypeAlias
 
 from swarmpy.errors import NotLeader, OutcomeUnknown
 from swarmpy.raft.settings import RaftSettings
@@ -16,7 +15,7 @@ from swarmpy.raft.storage.commands import as_entries
 from swarmpy.raft.storage.full_disk import FullDisk, is_out_of_space
 from swarmpy.raft.storage.log import RaftLog
 
-_Proposal: TypeAlias = tuple[bytes, asyncio.Future[int]]
+type _Proposal = tuple[bytes, asyncio.Future[int]]
 """A command and the future that resolves when it is applied."""
 
 

@@ -8,7 +8,7 @@ import json
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from contextvars import ContextVar
-from typing import Any, Final, NamedTuple, TypeAlias
+from typing import Any, Final, NamedTuple
 
 from swarmpy.errors import InvalidInput
 
@@ -18,7 +18,7 @@ DASHBOARD_SOURCE: Final = "swarmpy-dashboard-source"
 DOCKER_SOURCE: Final = "swarmpy-docker-source"
 """The address of that API's client. Managers trust these only on their local socket."""
 
-Metadata: TypeAlias = tuple[tuple[str, str], ...]
+type Metadata = tuple[tuple[str, str], ...]
 
 _CURRENT: ContextVar[Metadata] = ContextVar("call_metadata", default=())
 

@@ -13,7 +13,7 @@ from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager
 from contextvars import ContextVar
 from copy import deepcopy
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from swarmpy.core.findings.finding import is_risk, merged, sentence, uncoded
 from swarmpy.pb.findings_pb2 import AttachedFindings, Finding
@@ -21,7 +21,6 @@ from swarmpy.pb.findings_pb2 import AttachedFindings, Finding
 if TYPE_CHECKING:
     import grpc
 
-A = TypeVar("A")
 
 TRAILER = "swarmpy-warning-bin"
 READS_FINDINGS = ("swarmpy-findings", "1")
@@ -79,7 +78,7 @@ async def sent_to_caller(
     return response
 
 
-async def received(call: grpc.aio.UnaryUnaryCall[Any, A]) -> A:
+async def received[A](call: grpc.aio.UnaryUnaryCall[Any, A]) -> A:
     """Return the response of a call, encoded or not, and report the findings that came with it."""
     response = await call
     trailers: Any = await call.trailing_metadata()

@@ -9,7 +9,7 @@ import socket
 import ssl
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
-from typing import Final, TypeAlias
+from typing import Final
 
 import structlog
 from cryptography import x509
@@ -38,7 +38,7 @@ cannot lock managers out.
 UNAUTHENTICATED_TIMEOUT_S: Final = 60.0
 """Twice the join timeout."""
 
-Handler: TypeAlias = Callable[[asyncio.Transport, Peer | None], Awaitable[None]]
+type Handler = Callable[[asyncio.Transport, Peer | None], Awaitable[None]]
 """Serves one connection, which is closed when the handler returns or raises. The transport starts
 with reading paused; `streams.on_streams` adapts it to streams. The peer is None for clients without
 a certificate.

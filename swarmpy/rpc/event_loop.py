@@ -12,18 +12,16 @@ import asyncio
 import socket
 from collections.abc import Callable
 from contextlib import suppress
-from typing import Any, TypeVarTuple
+from typing import Any
 
 GRPC_HANDLER = "PollerCompletionQueue._handle_events"
 MAX_WAKEUPS = 4096
-
-Ts = TypeVarTuple("Ts")
 
 
 class GrpcEventLoop(asyncio.SelectorEventLoop):
     """Empties gRPC's wake-up socket each time that gRPC handles its events."""
 
-    def add_reader(self, fd: Any, callback: Callable[[*Ts], Any], *args: *Ts) -> None:
+    def add_reader[*Ts](self, fd: Any, callback: Callable[[*Ts], Any], *args: *Ts) -> None:
         name = getattr(getattr(callback, "func", None), "__qualname__", "")
         if name == GRPC_HANDLER and isinstance(fd, socket.socket):
             super().add_reader(fd, _handle_all, fd, callback, *args)
@@ -31,7 +29,7 @@ class GrpcEventLoop(asyncio.SelectorEventLoop):
             super().add_reader(fd, callback, *args)
 
 
-def _handle_all(wakeups: socket.socket, handler: Callable[[*Ts], Any], *args: *Ts) -> None:
+def _handle_all[*Ts](wakeups: socket.socket, handler: Callable[[*Ts], Any], *args: *Ts) -> None:
     """Leave one byte for the handler to read. It then takes every queued event."""
     with suppress(BlockingIOError):  # the loop of another thread was faster
         if surplus := len(wakeups.recv(MAX_WAKEUPS, socket.MSG_PEEK)[1:]):

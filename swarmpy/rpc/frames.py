@@ -2,7 +2,7 @@
 
 import asyncio
 import struct
-from typing import Final, TypeVar
+from typing import Final
 
 from google.protobuf.message import DecodeError, Message
 
@@ -11,10 +11,8 @@ from swarmpy.errors import InvalidInput
 FRAME_MAX_BYTES: Final = 64 * 1024
 """A join needs a few kilobytes, so a larger frame is not from a SwarmPy node."""
 
-M = TypeVar("M", bound=Message)
 
-
-async def read_frame(
+async def read_frame[M: Message](
     reader: asyncio.StreamReader, kind: type[M], max_bytes: int = FRAME_MAX_BYTES
 ) -> M:
     """Return the next message.

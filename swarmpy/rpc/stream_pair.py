@@ -1,9 +1,8 @@
 """Wraps an asyncio transport in a StreamReader and a StreamWriter."""
 
 import asyncio
-from typing import TypeAlias
 
-Streams: TypeAlias = tuple[asyncio.StreamReader, asyncio.StreamWriter]
+type Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
 
 def streams_of(transport: asyncio.Transport, buffer_bytes: int = 64 << 10) -> Streams:

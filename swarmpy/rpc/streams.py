@@ -2,12 +2,11 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from typing import TypeAlias
 
 from swarmpy.rpc.peer import Peer
 from swarmpy.rpc.stream_pair import streams_of
 
-StreamHandler: TypeAlias = Callable[
+type StreamHandler = Callable[
     [asyncio.StreamReader, asyncio.StreamWriter, Peer | None], Awaitable[None]
 ]
 

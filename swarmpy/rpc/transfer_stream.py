@@ -9,7 +9,7 @@ from collections import deque
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine
 from contextlib import asynccontextmanager, suppress
 from functools import partial
-from typing import IO, Any, Final, TypeAlias
+from typing import IO, Any, Final
 
 from swarmpy.errors import SwarmPyError, Unavailable, error_classes, wire_name
 from swarmpy.interfaces.transfer import MAX_FRAME_BYTES, TransferStream
@@ -22,9 +22,9 @@ QUEUED_FRAMES: Final = 2
 CLOSE_TIMEOUT_S: Final = 5.0
 """How long the side that opened a stream waits for the handler to confirm that it is closed."""
 
-ReadFrame: TypeAlias = Callable[[], Awaitable[TransferFrame | None]]
-WriteFrame: TypeAlias = Callable[[TransferFrame], Awaitable[None]]
-_Executor: TypeAlias = Callable[[Callable[[], Any]], Awaitable[Any]]
+type ReadFrame = Callable[[], Awaitable[TransferFrame | None]]
+type WriteFrame = Callable[[TransferFrame], Awaitable[None]]
+type _Executor = Callable[[Callable[[], Any]], Awaitable[Any]]
 
 
 class FramedStream:

@@ -8,9 +8,9 @@ from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, TypeAlias
+from typing import Any
 
-Ranges: TypeAlias = tuple[tuple[int, int], ...]
+type Ranges = tuple[tuple[int, int], ...]
 """(first host id, count) of consecutive ranges of container ids, which start at 0."""
 
 DEFAULT_COUNT = 65536

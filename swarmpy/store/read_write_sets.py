@@ -6,20 +6,18 @@ Source: Kung and Robinson 1981, optimistic concurrency control.
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Sequence
 from itertools import chain
-from typing import Any, Final, TypeAlias, TypeVar
+from typing import Any, Final
 
 from swarmpy.store.table import Table
 from swarmpy.store.tables import Schema
 
-M = TypeVar("M")
-
-ReadSet: TypeAlias = defaultdict[str, set[str]]
+type ReadSet = defaultdict[str, set[str]]
 """The read set of one table: index name (or ID or ALL) -> the values that were looked up."""
 ID: Final = "id"
 ALL: Final = "all"
 
 
-class TrackedTable(Table[M]):
+class TrackedTable[M](Table[M]):
     """A table that shares the rows of another and records every read."""
 
     def __init__(self, table: Table[M]) -> None:

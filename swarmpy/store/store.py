@@ -8,7 +8,6 @@ async for commit in store.watch(): ... yields after every commit
 from collections import OrderedDict
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterable, Iterator
 from contextlib import asynccontextmanager, contextmanager
-from typing import TypeAlias
 
 from swarmpy.errors import Conflict
 from swarmpy.ids import IdSource
@@ -26,7 +25,7 @@ from swarmpy.store.watch import LIMIT, Commit, Watch
 DEDUPLICATION_WINDOW = 4096
 """Number of applied transaction ids that are kept to deduplicate repeated proposals."""
 
-SizeCheck: TypeAlias = Callable[[View, Transaction, int], None]
+type SizeCheck = Callable[[View, Transaction, int], None]
 """Gets a transaction's serialized size in bytes before it is proposed, and raises to reject it."""
 
 

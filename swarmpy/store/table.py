@@ -2,16 +2,13 @@
 
 from collections.abc import Collection, Iterator, Mapping
 from itertools import count
-from typing import Generic, TypeVar
 
 from swarmpy.errors import Ambiguous, NotFound
 from swarmpy.store.index import Index
 from swarmpy.store.tables import Schema
 
-M = TypeVar("M")
 
-
-class Table(Generic[M]):
+class Table[M]:
     """Rows by id, in creation order. Rows are shared and must not be modified.
 
     An index is built on first use, because followers use almost none of them.

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass
-from typing import Any, TypeAlias
+from typing import Any
 
 from google.protobuf.unknown_fields import UnknownFieldSet
 
@@ -59,7 +59,7 @@ from swarmpy.pb.stack_variables_pb2 import StackVariables
 from swarmpy.pb.transaction_pb2 import Changes
 from swarmpy.pb.types_pb2 import TASK_STATE_NEW
 
-Row: TypeAlias = (
+type Row = (
     Cluster
     | Node
     | Service
@@ -90,7 +90,7 @@ Row: TypeAlias = (
     | StackVariables
 )
 
-ValuesOf: TypeAlias = Callable[[Any], Collection[str]]
+type ValuesOf = Callable[[Any], Collection[str]]
 """Returns the index values of a row."""
 
 

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass, field
 from itertools import chain
-from typing import TYPE_CHECKING, Any, Generic, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from swarmpy.errors import NotFound
 from swarmpy.pb import objects_pb2 as pb
@@ -20,8 +20,6 @@ from swarmpy.store.table import Table
 from swarmpy.store.tables import BY_NAME, Row
 from swarmpy.store.view import View
 from swarmpy.store.wire import change_bytes
-
-M = TypeVar("M", bound=Row)
 
 _TABLE_NAMES = tuple(BY_NAME)
 FULL_BYTES = 500_000
@@ -39,7 +37,7 @@ class Draft:
     """New rows not yet in `size_bytes`. Measuring serializes a row, and few callers need it."""
 
 
-class TableWriter(Generic[M]):
+class TableWriter[M: Row]:
     """Collects a transaction's changes to one table. Reads see those changes."""
 
     def __init__(self, table: Table[M], draft: Draft) -> None:

@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TYPE_CHECKING
 
 from swarmpy.pb.volume_move_pb2 import (
     MOVE_PHASE_COMMITTING,
@@ -34,7 +34,7 @@ MOVE_PHASES = (
 MOVE_STEP_S = 0.03
 """About as long as the short phases of a move."""
 
-Fault: TypeAlias = Callable[[], Awaitable[None]]
+type Fault = Callable[[], Awaitable[None]]
 
 
 class FaultSchedule:

@@ -12,9 +12,9 @@ An operation with an unknown outcome may take effect at any time after its invoc
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
-from typing import Literal, TypeAlias
+from typing import Literal
 
-Value: TypeAlias = int | None
+type Value = int | None
 """A register's value; None until the first write."""
 
 FOREVER = float("inf")

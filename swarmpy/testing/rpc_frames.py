@@ -4,13 +4,13 @@ import asyncio
 from collections import deque
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
-from typing import Any, TypeAlias
+from typing import Any
 
 import grpc
 
 from swarmpy.rpc.peer import Peer
 
-Metadata: TypeAlias = tuple[tuple[str, str | bytes], ...]
+type Metadata = tuple[tuple[str, str | bytes], ...]
 
 END_OF_STREAM: Any = grpc.aio.EOF  # type: ignore[attr-defined]  # missing from the type stubs
 """Returned by `read` after the last message."""
@@ -64,7 +64,7 @@ class Status:
         )
 
 
-Frame: TypeAlias = Begin | Message | NoMoreRequests | InitialMetadata | Status
+type Frame = Begin | Message | NoMoreRequests | InitialMetadata | Status
 
 
 class Inbox:

@@ -4,7 +4,7 @@ import asyncio
 import contextlib
 from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from swarmpy.agent.agent import Agent
 from swarmpy.agent.network.listeners import EVERY_ROLE, NodeListeners
@@ -53,10 +53,8 @@ CALL_S = 20.0
 TRANSFER_S = 2.0
 ANNOUNCE_S = 5.0
 
-_T = TypeVar("_T")
 
-
-async def _run_inline(work: Callable[[], _T]) -> _T:
+async def _run_inline[T](work: Callable[[], T]) -> T:
     return work()
 
 

@@ -10,9 +10,7 @@ import gc
 import random
 import selectors
 from collections.abc import Callable, Coroutine, Generator
-from typing import Any, NoReturn, TypeVar
-
-T = TypeVar("T")
+from typing import Any, NoReturn
 
 NAMED_TASKS = 20
 """Maximum number of waiting tasks listed in a deadlock report. The rest are counted."""
@@ -38,7 +36,7 @@ class VirtualLoop(asyncio.SelectorEventLoop):
     def run_in_executor(self, *_args: Any) -> NoReturn:  # type: ignore[override]
         raise AssertionError("threads use real time and cannot run under a virtual loop")
 
-    def _make_task(
+    def _make_task[T](
         self,
         _loop: asyncio.AbstractEventLoop,
         coro: Coroutine[Any, Any, T] | Generator[Any, None, T],
@@ -58,7 +56,7 @@ class VirtualLoop(asyncio.SelectorEventLoop):
         return "\n".join(lines)
 
 
-def run(main: Callable[[random.Random], Coroutine[Any, Any, T]], seed: int) -> T:
+def run[T](main: Callable[[random.Random], Coroutine[Any, Any, T]], seed: int) -> T:
     """Run `main(rng)` to completion in virtual time, with `rng` seeded from `seed`.
 
     The cyclic garbage collector is disabled during the run. Its timing varies between processes, so
@@ -99,7 +97,7 @@ class _VirtualTimeSelector(selectors.SelectSelector):
         return []
 
 
-class _SerialTask(asyncio.Task[T]):
+class _SerialTask[T](asyncio.Task[T]):
     """A task that hashes by creation order instead of by memory address."""
 
     def __init__(

@@ -7,7 +7,7 @@ The network may still deliver it, so that service is left alone for DOUBT_S.
 import asyncio
 from collections.abc import Awaitable
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, TypeAlias
+from typing import TYPE_CHECKING, Any
 
 from swarmpy.core.model.service import desired_replicas
 from swarmpy.errors import (
@@ -38,7 +38,7 @@ DOUBT_S = 30.0
 """Longer than the network can delay a request."""
 PAUSE_S = (1.0, 6.0)
 
-Shape: TypeAlias = tuple[int, str] | None
+type Shape = tuple[int, str] | None
 """A service's (size, image), or None if it does not exist. The size may be UNSIZED."""
 
 

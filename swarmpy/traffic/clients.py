@@ -7,7 +7,7 @@ import asyncio
 import sys
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import fields
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 from swarmpy.core.dns.zone import Zone
 from swarmpy.core.network.endpoints import member_of
@@ -26,13 +26,11 @@ from swarmpy.traffic import protocol
 from swarmpy.traffic.link import TrafficLink
 from swarmpy.traffic.protocol import ProxyKind, changes
 
-T = TypeVar("T")
-
 PID_POLL_S: Final = 0.1
 """Must be shorter than the time for which the DNS forwarder waits for a task's process."""
 
 
-class _LastSent(Generic[T]):
+class _LastSent[T]:
     def __init__(self, link: TrafficLink, empty: T) -> None:
         self._link, self._empty = link, empty
         self._generation, self._value = 0, empty

@@ -9,7 +9,7 @@ import binascii
 import json
 from collections.abc import Mapping
 from dataclasses import dataclass, fields
-from typing import Any, Final, Literal, NamedTuple, TypeAlias, TypeVar
+from typing import Any, Final, Literal, NamedTuple
 
 from google.protobuf.message import DecodeError, Message
 
@@ -26,9 +26,7 @@ from swarmpy.pb.objects_pb2 import Task
 VERSION: Final = 1
 SOCKET_NAME: Final = "traffic.sock"
 
-K = TypeVar("K")
-V = TypeVar("V")
-ProxyKind: TypeAlias = Literal["nftables", "ipvs", "mesh", "mesh with VIPs", "loopback"]
+type ProxyKind = Literal["nftables", "ipvs", "mesh", "mesh with VIPs", "loopback"]
 """The first two are the fallbacks of these kernel data planes."""
 
 
@@ -125,7 +123,7 @@ class Reply(NamedTuple):
     """The access log entries since the previous reply."""
 
 
-Order: TypeAlias = (
+type Order = (
     Hello | Heartbeat | Serving | KeepGossip | SetZone | ServeDns | KeepDns | SetIngress
     | GetIngressReport | TraceIngress | SetProxy | GetDraining | SetApiRelay
 )  # fmt: skip
@@ -144,7 +142,7 @@ _TYPES: Final[Mapping[str, Any]] = {
 }
 
 
-def changes(old: Mapping[K, V], new: Mapping[K, V]) -> dict[K, V | None]:
+def changes[K, V](old: Mapping[K, V], new: Mapping[K, V]) -> dict[K, V | None]:
     """Return the new value of each key that has changed, and None for a removed one."""
     return {key: new.get(key) for key in changed_keys(old, new)}
 

@@ -9,15 +9,12 @@ import subprocess
 import threading
 from collections.abc import Callable, Iterator
 from pathlib import Path
-from typing import TypeVar
 
 import pytest
 
 CLONE_NEWNET = 0x40000000
 _NUMBERS = itertools.count(1)
 _LIBC = ctypes.CDLL(None, use_errno=True)
-
-T = TypeVar("T")
 
 
 def require_namespaces() -> None:
@@ -79,7 +76,7 @@ class NetnsHost:
         sock.setblocking(False)
         return sock
 
-    def inside(self, work: Callable[[], T]) -> T:
+    def inside[T](self, work: Callable[[], T]) -> T:
         """Run a function in a thread inside this namespace, and return its result."""
         found: list[T] = []
 

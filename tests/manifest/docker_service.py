@@ -4,7 +4,7 @@ Source: https://docs.docker.com/engine/api/v1.41/#tag/Service
 """
 
 from collections.abc import Iterable
-from typing import Any, TypeAlias
+from typing import Any
 
 from swarmpy.core.model.protocol import PROTOCOLS
 from swarmpy.manifest.compose.service.deploy import ACTIONS, CONDITIONS, ENDPOINT_MODES, ORDERS
@@ -33,7 +33,7 @@ from swarmpy.pb.types_pb2 import (
     UpdateConfig,
 )
 
-Said: TypeAlias = Any
+type Said = Any
 """An object of the API: decoded JSON."""
 NANO = 1_000_000_000
 OF_STACKS = "com.docker.stack."

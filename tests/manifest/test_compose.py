@@ -1,6 +1,5 @@
 from collections.abc import Callable
 from pathlib import Path
-from typing import TypeAlias
 
 import pytest
 
@@ -32,7 +31,7 @@ from swarmpy.pb.types_pb2 import (
     PortConfig,
 )
 
-Load: TypeAlias = Callable[..., LoadedStack]
+type Load = Callable[..., LoadedStack]
 
 
 @pytest.fixture

@@ -4,6 +4,7 @@ import dataclasses
 import inspect
 import re
 import sys
+from annotationlib import Format, get_annotations
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -46,7 +47,8 @@ def _doc(value: Any) -> str:
 
 
 def _signature(name: str, method: Any) -> str:
-    signature, words = inspect.signature(method), list[str]()
+    signature = inspect.signature(method, annotation_format=Format.STRING)
+    words: list[str] = []
     for one in signature.parameters.values():
         if one.name == "self":
             continue
@@ -63,6 +65,10 @@ def _signature(name: str, method: Any) -> str:
     if len(name + inner + signature.return_annotation) > 90:
         inner = "\n" + "".join(f"    {word},\n" for word in words)
     return f"{name}({inner}) -> {signature.return_annotation}"
+
+
+def _annotations(owner: Any) -> dict[str, str]:
+    return get_annotations(owner, format=Format.STRING)
 
 
 def _types_in(annotations: Any, module: str) -> list[Any]:
@@ -99,7 +105,7 @@ def _value_type(field: Any) -> Any:
 
 def _field_types(kind: Any) -> list[Any]:
     if dataclasses.is_dataclass(kind):
-        return _types_in((one.type for one in dataclasses.fields(kind)), kind.__module__)
+        return _types_in(_annotations(kind).values(), kind.__module__)
     if isinstance(kind, EnumDescriptor):
         return []
     return [nested for nested in map(_value_type, kind.fields) if nested]
@@ -130,7 +136,7 @@ def _field(field: Any) -> str:
 
 def _describe(kind: Any) -> Iterator[str]:
     if dataclasses.is_dataclass(kind):
-        fields = [f"`{one.name}: {one.type}`" for one in dataclasses.fields(kind)]
+        fields = [f"`{name}: {text}`" for name, text in _annotations(kind).items()]
         fields += [f"`{name}`" for name, one in vars(kind).items() if isinstance(one, property)]
         yield _doc(kind)
         yield f"From `{kind.__module__}`: {', '.join(fields)}."
@@ -158,7 +164,7 @@ def _paragraphs() -> Iterator[str]:
                 continue
             yield f"```python\n{_signature(name, method)}\n```"
             yield _doc(method)
-            if used := _types_in(method.__annotations__.values(), method.__module__):
+            if used := _types_in(_annotations(method).values(), method.__module__):
                 yield f"Types: {', '.join(map(_link, used))}."
                 types += used
     assert not left, f"add the modules of these methods to SECTIONS: {list(left)}"

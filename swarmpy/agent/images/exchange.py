@@ -4,7 +4,6 @@ import asyncio
 import errno
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing, contextmanager
-from typing import TypeVar
 
 from google.protobuf.message import DecodeError, Message
 
@@ -15,14 +14,13 @@ from swarmpy.interfaces.transfer import TransferStream
 from swarmpy.pb.images_pb2 import ImageOffer, LayerChunk, MissingLayers
 from swarmpy.task_group import uninterrupted
 
-M = TypeVar("M", bound=Message)
-T = TypeVar("T")
-
 STALL_S = 120.0
 """A transfer fails when no frame arrives for this long."""
 
 
-async def receive_message(stream: TransferStream, kind: type[M], timeout_s: float = STALL_S) -> M:
+async def receive_message[M: Message](
+    stream: TransferStream, kind: type[M], timeout_s: float = STALL_S
+) -> M:
     """Return the next frame. Raises Unavailable or TimedOut if there is none."""
     try:
         async with asyncio.timeout(timeout_s):
@@ -37,7 +35,7 @@ async def receive_message(stream: TransferStream, kind: type[M], timeout_s: floa
         raise InvalidInput(f"invalid frame in an image transfer: {error}") from error
 
 
-async def on_disk(work: Callable[..., T], *arguments: object) -> T:
+async def on_disk[T](work: Callable[..., T], *arguments: object) -> T:
     """Run `work` in a thread. If the caller is cancelled, it still waits for `work` to end."""
     running = asyncio.get_running_loop().run_in_executor(None, work, *arguments)
     with disk_errors():

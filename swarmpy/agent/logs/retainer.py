@@ -12,7 +12,7 @@ from collections.abc import Callable, Collection, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import aclosing, contextmanager, suppress
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import structlog
 
@@ -39,7 +39,6 @@ from swarmpy.task_group import TaskGroup
 
 log = structlog.get_logger()
 
-T = TypeVar("T")
 
 PART_BYTES: Final = 4 << 20
 """A log is stored in files of about this compressed size, so that it can lose its oldest part."""
@@ -94,7 +93,7 @@ class LogRetainer:
                     async with asyncio.timeout(CHECK_INTERVAL_S if self._owner_ids else None):
                         await self._check_due.wait()
 
-    async def in_thread(self, work: Callable[..., T], *args: Any) -> T:
+    async def in_thread[T](self, work: Callable[..., T], *args: Any) -> T:
         """Run a step of a search. Searches have their own threads, so they delay nothing else."""
         return await asyncio.get_running_loop().run_in_executor(self._readers, work, *args)
 
@@ -237,7 +236,7 @@ class LogRetainer:
         self._writer.submit(self.directory.add_gaps, task.log_owner_id, [gap])
         self._check_due.set()
 
-    async def _write(self, work: Callable[..., T], *args: Any) -> T:
+    async def _write[T](self, work: Callable[..., T], *args: Any) -> T:
         return await asyncio.get_running_loop().run_in_executor(self._writer, work, *args)
 
     def _now_ms(self) -> int:

@@ -10,7 +10,7 @@ from collections.abc import Awaitable, Sequence
 from contextlib import aclosing
 from operator import attrgetter
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, Protocol, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Final, Protocol
 
 from swarmpy.agent.logs.containers import NoContainer, container_keys, read_batches
 from swarmpy.agent.logs.file_format import BlockEntry, overlaps, read_block, read_index, read_origin
@@ -30,9 +30,8 @@ from swarmpy.pb.retained_logs_pb2 import (
 if TYPE_CHECKING:
     from swarmpy.core.container.logs.pattern import LogPattern
 
-T = TypeVar("T")
-_OriginKey: TypeAlias = tuple[str, str, bool]
-_FilesByOrigin: TypeAlias = dict[_OriginKey, tuple[LogOrigin, list[StoredLog]]]
+type _OriginKey = tuple[str, str, bool]
+type _FilesByOrigin = dict[_OriginKey, tuple[LogOrigin, list[StoredLog]]]
 
 TAIL_MAX_BYTES: Final = 8 << 20
 """The most that is held of one container's last matching lines."""
@@ -221,7 +220,7 @@ class LogSearch:
         reading = self._in_thread(read_block, path, entry, self._options, self._pattern)
         return await self._or_warn(origin, reading)
 
-    async def _or_warn(self, origin: LogOrigin, reading: Awaitable[list[T]]) -> list[T]:
+    async def _or_warn[T](self, origin: LogOrigin, reading: Awaitable[list[T]]) -> list[T]:
         try:
             return await reading
         except FileNotFoundError:  # it was just deleted, which leaves a gap

@@ -2,15 +2,13 @@
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from swarmpy.interfaces import Clock, Runtime
 from swarmpy.pb.objects_pb2 import Task, TaskStatus
 
 if TYPE_CHECKING:
     from swarmpy.agent.logs.retainer import LogRetainer
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,7 +24,7 @@ class LogSource:
     retainer: LogRetainer | None = None
     """None if the node retains no logs."""
 
-    async def in_thread(self, work: Callable[..., T], *args: Any) -> T:
+    async def in_thread[T](self, work: Callable[..., T], *args: Any) -> T:
         """Run a step of a search off the event loop."""
         if self.retainer is None:  # a simulation, which has no threads
             return work(*args)

@@ -4,7 +4,6 @@ import asyncio
 import errno
 from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import replace
-from typing import TypeAlias, TypeVar
 
 import structlog
 
@@ -19,8 +18,7 @@ from swarmpy.pb.objects_pb2 import ClosedPort, NodeListener
 
 log = structlog.get_logger()
 
-T = TypeVar("T")
-Closed: TypeAlias = dict[tuple[str, int], str]
+type Closed = dict[tuple[str, int], str]
 """Why a published port is not open, by protocol and port."""
 
 RETRY_S = 2.0
@@ -72,7 +70,7 @@ class NodeListeners:
             self._has_installed.clear()
             await self._has_installed.wait()
 
-    async def bind(
+    async def bind[T](
         self, purpose: str, port: int, bind: Callable[[], T], clock: Clock, failure_event: str
     ) -> T:
         """Call `bind` until it raises no OSError. Meanwhile, the TCP port is among `failures`."""

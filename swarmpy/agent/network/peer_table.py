@@ -14,7 +14,7 @@ In every case, a new announcement of the same address takes precedence.
 
 from collections import Counter
 from collections.abc import Container, Iterable, Mapping
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 from swarmpy.core.model.diff import changed_keys, patched
 from swarmpy.core.model.task import is_serving, is_terminated
@@ -27,9 +27,9 @@ from swarmpy.pb.gossip_pb2 import (
 )
 from swarmpy.pb.objects_pb2 import Task
 
-Key: TypeAlias = tuple[str, str]
+type Key = tuple[str, str]
 """Network id and task id."""
-NetworkAddressKey: TypeAlias = tuple[str, str]
+type NetworkAddressKey = tuple[str, str]
 """Network id and address."""
 
 

@@ -7,7 +7,7 @@ import functools
 import inspect
 from collections.abc import Callable, Iterable, Mapping, MutableSequence
 from dataclasses import MISSING, Field, dataclass, field, fields
-from typing import Annotated, Any, ClassVar, TypeAlias, TypeVar, get_type_hints
+from typing import Annotated, Any, ClassVar, get_type_hints
 
 import typer
 
@@ -15,17 +15,15 @@ from swarmpy.cli.flags.parse import duration_s, variables
 from swarmpy.cli.output.messages import warn
 from swarmpy.cli.output.table import Template
 
-T = TypeVar("T")
 
-
-def parse_choice(choices: Mapping[str, T], text: str, option: str) -> T:
+def parse_choice[T](choices: Mapping[str, T], text: str, option: str) -> T:
     """Return the value for `text`. Raises typer.BadParameter, listing the choices."""
     if text not in choices:
         raise typer.BadParameter(f"{text!r} is not one of {', '.join(choices)}", param_hint=option)
     return choices[text]
 
 
-def merge(items: MutableSequence[T], given: Iterable[T], key: Callable[[T], Any]) -> None:
+def merge[T](items: MutableSequence[T], given: Iterable[T], key: Callable[[T], Any]) -> None:
     """Append the items of `given`, replacing existing items that have the same key."""
     for item in given:
         kept = [existing for existing in items if key(existing) != key(item)]
@@ -33,14 +31,14 @@ def merge(items: MutableSequence[T], given: Iterable[T], key: Callable[[T], Any]
         items.extend([*kept, item])
 
 
-def drop(items: MutableSequence[T], keys: Iterable[Any], key: Callable[[T], Any]) -> None:
+def drop[T](items: MutableSequence[T], keys: Iterable[Any], key: Callable[[T], Any]) -> None:
     """Remove the items that have one of `keys`. Missing keys are ignored."""
     for removed_key in keys:
         for existing in [existing for existing in items if key(existing) == removed_key]:
             items.remove(existing)
 
 
-StringList: TypeAlias = list[str]
+StringList = list[str]  # Typer does not look inside a `type` alias
 
 ACCEPT_ADD_SUFFIX = {"token_normalize_func": lambda word: word.removesuffix("-add")}
 """Context settings that accept Docker's `-add` suffix: --label-add means --label."""

@@ -1,7 +1,7 @@
 """Applies service and cron job flags to a new or existing service spec."""
 
 from collections.abc import Iterable, MutableMapping
-from typing import Any, TypeVar
+from typing import Any
 
 import typer
 
@@ -49,8 +49,6 @@ from swarmpy.pb.types_pb2 import (
     UPDATE_ORDER_STOP_FIRST,
     UpdateConfig,
 )
-
-T = TypeVar("T")
 
 RESTARTS = {
     "any": RESTART_CONDITION_ANY,

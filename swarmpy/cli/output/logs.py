@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from itertools import groupby
-from typing import Annotated, Any, Final, TextIO, TypeAlias
+from typing import Annotated, Any, Final, TextIO
 
 import typer
 
@@ -23,7 +23,7 @@ from swarmpy.pb.objects_pb2 import CronJob, Service, Task
 
 _REMOVED_HINT: Final = "if it was removed, see: swarmpy stack logs --since 14d STACK"
 
-LogSource: TypeAlias = Service | Task | CronJob
+type LogSource = Service | Task | CronJob
 
 ORIGIN_COLORS = ("cyan", "green", "yellow", "magenta", "blue", "bright_cyan", "bright_green")
 

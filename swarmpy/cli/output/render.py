@@ -6,7 +6,7 @@ import sys
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager
 from enum import Enum, auto
-from typing import Any, TextIO, TypeVar
+from typing import Any, TextIO
 
 import typer
 from google.protobuf.message import Message
@@ -18,9 +18,6 @@ from swarmpy.cli.output.messages import write as write  # noqa: PLC0414  part of
 from swarmpy.cli.output.serialize import plain
 from swarmpy.cli.output.status_line import STATUS_LINE
 from swarmpy.cli.output.table import Columns, Fields, matches_filters
-
-R = TypeVar("R")
-M = TypeVar("M", bound=Message)
 
 GAP = "  "
 WARNING_PREFIX = "warning: "
@@ -127,7 +124,7 @@ def live_table(
     return rich_tables.live_table(headers)
 
 
-def show(
+def show[R](
     rows: Iterable[R],
     columns: Columns[R],
     output: Format,
@@ -154,7 +151,7 @@ def show(
         dump([to_plain(row) for row in rows], output)
 
 
-def show_one(row: R, columns: Columns[R], output: Format, to_plain: Callable[[R], Any]) -> None:
+def show_one[R](row: R, columns: Columns[R], output: Format, to_plain: Callable[[R], Any]) -> None:
     """Print one row that follows an earlier list, as a line of text or JSON, or as YAML."""
     if output.template:
         write_verbatim(f"{output.template.fill(Fields(row, columns, to_plain))}\n", sys.stdout)
@@ -166,7 +163,7 @@ def show_one(row: R, columns: Columns[R], output: Format, to_plain: Callable[[R]
         dump([to_plain(row)], output)
 
 
-def listing(
+def listing[R](
     rows: Iterable[R],
     columns: Columns[R],
     identify: Callable[[R], str],

@@ -8,7 +8,7 @@ import re
 import sys
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 import typer
 
@@ -40,8 +40,7 @@ def write_lines(output: Sequence[str]) -> None:
     write("".join(f"{line}\n" for line in output), sys.stdout)
 
 
-R = TypeVar("R")
-Columns = Mapping[str, Callable[[R], str]]
+type Columns[R] = Mapping[str, Callable[[R], str]]
 """Header -> function that returns a row's cell in that column."""
 
 COLUMN_ALIASES = {
@@ -66,7 +65,7 @@ _FIELD = re.compile(r"\{\{\s*(json)?\s*\.([\w.]*)\s*\}\}")
 
 
 @dataclass(frozen=True, slots=True)
-class Fields(Generic[R]):
+class Fields[R]:
     """Looks up the columns and fields of one row by name."""
 
     row: R

@@ -4,13 +4,12 @@ This is derived state. Without it, every allocation would read every service in 
 """
 
 from collections.abc import Iterable
-from typing import TypeAlias
 
 from swarmpy.core.allocator.addresses import to_int
 from swarmpy.core.allocator.ports import PortHolders, holders_of
 from swarmpy.pb.objects_pb2 import LoadBalancer, Service
 
-Owner: TypeAlias = Service | LoadBalancer
+type Owner = Service | LoadBalancer
 
 
 class Holdings:

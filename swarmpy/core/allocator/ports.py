@@ -9,7 +9,7 @@ is held for its stack: only another service of that stack may publish it too.
 
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from itertools import chain
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 from swarmpy.core.model.actions import AllocatePorts
 from swarmpy.core.model.events import port_name
@@ -20,7 +20,7 @@ from swarmpy.pb.types_pb2 import PUBLISH_MODE_HOST, PUBLISH_MODE_ROUTED, PortCon
 
 DYNAMIC_PORTS = range(30000, 32768)
 
-PortKey: TypeAlias = tuple[Protocol.ValueType, int]
+type PortKey = tuple[Protocol.ValueType, int]
 """Protocol and published port."""
 
 
@@ -40,7 +40,7 @@ class PortHolder(NamedTuple):
     is_retiring: bool = False
 
 
-PortHolders: TypeAlias = dict[PortKey, list[PortHolder]]
+type PortHolders = dict[PortKey, list[PortHolder]]
 
 
 def holders_of(services: Iterable[Service], balancers: Iterable[LoadBalancer] = ()) -> PortHolders:
@@ -120,7 +120,7 @@ def dropped_ports(held: Iterable[PortConfig], requested: Sequence[PortConfig]) -
 
 
 def _satisfy(ports: Sequence[PortConfig], requested: Sequence[PortConfig]) -> bool:
-    return len(ports) == len(requested) and all(map(_satisfies, ports, requested))
+    return len(ports) == len(requested) and all(map(_satisfies, ports, requested, strict=True))
 
 
 def _satisfies(port: PortConfig, request: PortConfig) -> bool:

@@ -12,7 +12,7 @@ connects, and those of gossip and tunnel also against every connected node.
 """
 
 from collections.abc import Iterable, Mapping
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from swarmpy.errors import WrongState
 from swarmpy.pb.types_pb2 import ProtocolVersions
@@ -40,7 +40,7 @@ class VersionRange(NamedTuple):
         return f"versions {self.oldest} to {self.newest}"
 
 
-Supported: TypeAlias = Mapping[str, VersionRange]
+type Supported = Mapping[str, VersionRange]
 """The versions that one node supports, by protocol."""
 
 SUPPORTED: Final[Supported] = {

@@ -5,7 +5,6 @@ Source: https://kubernetes.io/docs/concepts/workloads/pods/pod-lifecycle/#contai
 
 from dataclasses import dataclass, replace
 from enum import StrEnum
-from typing import TypeAlias
 
 from swarmpy.pb.specs_pb2 import ContainerSpec
 from swarmpy.pb.types_pb2 import Probe
@@ -26,7 +25,7 @@ class ProbeKind(StrEnum):
     LIVENESS = "liveness"
 
 
-ProbeKey: TypeAlias = tuple[str, ProbeKind]
+type ProbeKey = tuple[str, ProbeKind]
 """A container name and a probe kind."""
 
 

@@ -4,7 +4,6 @@ import posixpath
 from collections.abc import Callable, Iterator, Mapping
 from copy import deepcopy
 from dataclasses import dataclass
-from typing import TypeAlias
 
 from swarmpy.core.auth.pod_security import volume_violations
 from swarmpy.core.container.downward_api import field_value
@@ -34,7 +33,7 @@ DEFAULT_MODE = 0o444
 POD_MODE = 0o644
 FS_GROUP_MODE = 0o440
 
-FindSpec: TypeAlias = Callable[[str, FileReference], ConfigSpec | SecretSpec | None]
+type FindSpec = Callable[[str, FileReference], ConfigSpec | SecretSpec | None]
 """Resolves a reference to its current spec. The first argument is "config" or "secret"."""
 
 

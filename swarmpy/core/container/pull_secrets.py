@@ -61,6 +61,6 @@ def _matches(server: str, image: str) -> bool:
     """A server can have wildcards in the labels of its host, and a path that images start with."""
     host, slash, path = login_prefix(server).partition("/")
     patterns, labels = host.split("."), registry_of(image).split(".")
-    if len(patterns) != len(labels) or not all(map(fnmatchcase, labels, patterns)):
+    if len(patterns) != len(labels) or not all(map(fnmatchcase, labels, patterns, strict=True)):
         return False
     return covers(registry_of(image) + slash + path, image)

@@ -1,7 +1,6 @@
 """The inputs and outputs of the agent's task state machine: observed state and steps."""
 
 from dataclasses import dataclass, field
-from typing import TypeAlias
 
 from swarmpy.core.container.pod_container import PodObservation
 from swarmpy.core.container.port_readiness import PortCheck
@@ -183,9 +182,9 @@ class Idle:
     """Wait until the assignment changes."""
 
 
-PodStep: TypeAlias = Start | Stop | Restart | PostStart | RunProbe
+type PodStep = Start | Stop | Restart | PostStart | RunProbe
 """Steps that act on one container of a pod, concurrently with steps for the others."""
-Step: TypeAlias = (
+type Step = (
     Prepare | Start | AwaitExit | Stop | Remove | Report | Wait | Idle
     | Restart | PostStart | RunProbe | CheckMounts
 )  # fmt: skip

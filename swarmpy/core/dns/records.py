@@ -1,7 +1,7 @@
 """Value types for DNS resolution: the client's scope, records and answers."""
 
 from dataclasses import dataclass, field
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 from swarmpy.pb.dispatcher_pb2 import ServiceMember
 
@@ -60,7 +60,7 @@ class TextRecord:
     text: str
 
 
-Record: TypeAlias = AddressRecord | PointerRecord | ServiceRecord | TextRecord
+type Record = AddressRecord | PointerRecord | ServiceRecord | TextRecord
 
 
 @dataclass(frozen=True, slots=True)

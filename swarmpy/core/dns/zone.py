@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator
 from functools import cached_property, reduce
 from itertools import chain
 from operator import attrgetter, ior
-from typing import NamedTuple, TypeAlias, TypeVar
+from typing import NamedTuple
 
 from swarmpy.core.dns.records import ClientScope, ClientTask
 from swarmpy.core.model.service import NO_STACK
@@ -18,8 +18,7 @@ from swarmpy.core.network.task_names import is_unready
 from swarmpy.pb.dispatcher_pb2 import ServiceEndpoints, ServiceMember, ServiceNetwork
 from swarmpy.pb.objects_pb2 import NetworkAddress, Task
 
-T = TypeVar("T")
-Subnet: TypeAlias = ipaddress.IPv4Network | ipaddress.IPv6Network
+type Subnet = ipaddress.IPv4Network | ipaddress.IPv6Network
 
 DOMAIN = "cluster.local"
 SEARCH_DOMAIN = "search.cluster.local"
@@ -330,7 +329,7 @@ def _sample_addresses(addresses: Iterable[NetworkAddress]) -> dict[str, str]:
     return {entry.network_id: entry.address for entry in addresses if "/" in entry.address}
 
 
-def _merge(parts: Iterable[dict[str, T]]) -> dict[str, T]:
+def _merge[T](parts: Iterable[dict[str, T]]) -> dict[str, T]:
     return reduce(ior, parts, {})
 
 

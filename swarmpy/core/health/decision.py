@@ -12,7 +12,7 @@ It gets traffic while no task of its service is healthy.
 
 from collections.abc import Callable, Sequence
 from copy import deepcopy
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from swarmpy.core.model.task import (
     has_completed,
@@ -37,7 +37,7 @@ MAX_DOUBLINGS: Final = 7
 REPORT_MS: Final = 2_000
 """The time for a check to run, and for its result to arrive."""
 
-ReplicasOf: TypeAlias = Callable[[str], Sequence[ReplicaHealth]]
+type ReplicasOf = Callable[[str], Sequence[ReplicaHealth]]
 """Returns the tasks that occupy the slots of a service, by its id, except those on down nodes."""
 
 

@@ -2,7 +2,6 @@
 
 from collections.abc import Container, Iterable, Iterator
 from dataclasses import dataclass, field
-from typing import TypeAlias
 
 from swarmpy.core.model.events import RecordEvent
 from swarmpy.core.model.volumes import NO_AFFINITY, VolumeAffinity
@@ -480,7 +479,7 @@ class DeleteRow:
     row_id: str
 
 
-Action: TypeAlias = (
+type Action = (
     CreateTask
     | SetDesiredState
     | StartAt

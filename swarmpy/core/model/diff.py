@@ -7,28 +7,23 @@ values are the same objects as before, and the identity check that skips them ta
 from collections.abc import Callable, Collection, Iterable, Mapping
 from itertools import compress, filterfalse
 from operator import is_not
-from typing import Generic, TypeVar
-
-K = TypeVar("K")
-V = TypeVar("V")
-W = TypeVar("W")
 
 
-def changed_keys(old: Mapping[K, V], new: Mapping[K, V]) -> list[K]:
+def changed_keys[K, V](old: Mapping[K, V], new: Mapping[K, V]) -> list[K]:
     """Return the keys that were added, removed or changed. Values must not be None."""
     if old is new:
         return []
     keys = list(new)
     if keys[: len(old)] == list(old):  # common case: same key order, so no lookups
-        candidates = compress(keys, map(is_not, old.values(), new.values()))
+        candidates = compress(keys, map(is_not, old.values(), new.values(), strict=False))
         return [key for key in candidates if old[key] != new[key]] + keys[len(old) :]
-    candidates = compress(keys, map(is_not, map(old.get, keys), new.values()))
+    candidates = compress(keys, map(is_not, map(old.get, keys), new.values(), strict=True))
     return [key for key in candidates if old.get(key) != new[key]] + [
         *filterfalse(new.__contains__, old)
     ]
 
 
-def patched(old: Mapping[K, V], updates: Iterable[tuple[K, V | None]]) -> Mapping[K, V]:
+def patched[K, V](old: Mapping[K, V], updates: Iterable[tuple[K, V | None]]) -> Mapping[K, V]:
     """Return a copy with the updates applied (None deletes a key), or `old` if nothing changes."""
     differing = [(key, value) for key, value in updates if old.get(key) != value]
     if not differing:
@@ -42,12 +37,12 @@ def patched(old: Mapping[K, V], updates: Iterable[tuple[K, V | None]]) -> Mappin
     return new
 
 
-def without(old: Mapping[K, V], keys: Collection[K]) -> Mapping[K, V]:
+def without[K, V](old: Mapping[K, V], keys: Collection[K]) -> Mapping[K, V]:
     """Return a copy without `keys`, or `old` if it has none of them."""
     return patched(old, dict.fromkeys(keys).items())
 
 
-class DerivedMapping(Generic[K, V, W]):
+class DerivedMapping[K, V, W]:
     """Incrementally maps a function over successive versions of a mapping, dropping None
     results.
     """

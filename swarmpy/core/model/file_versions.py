@@ -13,15 +13,14 @@ the newest when it is assigned to a node.
 """
 
 from collections.abc import Callable, Collection, Iterable, Iterator
-from typing import Any, TypeAlias, TypeVar
+from typing import Any
 
 from swarmpy.core.model.pod import all_containers
 from swarmpy.pb.objects_pb2 import Config, Secret, Task
 from swarmpy.pb.specs_pb2 import ConfigSpec, SecretSpec, ServiceSpec, TaskSpec
 from swarmpy.pb.types_pb2 import FILE_CHANGE_LIVE, FileReference
 
-R = TypeVar("R", Config, Secret)
-File: TypeAlias = Config | Secret
+type File = Config | Secret
 
 
 # --- names
@@ -50,7 +49,7 @@ def version_number(file: File) -> int:
     return file.number or (revision_of(file.spec.name)[1] if file.stack_id else 0) or 1
 
 
-def newest_of(files: Iterable[R]) -> R | None:
+def newest_of[R: (Config, Secret)](files: Iterable[R]) -> R | None:
     """Return the newest version of one family."""
     return max(files, key=version_number, default=None)
 
@@ -63,7 +62,9 @@ def next_number(family: str, newest: File | None, is_taken: Callable[[str], bool
     return number
 
 
-def new_version(file_type: type[R], file_id: str, spec: Any, number: int, stack_id: str = "") -> R:
+def new_version[R: (Config, Secret)](
+    file_type: type[R], file_id: str, spec: Any, number: int, stack_id: str = ""
+) -> R:
     """Return the object to store for version `number` of `spec`."""
     file = file_type()  # keyword arguments take twice as long as assignments
     file.id, file.stack_id, file.number = file_id, stack_id, number
@@ -181,7 +182,7 @@ def with_own_versions(task: Task) -> Task:
 # --- garbage collection
 
 
-def unused_versions(files: Iterable[R], used: Collection[str]) -> list[R]:
+def unused_versions[R: (Config, Secret)](files: Iterable[R], used: Collection[str]) -> list[R]:
     """Return the versions of one family that are neither the newest nor in `used`."""
     versions = list(files)
     newest = newest_of(versions)

@@ -7,12 +7,12 @@ the size of a service is always counted in slots and never in tasks.
 
 from collections.abc import Iterable
 from dataclasses import dataclass
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 from swarmpy.core.model.task import is_live, is_ready, occupies_slot
 from swarmpy.pb.objects_pb2 import Task
 
-SlotKey: TypeAlias = tuple[int, str]
+type SlotKey = tuple[int, str]
 """(number, "") or (0, node id)."""
 
 

@@ -19,7 +19,7 @@ with pinned or slot volumes wait for the node, and those with per-node volumes u
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
-from typing import Final, Literal, NamedTuple, TypeAlias
+from typing import Final, Literal, NamedTuple
 
 from swarmpy.core.findings.causes import cause_of, coded
 from swarmpy.core.model.binds import bind_mounts, sources_only_on, stack_of
@@ -54,7 +54,7 @@ from swarmpy.pb.volume_move_pb2 import (
     VolumeMove,
 )
 
-VolumeLookup: TypeAlias = Callable[[str], Volume | None]
+type VolumeLookup = Callable[[str], Volume | None]
 """Looks up a volume by name, ignoring volumes that are being removed."""
 EXTERNAL_IDENTITY = "external:"
 """Starts the identity of a volume that the swarm did not create, and that `volume rm` keeps."""
@@ -63,8 +63,8 @@ ANY_IDENTITY: Final = "any"
 """`Volume.identity` of data that must exist, but whose identity is unknown."""
 GENERATED_NAME: Final = re.compile(r"[0-9a-f]{64}")
 """Matches the name that an engine gives an anonymous volume."""
-VolumeById: TypeAlias = Callable[[str], Volume | None]
-PolicyField: TypeAlias = Literal["backup", "standby"]
+type VolumeById = Callable[[str], Volume | None]
+type PolicyField = Literal["backup", "standby"]
 POLICY_FIELDS: Final[tuple[PolicyField, ...]] = ("backup", "standby")
 
 

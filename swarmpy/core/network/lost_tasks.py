@@ -9,7 +9,7 @@ old task may continue after a short outage, and still serves if only its daemon 
 """
 
 from collections.abc import Collection, Container, Iterable, Iterator, Mapping
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from swarmpy.core.model.node import is_down
 from swarmpy.core.model.task import is_running, is_terminated, is_up, should_run, since_ms
@@ -35,7 +35,7 @@ class Destination(NamedTuple):
     """0 stands for every port."""
 
 
-Resets: TypeAlias = Mapping[Destination, float]
+type Resets = Mapping[Destination, float]
 """For how many seconds a connection to each destination must have received nothing to be reset.
 
 With 0, all are reset. A longer time spares the connections to a new owner of the destination.

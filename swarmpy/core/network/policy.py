@@ -11,7 +11,7 @@ import ipaddress
 import itertools
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 from swarmpy.core.model.labels import labels_of, selects, task_labels
 from swarmpy.core.model.task import is_live
@@ -23,7 +23,7 @@ from swarmpy.pb.types_pb2 import PROTOCOL_TCP, Protocol
 STACK_NAME = "kubernetes.io/metadata.name"
 """The label that every stack has, like every Kubernetes namespace."""
 
-Key: TypeAlias = tuple[str, frozenset[tuple[str, str]]]
+type Key = tuple[str, frozenset[tuple[str, str]]]
 """Stack id and task labels."""
 
 

@@ -3,14 +3,14 @@
 import re
 from collections.abc import Iterable, Iterator
 from functools import cached_property
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from swarmpy.core.model.protocol import PROTOCOLS
 from swarmpy.pb.objects_pb2 import Node
 from swarmpy.pb.specs_pb2 import LoadBalancerSpec, ServiceSpec
 from swarmpy.pb.types_pb2 import PROTOCOL_TCP, PROTOCOL_UDP, PUBLISH_MODE_MESH, PUBLISH_MODE_ROUTED
 
-PortKey: TypeAlias = tuple[int, int]
+type PortKey = tuple[int, int]
 """Protocol and port."""
 
 SSH_PORT: Final = 22

@@ -7,21 +7,21 @@ Source: Thaler, Ravishankar, "A Name-Based Mapping Scheme for Rendezvous", 1996.
 
 from collections.abc import Callable, Collection
 from hashlib import blake2b
-from typing import Final, TypeVar
-
-T = TypeVar("T")
+from typing import Final
 
 SLOTS: Final = 251
 """More slots balance better but use more kernel memory. With ten tasks, shares are within 20%."""
 
 
-class AffinityTable(tuple[T, ...]):
+class AffinityTable[T](tuple[T, ...]):
     """The target of each hash slot of client addresses."""
 
     __slots__ = ()
 
 
-def affinity_table(targets: Collection[T], name: Callable[[T], object] = str) -> AffinityTable[T]:
+def affinity_table[T](
+    targets: Collection[T], name: Callable[[T], object] = str
+) -> AffinityTable[T]:
     """Return the affinity table for `targets`, regardless of their order; empty if none.
 
     `name` identifies a target.
@@ -31,7 +31,7 @@ def affinity_table(targets: Collection[T], name: Callable[[T], object] = str) ->
     return AffinityTable(rendezvous_pick(str(slot), targets, name) for slot in range(SLOTS))
 
 
-def rendezvous_pick(client: str, targets: Collection[T], name: Callable[[T], object] = str) -> T:
+def rendezvous_pick[T](client: str, targets: Collection[T], name: Callable[[T], object] = str) -> T:
     """Return the target with the highest hash for a client."""
     return max(
         targets,

@@ -10,7 +10,7 @@ repeats nor drops it, because what was announced is in the receiver's row.
 
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
-from typing import Final, TypeAlias
+from typing import Final
 
 from swarmpy.core.findings.catalogue.status import reason_of
 from swarmpy.pb.monitoring_pb2 import SEVERITY_WARNING, HealthProblem
@@ -28,7 +28,7 @@ END_TOGETHER_S: Final = 30.0
 HOST_KINDS: Final = frozenset({"node", "cluster"})
 """The kinds whose problems cause others."""
 
-Key: TypeAlias = tuple[str, str, str]
+type Key = tuple[str, str, str]
 
 
 def key_of(problem: HealthProblem) -> Key:

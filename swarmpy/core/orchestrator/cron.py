@@ -23,7 +23,6 @@ crontab(5); robfig/cron, for seconds, `?` and `@every`; cronsim, which does the 
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
-from typing import TypeAlias
 from zoneinfo import ZoneInfo
 
 from cronsim import CronSim, CronSimError
@@ -202,7 +201,7 @@ FAILED_HISTORY = 1
 """Default numbers of finished runs to keep. Source: Kubernetes."""
 
 
-RunCheck: TypeAlias = Callable[[Service, Sequence[Service]], str]
+type RunCheck = Callable[[Service, Sequence[Service]], str]
 """Given a new run and the runs that it replaces, returns why it may not start, or ""."""
 
 

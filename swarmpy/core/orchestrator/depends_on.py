@@ -12,7 +12,7 @@ wait. After a stop, every version waits again.
 import graphlib
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from math import inf
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 from swarmpy.core.model import events
 from swarmpy.core.model.actions import Action, SetDependencyStatus
@@ -66,9 +66,9 @@ from swarmpy.pb.specs_pb2 import (
 )
 from swarmpy.pb.types_pb2 import TASK_STATE_PENDING, TASK_STATE_RUNNING, TASK_STATE_STARTING
 
-ServiceByName: TypeAlias = Callable[[str], Service | None]
-TasksOf: TypeAlias = Callable[[Service], Iterable[Task]]
-NodeById: TypeAlias = Callable[[str], Node | None]
+type ServiceByName = Callable[[str], Service | None]
+type TasksOf = Callable[[Service], Iterable[Task]]
+type NodeById = Callable[[str], Node | None]
 
 
 def reject_dependency_cycle(desired: Sequence[ServiceSpec], existing: Iterable[Service]) -> None:

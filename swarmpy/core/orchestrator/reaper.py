@@ -13,7 +13,6 @@ A volume is only removed on request, or if its retention policy says so:
 """
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from typing import TypeAlias
 
 from swarmpy.core.model.actions import (
     NO_ACTION,
@@ -97,7 +96,7 @@ def _is_scaled_away(volume: Volume, service: Service, tasks: Iterable[Task]) -> 
     return not any(task.slot == volume.slot for task in tasks)
 
 
-StackOwnedObject: TypeAlias = Network | Config | Secret | StackRevision | StackObject
+type StackOwnedObject = Network | Config | Secret | StackRevision | StackObject
 
 
 def reap_stack(

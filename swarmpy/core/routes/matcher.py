@@ -8,7 +8,7 @@ so a lookup does not scan them all.
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import lru_cache
 from operator import attrgetter
-from typing import Final, TypeAlias
+from typing import Final
 
 from swarmpy.core.routes.hosts.host_claims import claimed_at_ms, path_claim
 from swarmpy.core.routes.pattern import Pattern
@@ -24,7 +24,7 @@ from swarmpy.pb.http_pb2 import (
 )
 from swarmpy.pb.objects_pb2 import Route
 
-Rank: TypeAlias = tuple[int, int, int, int, int, int, str]
+type Rank = tuple[int, int, int, int, int, int, str]
 """The smaller rank wins. Two routes never have the same rank."""
 _PERCENT: Final = 37
 

@@ -15,7 +15,6 @@ next, unless something other than its own placements has changed.
 
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
-from typing import TypeAlias
 
 from swarmpy.core.model.actions import MAX_ACTIONS_PER_DECISION, AssignTask, Decision
 from swarmpy.core.model.task import (
@@ -45,7 +44,7 @@ MAX_ABSENT_NODES = 1000
 """With more ids of removed nodes, the cache is rebuilt, which keeps only those that tasks name."""
 RESTART_WAIT_MS = 2000
 """How long a restart that is not pending yet keeps unschedulable tasks from taking its place."""
-Occupancy: TypeAlias = tuple[str, bool]
+type Occupancy = tuple[str, bool]
 """What a task occupies: its node id, and whether it still occupies its slot."""
 
 

@@ -2,7 +2,6 @@
 
 from collections.abc import Hashable, Iterable
 from dataclasses import dataclass
-from typing import TypeAlias, TypeVar
 
 from swarmpy.core.model.node import allocatable
 from swarmpy.core.model.requests import reservations_of
@@ -12,7 +11,7 @@ from swarmpy.core.scheduler.affinity import AffinityTerm, required_anti_terms
 from swarmpy.pb.objects_pb2 import Node, Task
 from swarmpy.pb.types_pb2 import PUBLISH_MODE_HOST, PortConfig
 
-HostPort: TypeAlias = tuple[int, int]
+type HostPort = tuple[int, int]
 """Protocol and port."""
 
 
@@ -62,10 +61,8 @@ def host_ports(ports: Iterable[PortConfig]) -> frozenset[HostPort]:
 
 FAILURE_WINDOW_MS = 5 * 60 * 1000
 
-Version: TypeAlias = tuple[str, int]
+type Version = tuple[str, int]
 """Service id and spec version."""
-
-K = TypeVar("K", bound=Hashable)
 
 
 class NodeInfo:
@@ -187,7 +184,7 @@ class NodeInfo:
             _adjust(self.stopping, footprint.service_id, delta)
 
 
-def _adjust(counts: dict[K, int], key: K, delta: int) -> None:
+def _adjust[K: Hashable](counts: dict[K, int], key: K, delta: int) -> None:
     count = counts.get(key, 0) + delta
     if count:
         counts[key] = count

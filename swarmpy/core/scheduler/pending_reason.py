@@ -9,7 +9,6 @@ that node, reattaching the volumes if the host has rejoined as a new node, or re
 """
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from typing import TypeAlias
 
 from swarmpy.core.model.actions import Action, SetPendingReason
 from swarmpy.core.model.events import RecordEvent, lost_node_hint, removed_node_hint, task_event
@@ -79,7 +78,7 @@ def volume_bound_reason(requirements: TaskRequirements, task: Task, info: NodeIn
     return f"{where}, which cannot run the task; needs {', '.join(lacking) or 'a retry'}"
 
 
-FilterFailures: TypeAlias = tuple[NodeInfo, Sequence[Filter]]
+type FilterFailures = tuple[NodeInfo, Sequence[Filter]]
 """A node and the filters that it fails."""
 
 

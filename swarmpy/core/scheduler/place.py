@@ -15,7 +15,6 @@ from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
-from typing import TypeAlias
 
 from swarmpy.core.model.actions import AssignTask, SetPendingReason
 from swarmpy.core.model.node import can_restart_tasks, is_active, is_drained, is_rebooting
@@ -42,8 +41,8 @@ from swarmpy.core.scheduler.topology import TopologyIndex
 from swarmpy.pb.objects_pb2 import Task
 from swarmpy.pb.types_pb2 import TASK_STATE_PENDING, TASK_STATE_REJECTED
 
-Placement: TypeAlias = AssignTask | SetPendingReason
-Group: TypeAlias = deque[Task]
+type Placement = AssignTask | SetPendingReason
+type Group = deque[Task]
 """Tasks with the same requirements. A task is removed from its group when it is assigned."""
 
 

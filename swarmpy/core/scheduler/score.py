@@ -17,7 +17,6 @@ therefore ranks only the first few nodes, until no remaining node can beat the b
 
 import heapq
 from collections.abc import Callable, Iterable, Sequence
-from typing import TypeAlias
 
 from swarmpy.core.scheduler.affinity import AffinityTerm
 from swarmpy.core.scheduler.constraint import parse
@@ -37,7 +36,7 @@ FAILURE_THRESHOLD = 5
 
 STRATEGIES = {"spread": PLACEMENT_STRATEGY_SPREAD, "binpack": PLACEMENT_STRATEGY_BINPACK}
 
-Rank: TypeAlias = tuple[bool, int, int, int, int, int, str]
+type Rank = tuple[bool, int, int, int, int, int, str]
 """Lower is better."""
 
 

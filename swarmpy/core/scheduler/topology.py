@@ -19,14 +19,13 @@ parks that node until the minimum count is high enough. See spread.py.
 import sys
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
-from typing import TypeAlias
 
 from swarmpy.core.scheduler.affinity import AffinityTerm, SkewRule
 from swarmpy.core.scheduler.constraint import find_value
 from swarmpy.core.scheduler.node_info import NodeInfo, TaskFootprint
 from swarmpy.pb.objects_pb2 import Service
 
-Counts: TypeAlias = dict[str, int]
+type Counts = dict[str, int]
 """Service id -> number of tasks. Zero counts are omitted."""
 
 

@@ -2,7 +2,6 @@
 
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
-from typing import Generic, TypeVar
 
 from swarmpy.core.findings.catalogue.rollout import EMPTY_SECRET
 from swarmpy.core.model.file_versions import (
@@ -18,11 +17,9 @@ from swarmpy.pb.findings_pb2 import Finding
 from swarmpy.pb.objects_pb2 import Config, Secret
 from swarmpy.pb.specs_pb2 import ConfigSpec, SecretSpec
 
-R = TypeVar("R", Config, Secret)
-
 
 @dataclass(frozen=True, slots=True)
-class FilePlan(Generic[R]):
+class FilePlan[R: (Config, Secret)]:
     """The changes to a stack's configs, or to its secrets."""
 
     ids: dict[str, str]
@@ -34,7 +31,7 @@ class FilePlan(Generic[R]):
     """Versions that the manifest no longer uses. Some may still be referenced."""
 
 
-def plan_files(
+def plan_files[R: (Config, Secret)](
     file_type: type[R],
     desired: Iterable[ConfigSpec | SecretSpec],
     existing: Sequence[R],

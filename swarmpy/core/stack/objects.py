@@ -5,7 +5,7 @@ These objects hold no data, so they can be updated in place and deleted immediat
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any, TypeAlias
+from typing import Any
 
 from swarmpy.core.model.actions import DeleteRow
 from swarmpy.core.routes.filter import restrictions
@@ -24,7 +24,7 @@ from swarmpy.pb.objects_pb2 import (
 )
 from swarmpy.pb.specs_pb2 import StackSpec
 
-StackObject: TypeAlias = LoadBalancer | Route | NetworkPolicy | Account | Role | RoleBinding
+type StackObject = LoadBalancer | Route | NetworkPolicy | Account | Role | RoleBinding
 KINDS: Mapping[str, type[StackObject]] = {
     "load_balancers": LoadBalancer,
     "routes": Route,

@@ -14,7 +14,6 @@ succeeded fails only if the verdict of one of its services is revoked (core/upda
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
-from typing import TypeAlias
 
 from swarmpy.core.model.actions import SetRevisionOutcome
 from swarmpy.core.model.service import dependency_wait, is_job, phase, runs_to_completion
@@ -54,7 +53,7 @@ from swarmpy.pb.objects_pb2 import (
     Volume,
 )
 
-Verdicts: TypeAlias = Mapping[tuple[str, int], Revision]
+type Verdicts = Mapping[tuple[str, int], Revision]
 """A service's name and spec version -> the newest revision that has its verdict."""
 
 

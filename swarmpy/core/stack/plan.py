@@ -8,7 +8,7 @@ empty manifest removes the stack.
 from collections.abc import Callable, Collection, Container, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Any, TypeAlias, TypeVar
+from typing import Any
 
 from swarmpy.core.model.actions import DeleteRow
 from swarmpy.core.model.file_versions import File, family_of
@@ -50,11 +50,10 @@ from swarmpy.pb.types_pb2 import PUBLISH_MODE_ROUTED
 
 __all__ = ["CurrentState", "NameIndex", "StackPlan", "plan", "resolve_references"]
 
-R = TypeVar("R", Network, Config, Secret)
 
 NO_FIELDS: Mapping[str, Sequence[FieldChange]] = {}
 
-PrunePredicate: TypeAlias = Callable[[str, str], bool]
+type PrunePredicate = Callable[[str, str], bool]
 """Given the kind and name of a stack object that is not in the manifest, whether to remove it."""
 
 
@@ -215,7 +214,7 @@ def plan(
     )
 
 
-def _without(objects: Sequence[R], others: Sequence[R]) -> list[R]:
+def _without[R: (Network, Config, Secret)](objects: Sequence[R], others: Sequence[R]) -> list[R]:
     gone = {obj.id for obj in others}
     return [obj for obj in objects if obj.id not in gone]
 

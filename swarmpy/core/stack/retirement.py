@@ -14,7 +14,6 @@ allocator asks `wait_reason` before it lets any task of either side go to the sc
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
-from typing import TypeAlias
 
 from swarmpy.core.findings.catalogue.fallback import STAYS_DOWN
 from swarmpy.core.findings.causes import cause_of, coded
@@ -71,7 +70,7 @@ from swarmpy.pb.types_pb2 import (
 RETURN_WITHIN_MS = 300_000
 """How long after a failed deployment a successor's crash is attributed to its version."""
 
-TryPlacement: TypeAlias = Callable[[Task, Iterable[str]], Placement | None]
+type TryPlacement = Callable[[Task, Iterable[str]], Placement | None]
 """Returns where a task would go if the services with these ids had no tasks."""
 
 

@@ -7,7 +7,7 @@ not mention them, is applied again.
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Literal, TypeAlias
+from typing import Literal
 
 from swarmpy.core.model.labels import selects
 from swarmpy.core.model.references import (
@@ -124,7 +124,7 @@ def _reject_cron_job_conflict(stored: CronJob, stack_id: str) -> None:
         )
 
 
-Field: TypeAlias = Literal["autoscale", "disruption"]
+type Field = Literal["autoscale", "disruption"]
 FIELDS: Mapping[Field, str] = {"autoscale": "autoscaler", "disruption": "disruption budget"}
 """Field name in ServiceSpec and ServiceCare -> display name of the object that sets it."""
 

@@ -10,7 +10,7 @@ The stored events are the only lasting state, so a new leader continues from the
 
 from collections import Counter
 from collections.abc import Iterable
-from typing import Final, TypeAlias
+from typing import Final
 
 from swarmpy.core.model.events import format_utc_time
 from swarmpy.pb.monitoring_pb2 import HealthProblem
@@ -25,7 +25,7 @@ CAUSE_MAX_CHARS: Final = 1000
 ADMINISTRATOR_KINDS: Final = frozenset({"repository", "receiver"})
 """Only administrators may read the causes of their problems, but others may read events."""
 
-Key: TypeAlias = tuple[str, str, str]
+type Key = tuple[str, str, str]
 
 
 def start_event(problem: HealthProblem, stack_id: str) -> Event:

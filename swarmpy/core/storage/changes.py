@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 from swarmpy.core.container.images import images_of, repository_of
 from swarmpy.core.findings.catalogue import storage
@@ -50,7 +50,7 @@ class _Mounted(NamedTuple):
     """Equal for two mounts only if they show the same files."""
 
 
-_MountsByName: TypeAlias = Mapping[str, Mapping[str, _Mounted]]
+type _MountsByName = Mapping[str, Mapping[str, _Mounted]]
 
 
 def _mounts(service: Service, find: VolumeLookup) -> dict[str, _Mounted]:

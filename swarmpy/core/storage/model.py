@@ -7,7 +7,7 @@ import posixpath
 import re
 from collections.abc import Callable, Collection, Iterable, Iterator
 from enum import Enum, auto
-from typing import Final, Generic, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 from swarmpy.core.container.docker_socket import is_engine_socket
 from swarmpy.core.model.node import is_ready
@@ -27,8 +27,6 @@ from swarmpy.pb.specs_pb2 import (
 )
 from swarmpy.pb.storage_pb2 import DataFacts
 from swarmpy.pb.types_pb2 import MOUNT_TYPE_BIND, MOUNT_TYPE_VOLUME, Mount
-
-T = TypeVar("T")
 
 _SYSTEM_PATH: Final = re.compile(
     r"/(etc|tmp|usr|var|var/lib|var/log|var/tmp)?"
@@ -168,13 +166,13 @@ def is_forced_local(data: Data) -> bool:
     return data.policy == DATA_POLICY_LOCAL
 
 
-class DataGroup(NamedTuple, Generic[T]):
+class DataGroup[T](NamedTuple):
     keys: list[str]
     """The given keys come first."""
     users: list[T]
 
 
-def data_group(
+def data_group[T](
     keys: Iterable[str],
     users_of: Callable[[str], Iterable[tuple[str, T]]],
     keys_of: Callable[[T], Iterable[str]],

@@ -4,7 +4,7 @@ it takes away.
 
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import pairwise
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from swarmpy.core.findings.catalogue.protection import LESS_PROTECTION, ROLLBACK_KEEPS_PROTECTION
 from swarmpy.core.model.events import format_utc_time
@@ -21,7 +21,7 @@ from swarmpy.pb.standby_pb2 import FAILOVER_MODE_AUTO, StandbyPolicy
 
 SCHEDULE_SAMPLES: Final = 200
 """That many hourly times cover a week, and so a schedule that leaves out weekends."""
-_Loss: TypeAlias = tuple[str, object, str]
+type _Loss = tuple[str, object, str]
 """A setting, its new value, and the effect in words."""
 
 

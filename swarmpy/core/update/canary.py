@@ -16,7 +16,6 @@ it, so it cannot expire while the swarm has no leader. A rollback has no canary.
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from math import ceil
-from typing import TypeAlias
 
 from swarmpy.core.health.deployment import describe_failed_check
 from swarmpy.core.model import events
@@ -53,7 +52,7 @@ from swarmpy.pb.objects_pb2 import (
 )
 from swarmpy.pb.types_pb2 import TASK_STATE_SHUTDOWN
 
-Step: TypeAlias = tuple[Action, ...]
+type Step = tuple[Action, ...]
 
 
 def has_route(service_name: str, routes: Iterable[RouteSpec]) -> bool:

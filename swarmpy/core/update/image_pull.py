@@ -14,7 +14,6 @@ VOLUME of files that it has (`Task.required_volumes`).
 """
 
 from collections.abc import Callable, Iterable, Sequence
-from typing import TypeAlias
 
 from swarmpy.core.container.devices import parse_device
 from swarmpy.core.container.docker_socket import is_engine_socket
@@ -42,7 +41,7 @@ from swarmpy.pb.types_pb2 import (
     TASK_STATE_STARTING,
 )
 
-NodeSelector: TypeAlias = Callable[[Service, Sequence[Slot]], list[str]]
+type NodeSelector = Callable[[Service, Sequence[Slot]], list[str]]
 """Returns the ids of the nodes that must pull the images before these slots are updated."""
 
 

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
 from functools import partial
 from ipaddress import ip_address, ip_network
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 ACCEPT, DROP, RETURN, JUMP, GOTO = "accept", "drop", "return", "jump", "goto"
 DEPTH_MAX: Final = 16
@@ -33,7 +33,7 @@ class Packet:
     is_ipv6: bool = False
 
 
-Match: TypeAlias = Callable[[Packet], bool | None]
+type Match = Callable[[Packet], bool | None]
 """Returns None if the result is unknown."""
 
 
@@ -259,7 +259,7 @@ def _contains(pattern: Any, value: Any) -> bool | None:
         case {"elem": {"val": inner}}:
             result = _contains(inner, value)
         case {"concat": parts} if isinstance(value, tuple):
-            results = set(map(_contains, parts, value))
+            results = set(map(_contains, parts, value, strict=False))
             result = False if False in results else None if None in results else True
         case {"prefix": {"addr": address, "len": bits}}:
             result = _in_network(value, f"{address}/{bits}")

@@ -11,7 +11,6 @@
 import random
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TypeAlias
 
 from swarmpy.errors import InvalidInput, WrongState
 from swarmpy.pb.local_pb2 import (
@@ -174,7 +173,7 @@ class PassphraseSource:
         """Do nothing: there is no stored key."""
 
 
-AnySource: TypeAlias = FileSource | CredentialSource | KeyringSource | PassphraseSource
+type AnySource = FileSource | CredentialSource | KeyringSource | PassphraseSource
 """A place where the node key is stored. The key file has its `name`.
 
 `find` returns None if the operator has to enter a key of `lock_kind`, and raises if the key should

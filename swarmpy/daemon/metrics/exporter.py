@@ -8,7 +8,7 @@ import asyncio
 import threading
 from collections.abc import Callable, Coroutine, Iterable, Iterator, Sequence
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 from prometheus_client.core import Metric
 from prometheus_client.registry import Collector
@@ -32,7 +32,6 @@ from swarmpy.task_group import TaskGroup
 if TYPE_CHECKING:
     from swarmpy.manager.health.exporter import ManagerExporter
 
-T = TypeVar("T")
 
 LOOP_TIMEOUT_S: Final = 10.0
 """A scrape fails if the main loop does not respond within this time."""
@@ -112,7 +111,7 @@ class _NodeCollector(Collector):
         with self._manager_lock:
             return [*metrics, *self._on_loop(self._manager_metrics())]
 
-    def _on_loop(self, work: Coroutine[Any, Any, T]) -> T:
+    def _on_loop[T](self, work: Coroutine[Any, Any, T]) -> T:
         future = asyncio.run_coroutine_threadsafe(work, self._loop)
         try:
             return future.result(LOOP_TIMEOUT_S)

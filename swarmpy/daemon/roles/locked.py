@@ -8,7 +8,7 @@ import asyncio
 from collections.abc import AsyncIterator, Callable
 from contextlib import aclosing
 from pathlib import Path
-from typing import Any, Generic, Protocol, TypeVar
+from typing import Any, Protocol
 
 import grpc
 import structlog
@@ -153,12 +153,11 @@ def serve_lock(server: grpc.aio.Server, lock: Lock, status: NodeStatus) -> None:
 
 log = structlog.get_logger()
 
-T = TypeVar("T")
 
 STOP_GRACE_S = 0.5
 
 
-class LockedRole(Generic[T]):
+class LockedRole[T]:
     """Serves only the local socket: a locked manager neither votes nor serves the API."""
 
     def __init__(

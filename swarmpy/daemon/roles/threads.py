@@ -13,11 +13,9 @@ import threading
 from collections import deque
 from collections.abc import AsyncIterator, Callable, Coroutine
 from contextlib import asynccontextmanager
-from typing import Any, TypeVar
+from typing import Any
 
 from swarmpy.task_group import shielded
-
-T = TypeVar("T")
 
 POSTS_PER_ITERATION = 256
 """Posted callbacks that run before the main loop gets to do other work."""
@@ -58,7 +56,7 @@ class LoopThread:
             self._thread_loop.call_soon(ready.set)
             self._thread_loop.run_forever()
 
-    async def run(self, work: Coroutine[Any, Any, T]) -> T:
+    async def run[T](self, work: Coroutine[Any, Any, T]) -> T:
         """Run `work` on the thread and return its result. Call this from the main loop.
 
         Cancelling the caller cancels the work and waits for it to finish. All callbacks posted
@@ -66,7 +64,7 @@ class LoopThread:
         """
         return await _run_on(self._thread_loop, work, self.post)
 
-    async def run_on_main(self, work: Coroutine[Any, Any, T]) -> T:
+    async def run_on_main[T](self, work: Coroutine[Any, Any, T]) -> T:
         """Run `work` on the main loop and return its result. Call this from the thread."""
         return await _run_on(self._main_loop, work, self._thread_loop.call_soon_threadsafe)
 
@@ -89,7 +87,7 @@ class LoopThread:
         if len(self._posts) == 1:
             self._main_loop.call_soon_threadsafe(self._run_posts)
 
-    async def call_on_main(self, function: Callable[[], T]) -> T:
+    async def call_on_main[T](self, function: Callable[[], T]) -> T:
         """Post `function` and return its result. Call this from the thread."""
         thread_loop = asyncio.get_running_loop()
         future: asyncio.Future[T] = thread_loop.create_future()
@@ -125,7 +123,7 @@ class LoopThread:
                 self._main_loop.call_soon(self._run_posts)
 
 
-async def _run_on(
+async def _run_on[T](
     loop: asyncio.AbstractEventLoop,
     work: Coroutine[Any, Any, T],
     call_back: Callable[[Callable[[], object]], object],

@@ -13,7 +13,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
-from typing import Final, Literal, TypeAlias
+from typing import Final, Literal
 
 from swarmpy.agent.images.layers import LayerDirectory
 from swarmpy.core.model.volumes import describe
@@ -38,7 +38,7 @@ from swarmpy.runtime.storage.volume_data.staging import remove_tree
 
 STOP_SIGNALS: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
-Verify: TypeAlias = Callable[[Path], Awaitable[str]]
+type Verify = Callable[[Path], Awaitable[str]]
 """Restores one item into an empty directory, and returns a note or ""."""
 
 

@@ -10,7 +10,7 @@ import math
 from collections.abc import Callable, Coroutine
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import Any, Final, Protocol, TypeVar
+from typing import Any, Final, Protocol
 from urllib.parse import quote, urlsplit
 
 from starlette.requests import HTTPConnection, Request
@@ -40,8 +40,6 @@ from swarmpy.security.dashboard_tickets import LINK, SESSION
 from swarmpy.store.store import Store
 from swarmpy.store.view import View
 
-T = TypeVar("T")
-
 COOKIE: Final = "__Host-swarmpy-session"
 CSRF_HEADER: Final = "x-csrf-token"
 CSRF_PARAMETER: Final = "csrf"
@@ -54,7 +52,7 @@ _SESSION: Final = "swarmpy.session"
 
 
 class StoreLoop(Protocol):
-    async def run_on_main(self, work: Coroutine[Any, Any, T]) -> T:
+    async def run_on_main[T](self, work: Coroutine[Any, Any, T]) -> T:
         """Run `work` on the event loop that owns the store."""
         ...
 
@@ -71,7 +69,7 @@ class LocalManager:
     audit: Callable[[AuditEntry], None]
     gateway: SignInGateway
 
-    async def read(self, function: Callable[[View, float], T]) -> T:
+    async def read[T](self, function: Callable[[View, float], T]) -> T:
         """Return `function(view, now_s)` for this manager's replica, which needs no quorum."""
 
         async def call() -> T:

@@ -5,7 +5,7 @@ Source: RFC 2308 (negative caching), RFC 8767, 4 (maximum TTL).
 
 from collections import OrderedDict
 from dataclasses import dataclass
-from typing import Final, TypeAlias
+from typing import Final
 
 import dns.message
 import dns.rcode
@@ -21,7 +21,7 @@ TTL_MAX_S: Final = 3600
 NEGATIVE_TTL_MAX_S: Final = 300
 """Maximum TTL of a negative response (NXDOMAIN or NODATA)."""
 
-Key: TypeAlias = tuple[str, int, bool]
+type Key = tuple[str, int, bool]
 
 
 @dataclass(frozen=True, slots=True)

@@ -13,7 +13,7 @@ import socket
 from collections.abc import Callable, Collection, Coroutine
 from contextlib import suppress
 from functools import partial
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 import dns.exception
 import dns.flags
@@ -47,8 +47,8 @@ DATAGRAM_MAX_BYTES: Final = 65_535
 _RETRY_RCODES: Final = frozenset({dns.rcode.SERVFAIL, dns.rcode.REFUSED, dns.rcode.NOTIMP})
 _QUERY_ERRORS: Final = (OSError, EOFError, TimeoutError, ValueError, dns.exception.DNSException)
 
-OpenSocket: TypeAlias = Callable[[socket.AddressFamily, socket.SocketKind], socket.socket]
-Response: TypeAlias = dns.message.Message | None
+type OpenSocket = Callable[[socket.AddressFamily, socket.SocketKind], socket.socket]
+type Response = dns.message.Message | None
 
 
 class Forwarder:

@@ -3,7 +3,7 @@
 import asyncio
 import socket
 from collections.abc import Callable
-from typing import Final, Protocol, TypeAlias, cast
+from typing import Final, Protocol, cast
 
 from swarmpy.listening_sockets import ListeningSockets
 from swarmpy.task_group import TaskGroup
@@ -12,7 +12,7 @@ CONNECTIONS_MAX: Final = 64
 IDLE_TIMEOUT_S: Final = 10.0
 """Idle timeout of a TCP connection."""
 
-Address: TypeAlias = tuple[str, int]
+type Address = tuple[str, int]
 
 
 class QueryHandler(Protocol):

@@ -14,7 +14,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import asdict
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 import structlog
 
@@ -28,7 +28,6 @@ from swarmpy.replaced_code import python_processes, replaced_files
 
 log = structlog.get_logger()
 
-T = TypeVar("T")
 
 FORMAT: Final = 1
 PYTHON_OPTIONS: Final = ("-I", "-S")
@@ -57,7 +56,7 @@ class HostFence:
     async def is_running(self, container_id: str) -> bool:
         return bool(await self._call(lambda: watchdog_main.processes_of([container_id])))
 
-    async def _call(self, work: Callable[[], T]) -> T:
+    async def _call[T](self, work: Callable[[], T]) -> T:
         try:
             return await asyncio.get_running_loop().run_in_executor(self._thread, work)
         except (OSError, subprocess.SubprocessError) as error:

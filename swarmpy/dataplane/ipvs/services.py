@@ -10,7 +10,7 @@ of a deleted destination.
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
-from typing import Final, TypeAlias
+from typing import Final
 
 from swarmpy.core.model.protocol import UDP
 from swarmpy.core.network.routing import Listener
@@ -30,7 +30,7 @@ class ServiceKey:
     listener: Listener | None = None
 
 
-Destination: TypeAlias = tuple[str, int]
+type Destination = tuple[str, int]
 """Address and port of a task. Port 0 keeps the port that the client requested."""
 
 
@@ -45,7 +45,7 @@ class Service:
     """Active connections per destination. Empty in the desired state."""
 
 
-Services: TypeAlias = Mapping[ServiceKey, Service]
+type Services = Mapping[ServiceKey, Service]
 
 
 @dataclass(frozen=True, slots=True)

@@ -3,7 +3,7 @@
 import errno
 import socket
 from collections.abc import Callable
-from typing import Final, TypeAlias
+from typing import Final
 
 from swarmpy.core.network.proxy_protocol import encode_proxy_header
 from swarmpy.dataplane.mesh.balance import Balancer, Target
@@ -17,9 +17,9 @@ CONNECT_TIMEOUT_S: Final = 2.0
 
 _IN_PROGRESS: Final = frozenset({0, errno.EINPROGRESS})
 
-AcceptedClient: TypeAlias = tuple[socket.socket, str, int, SocketFactory]
+type AcceptedClient = tuple[socket.socket, str, int, SocketFactory]
 """An accepted client: its socket and address, the requested port, and the listener's factory."""
-Upstream: TypeAlias = tuple[socket.socket, Target]
+type Upstream = tuple[socket.socket, Target]
 """A socket connected to an endpoint, and that endpoint."""
 
 

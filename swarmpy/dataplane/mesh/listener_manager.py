@@ -2,7 +2,7 @@
 
 import random
 from collections.abc import Callable, Mapping
-from typing import Final, TypeAlias
+from typing import Final
 
 from swarmpy.core.container.requests import AMBIGUOUS_SHARE, DRAIN_TIMEOUT_S
 from swarmpy.core.model.diff import without
@@ -19,7 +19,7 @@ from swarmpy.dataplane.mesh.udp_listener import UdpListener
 
 SUPPORTED_PROTOCOLS: Final = frozenset({TCP, UDP})
 REUSED_WAIT_S: Final = DRAIN_TIMEOUT_S * AMBIGUOUS_SHARE
-PortErrors: TypeAlias = dict[tuple[str, int], str]
+type PortErrors = dict[tuple[str, int], str]
 """(protocol, port) -> the reason why it could not be opened."""
 
 

@@ -5,7 +5,7 @@ import concurrent.futures
 import random
 import threading
 from collections.abc import Callable, Mapping, Sequence
-from typing import Final, TypeVar
+from typing import Final
 
 import structlog
 
@@ -21,8 +21,6 @@ from swarmpy.pb.http_pb2 import TaskTraffic
 log = structlog.get_logger()
 
 DRAIN_S: Final = 30.0
-
-T = TypeVar("T")
 
 
 class MeshRouter:
@@ -117,7 +115,7 @@ class MeshRouter:
             self._thread.join()
             self._reactor.close()
 
-    async def _run_in_reactor(self, function: Callable[[], T]) -> T:
+    async def _run_in_reactor[T](self, function: Callable[[], T]) -> T:
         """Run a function in the reactor's thread, and return its result or raise its error."""
         future: concurrent.futures.Future[T] = concurrent.futures.Future()
 

@@ -5,7 +5,7 @@ import struct
 from collections import OrderedDict
 from collections.abc import Callable
 from dataclasses import replace
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from swarmpy.core.network.routing import Listener
 from swarmpy.dataplane.mesh.balance import Balancer, Target
@@ -26,7 +26,7 @@ DATAGRAM_MAX_BYTES: Final = 65_535
 IP_PKTINFO, IP_ORIGDSTADDR = 8, 20  # linux/in.h; the socket module does not define them
 _ANCILLARY_BYTES: Final = 2 * socket.CMSG_SPACE(20)
 
-Client: TypeAlias = tuple[Any, bytes, int]
+type Client = tuple[Any, bytes, int]
 """A client's source address, and the pktinfo and port of the local address that it sends to.
 
 On a host with several addresses, replies must come from that same address.

@@ -10,7 +10,7 @@ import random
 from collections.abc import Callable, Iterable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
-from typing import Final, TypeAlias
+from typing import Final
 
 import structlog
 
@@ -33,7 +33,7 @@ SYNC_INTERVAL_S: Final = 2.0
 DRAIN_S: Final = 0.2
 """Drain time at shutdown. No node accepts new VIP connections during it."""
 
-Targets: TypeAlias = tuple[tuple[str, int], ...]
+type Targets = tuple[tuple[str, int], ...]
 
 
 class VipMeshRouter(MeshRouter):

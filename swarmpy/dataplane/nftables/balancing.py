@@ -15,7 +15,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence, Siz
 from dataclasses import dataclass
 from itertools import product
 from math import ceil
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 from swarmpy.core.model.protocol import PROTOCOLS
 from swarmpy.core.network.routing import Listener, Vip, VirtualPort
@@ -27,12 +27,9 @@ from swarmpy.dataplane.nftables.skeleton import FLOW_MARK, FLOWS, PUBLISHED_MARK
 DRAWS: Final = 16
 """Draws per chain. More make verdicts change less often, but add lookups for first packets."""
 
-K = TypeVar("K")
-V = TypeVar("V")
-
 
 @dataclass(frozen=True)
-class BalancingMap(Generic[K, V]):
+class BalancingMap[K, V]:
     """One of the three load-balancing maps, from a key K to its endpoints V."""
 
     name: str
@@ -71,7 +68,7 @@ class BalancingMap(Generic[K, V]):
                 yield from elements(verb, name, items)
 
 
-def _differing_slots(these: Sequence[V], others: Sequence[V]) -> list[int]:
+def _differing_slots[V](these: Sequence[V], others: Sequence[V]) -> list[int]:
     """Return the slots of `these` in which `others` differs or has no entry."""
     both = enumerate(zip(these, others, strict=False))
     return [*(slot for slot, (a, b) in both if a != b), *range(len(others), len(these))]
@@ -84,7 +81,7 @@ def _picker(slots: Sized) -> str:
     return str(ceil(len(slots) / DRAWS) * DRAWS)
 
 
-def _existing_pickers(written: Mapping[K, Sized]) -> set[str]:
+def _existing_pickers[K](written: Mapping[K, Sized]) -> set[str]:
     """Return pickers whose chain is known to exist, checking one entry per slot count."""
     by_size = dict(zip(map(len, written.values()), written.values(), strict=True))
     return set(map(_picker, by_size.values()))

@@ -10,7 +10,7 @@ from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from functools import partial
-from typing import Final, Protocol, TypeVar
+from typing import Final, Protocol
 
 import structlog
 
@@ -37,8 +37,6 @@ REPAIR_INTERVAL_S: Final = 3.0
 """Interval of the repair check, which costs three system calls if nothing has changed."""
 SETTLE_S: Final = 0.2
 """The least delay between a change and the update of the bridges, to batch changes."""
-
-T = TypeVar("T")
 
 
 class KernelBackend(Protocol):
@@ -246,6 +244,6 @@ class NftablesRouter:
         if self._syns.is_open:
             await self._in_thread(self._syns.collect)
 
-    async def _in_thread(self, work: Callable[[], T]) -> T:
+    async def _in_thread[T](self, work: Callable[[], T]) -> T:
         """Run blocking work in the backend's thread, and return its result."""
         return await asyncio.get_running_loop().run_in_executor(self._thread, work)

@@ -8,7 +8,6 @@ selects the VXLAN device (`forwarding`), and a VXLAN FDB entry that selects the 
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from ipaddress import IPv4Interface, IPv6Interface
-from typing import TypeAlias
 
 from swarmpy.core.model.diff import changed_keys
 from swarmpy.core.network import reserved_ports
@@ -139,7 +138,7 @@ class RemovePeer:
     """Identifies the FDB entries, even if their IP address is no longer known."""
 
 
-Action: TypeAlias = (
+type Action = (
     RemoveLink | CreateBridge | RepairBridge | CreateVxlan | RepairVxlan | AddPeer | RemovePeer
 )
 

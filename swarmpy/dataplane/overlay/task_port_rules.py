@@ -12,7 +12,7 @@ and for the ingress. The choice is stored in the connection: open connections ke
 
 from collections.abc import Iterator, Mapping, Sequence
 from ipaddress import IPv4Address
-from typing import Final, TypeAlias
+from typing import Final
 
 from swarmpy.core.network.overlay import mac_of
 from swarmpy.core.network.task_ports import Peer, TaskPorts
@@ -36,7 +36,7 @@ PLAIN_MARK, ENCRYPTED_MARK = 0x02000000, 0x04000000
 INBOUND_MARK: Final = 0x08000000
 """Bit of the conntrack mark of connections that arrived through a tunnel."""
 
-Elements: TypeAlias = Mapping[str, frozenset[str]]
+type Elements = Mapping[str, frozenset[str]]
 """The contents of the table's sets and maps, by name."""
 
 _PORT, _ADDRESS_PORT = "inet_proto . inet_service", "ipv4_addr . inet_proto . inet_service"

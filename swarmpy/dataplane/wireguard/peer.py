@@ -6,7 +6,7 @@ The timer values are WireGuard's standard ones, because the peer may be a kernel
 import secrets
 import time
 from collections import deque
-from typing import Final, TypeAlias
+from typing import Final
 
 from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
 
@@ -18,7 +18,7 @@ from swarmpy.dataplane.wireguard.handshake import (
 )
 from swarmpy.dataplane.wireguard.session import Session
 
-Endpoint: TypeAlias = tuple[str, int]
+type Endpoint = tuple[str, int]
 
 REKEY_AFTER_S: Final = 120.0
 """The initiator of a session starts a new handshake when the session reaches this age."""

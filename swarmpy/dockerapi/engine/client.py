@@ -6,7 +6,7 @@ import json
 import ssl
 from collections.abc import AsyncIterable, AsyncIterator, Iterable, Mapping
 from dataclasses import dataclass
-from typing import Any, TypeAlias
+from typing import Any
 from urllib.parse import urlencode, urlsplit
 
 import h11
@@ -15,9 +15,9 @@ from swarmpy.dockerapi.connection import Stream
 from swarmpy.dockerapi.errors import DockerError
 from swarmpy.dockerapi.target import MAX_VERSION, MIN_VERSION, Version, engine_target, parse_version
 
-Json: TypeAlias = dict[str, Any]
-Head: TypeAlias = h11.Response | h11.InformationalResponse
-HeaderList: TypeAlias = list[tuple[bytes, bytes]]
+type Json = dict[str, Any]
+type Head = h11.Response | h11.InformationalResponse
+type HeaderList = list[tuple[bytes, bytes]]
 
 CHUNK_BYTES = 256 << 10
 HEAD_MAX_BYTES = 1 << 20

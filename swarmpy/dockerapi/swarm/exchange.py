@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from datetime import UTC, datetime
 from functools import lru_cache
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 from starlette.requests import Request
 from starlette.responses import Response
@@ -32,9 +32,6 @@ class Row(Protocol):
     version: int
     created_at_ms: int
     updated_at_ms: int
-
-
-R = TypeVar("R", bound=Row)
 
 
 def client_of(request: Request) -> Client:
@@ -121,7 +118,7 @@ class Filters:
         )
 
 
-def find(kind: str, reference: str, named: Iterable[tuple[str, R]]) -> R:
+def find[R: Row](kind: str, reference: str, named: Iterable[tuple[str, R]]) -> R:
     """Return the object with this ID, name or unique ID prefix, from (name, object) pairs."""
     pairs = list(named)
     found = (

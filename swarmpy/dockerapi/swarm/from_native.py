@@ -6,7 +6,6 @@ cannot express are left out.
 
 import base64
 from collections.abc import Iterable, Mapping
-from typing import TypeVar
 
 from swarmpy.core.model.requests import limits_of
 from swarmpy.core.update.strategies import budgets, has_budgets
@@ -15,10 +14,8 @@ from swarmpy.dockerapi.swarm.schema import Json, decode_service_spec
 from swarmpy.pb import types_pb2 as types
 from swarmpy.pb.specs_pb2 import ENDPOINT_MODE_DNS, ContainerSpec, ServiceSpec, TaskSpec
 
-T = TypeVar("T")
 
-
-def _inverse(mapping: Mapping[str, T]) -> dict[T, str]:
+def _inverse[T](mapping: Mapping[str, T]) -> dict[T, str]:
     return {value: key for key, value in mapping.items()}
 
 

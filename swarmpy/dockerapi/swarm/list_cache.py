@@ -4,14 +4,11 @@ The objects are still read from the leader for every request, so a response is n
 """
 
 from collections.abc import Callable, Hashable, Iterable, Iterator
-from typing import TypeVar
 
 from starlette.requests import Request
 
 from swarmpy.dockerapi.swarm.exchange import Row
 from swarmpy.dockerapi.swarm.snapshot import Snapshot
-
-R = TypeVar("R", bound=Row)
 
 
 class ListCache:
@@ -28,7 +25,7 @@ class ListCache:
         cache: ListCache = getattr(state, kind)
         return cache
 
-    def encode(
+    def encode[R: Row](
         self,
         rows: Iterable[R],
         snapshot: Snapshot,

@@ -1,7 +1,6 @@
 """/nodes: list, inspect, update and remove."""
 
 from collections.abc import Iterable, Mapping
-from typing import TypeVar
 
 from starlette.requests import Request
 from starlette.responses import Response
@@ -30,8 +29,6 @@ from swarmpy.pb import types_pb2 as types
 from swarmpy.pb.control_pb2 import ListNodesResponse
 from swarmpy.pb.objects_pb2 import Node, NodeDescription
 from swarmpy.pb.specs_pb2 import NodeSpec
-
-T = TypeVar("T")
 
 ROLES = {types.NODE_ROLE_WORKER: "worker", types.NODE_ROLE_MANAGER: "manager"}
 AVAILABILITIES = {
@@ -158,7 +155,7 @@ async def update_node(request: Request) -> Response:
     return Response()
 
 
-def _number(names: Mapping[T, str], written: Json, field: str) -> T:
+def _number[T](names: Mapping[T, str], written: Json, field: str) -> T:
     for number, name in names.items():
         if name == written[field].lower():
             return number

@@ -8,11 +8,11 @@ Source: https://docs.docker.com/reference/api/engine/version/v1.52/
 
 import re
 from dataclasses import dataclass
-from typing import Any, Literal, NoReturn, TypeAlias
+from typing import Any, Literal, NoReturn
 
 from swarmpy.errors import InvalidInput
 
-Json: TypeAlias = dict[str, Any]
+type Json = dict[str, Any]
 
 INT32 = range(-(1 << 31), 1 << 31)
 UINT32 = range(1 << 32)

@@ -6,14 +6,11 @@ minute.
 """
 
 from collections.abc import Hashable
-from typing import Generic, TypeVar
 
 from google.protobuf.message import Message
 
-MessageT = TypeVar("MessageT", bound=Message)
 
-
-class BroadcastQueue(Generic[MessageT]):
+class BroadcastQueue[MessageT: Message]:
     """A bounded queue in which a new message replaces the queued one with the same subject."""
 
     def __init__(self, capacity: int, burst_threshold: int, burst_retransmits: int) -> None:

@@ -4,11 +4,10 @@ Events are only notifications. The current state is in `Gossip.members()` and `G
 """
 
 from dataclasses import dataclass
-from typing import TypeAlias
 
 from swarmpy.pb.gossip_pb2 import GossipEndpoint, GossipMember
 
-Key: TypeAlias = tuple[str, str]
+type Key = tuple[str, str]
 """(network id, task id) of an endpoint."""
 
 
@@ -83,7 +82,7 @@ class EndpointRemoved:
     key: Key
 
 
-Event: TypeAlias = (
+type Event = (
     MemberJoined
     | MemberChanged
     | MemberSuspected

@@ -8,7 +8,6 @@ A request without checksums returns the full state, which is how a node joins.
 """
 
 from collections.abc import Iterable, Iterator
-from typing import TypeVar
 
 from swarmpy.gossip.swim.context import SwimContext
 from swarmpy.gossip.swim.membership import NEVER, MemberList
@@ -24,8 +23,6 @@ from swarmpy.pb.gossip_pb2 import (
     GossipSum,
     GossipSums,
 )
-
-Entry = TypeVar("Entry")
 
 MAX_FRAME_ENTRIES = 200
 """Limit per frame. 200 entries take about a millisecond, and the event loop runs between frames."""
@@ -166,7 +163,7 @@ class StreamSync:
         return True
 
 
-def batched(entries: Iterable[Entry], size: int) -> Iterator[list[Entry]]:
+def batched[Entry](entries: Iterable[Entry], size: int) -> Iterator[list[Entry]]:
     """Lazily yield lists of up to `size` entries."""
     part: list[Entry] = []
     for entry in entries:

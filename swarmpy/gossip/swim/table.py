@@ -15,17 +15,14 @@ are not part of the hash, so nodes need not drop them at the same time.
 
 from collections import deque
 from collections.abc import Iterator
-from typing import Generic, TypeVar
 
 from swarmpy.gossip.swim.context import SwimContext
 from swarmpy.gossip.swim.events import EndpointChanged, EndpointHidden, EndpointRemoved, Key
 from swarmpy.gossip.swim.fingerprint import SHORT_MASK, of_endpoint
 from swarmpy.pb.gossip_pb2 import GossipEndpoint, GossipVersion
 
-Subject = TypeVar("Subject")
 
-
-class RecentChanges(Generic[Subject]):
+class RecentChanges[Subject]:
     """Indexes a table's entries by short fingerprint, and its latest changes by time."""
 
     def __init__(self, kept_s: float, capacity: int) -> None:

@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 from functools import lru_cache
 from http import HTTPStatus
-from typing import Final, TypeAlias
+from typing import Final
 
 from swarmpy.core.routes import refusals
 from swarmpy.core.routes.errors import RefusedRequest
@@ -11,7 +11,7 @@ from swarmpy.core.routes.refusals import HTTP2_HEAD_MAX_BYTES
 from swarmpy.ingress.http1.body import CHUNKED
 from swarmpy.ingress.http1.response import CACHE_SIZE, CACHED_HEAD_MAX_BYTES, ResponseHead
 
-Field: TypeAlias = tuple[bytes, bytes]
+type Field = tuple[bytes, bytes]
 
 _HOP_BY_HOP: Final = frozenset(
     {b"connection", b"keep-alive", b"proxy-connection", b"te", b"transfer-encoding", b"upgrade"}

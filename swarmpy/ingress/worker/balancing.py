@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 from hashlib import blake2b
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 from swarmpy.pb.http_pb2 import (
     BALANCING_CLIENT_HASH,
@@ -112,10 +112,7 @@ class UpstreamStats:
         self._errors = self._connect_failures = 0
 
 
-UpstreamT = TypeVar("UpstreamT", bound=UpstreamStats)
-
-
-class Picker(Generic[UpstreamT]):
+class Picker[UpstreamT: UpstreamStats]:
     """Picks an upstream of a pool for each request."""
 
     __slots__ = ("_balancing", "_in_flight_max", "_random_state", "_turn", "upstreams")

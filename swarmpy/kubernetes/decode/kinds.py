@@ -2,7 +2,6 @@
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
-from typing import TypeAlias
 
 from swarmpy.kubernetes.decode.autoscaling import read_autoscaler, read_disruption_budget
 from swarmpy.kubernetes.decode.classes import read_ingress_class, read_policy, read_storage_class
@@ -33,7 +32,7 @@ from swarmpy.kubernetes.decode.workloads import (
 from swarmpy.manifest.reader import Reader
 from swarmpy.pb.control_pb2 import ObjectName
 
-DecodeFunction: TypeAlias = Callable[
+type DecodeFunction = Callable[
     [Reader, Metadata, DecodeContext, ApplyRequestBuilder], list[ObjectName]
 ]
 

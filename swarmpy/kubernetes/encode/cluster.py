@@ -1,7 +1,7 @@
 """The lookups that encoders share: names, namespaces, pod templates and pod owners."""
 
 from collections.abc import Callable, Collection, Hashable, Iterable, Mapping
-from typing import Any, TypeAlias
+from typing import Any
 
 from swarmpy.client.cache import ObjectCache
 from swarmpy.core.model.events import node_name
@@ -19,7 +19,7 @@ from swarmpy.pb.objects_pb2 import CronJob, KubernetesObject, Node, Service, Tas
 from swarmpy.pb.specs_pb2 import TaskSpec
 from swarmpy.pb.types_pb2 import NODE_STATE_READY, TASK_STATE_REMOVE, PortConfig
 
-Object: TypeAlias = dict[str, Any]
+type Object = dict[str, Any]
 """A Kubernetes object in its JSON form."""
 
 DEFAULT_NAMESPACE = "default"

@@ -7,7 +7,7 @@ import zlib
 from collections import defaultdict
 from collections.abc import Iterator
 from dataclasses import dataclass
-from typing import Any, TypeAlias
+from typing import Any
 
 from swarmpy.core.model.kubernetes.kubernetes_index import ENDPOINTS, SERVICE_LABEL
 from swarmpy.core.model.kubernetes.kubernetes_object import object_of, resource_version
@@ -35,7 +35,7 @@ MIRRORED_BY = dict.fromkeys(MANAGED_BY, "endpointslicemirroring-controller.k8s.i
 SKIP_MIRROR_LABEL = "endpointslice.kubernetes.io/skip-mirror"
 SHOWN_MAX = 3
 
-Ports: TypeAlias = tuple[tuple[str, str, int], ...]
+type Ports = tuple[tuple[str, str, int], ...]
 """The name, protocol and number of each port. Named target ports can differ between pods."""
 
 

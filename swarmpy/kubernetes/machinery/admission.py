@@ -5,7 +5,6 @@ Rejections raise PermissionDenied with the text that follows `pods "NAME" is for
 
 import copy
 from collections.abc import Collection, Iterable, Iterator, Sequence
-from typing import TypeAlias
 
 from swarmpy.errors import PermissionDenied
 from swarmpy.kubernetes.machinery.errors import aggregate
@@ -13,7 +12,7 @@ from swarmpy.kubernetes.machinery.quantity import add_quantities, format_quantit
 from swarmpy.kubernetes.machinery.schema import Object, find_resource, get_path
 from swarmpy.pb.objects_pb2 import Service, Volume
 
-Usage: TypeAlias = dict[str, str]
+type Usage = dict[str, str]
 """Resource name -> quantity."""
 
 STORAGE = "requests.storage"

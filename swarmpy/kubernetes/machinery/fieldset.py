@@ -8,13 +8,13 @@ import json
 from collections.abc import Iterator
 from collections.abc import Set as AbstractSet
 from dataclasses import dataclass, field
-from typing import Any, TypeAlias
+from typing import Any
 
 from swarmpy.errors import InvalidInput
 from swarmpy.kubernetes.machinery.errors import compact_json
 from swarmpy.kubernetes.machinery.schema import ANY, Object, Schema
 
-Path: TypeAlias = tuple[str, ...]
+type Path = tuple[str, ...]
 _ABSENT: Any = object()
 
 

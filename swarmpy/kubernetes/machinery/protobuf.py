@@ -5,7 +5,7 @@ import json
 import struct
 from collections.abc import Mapping
 from datetime import UTC, datetime, timedelta
-from typing import Any, TypeAlias
+from typing import Any
 
 from swarmpy.errors import InvalidInput
 from swarmpy.kubernetes.machinery.normalize import format_time, normalize
@@ -13,7 +13,7 @@ from swarmpy.kubernetes.machinery.schema import Object, Schema, find_resource, n
 
 _MAGIC = b"k8s\0"
 _JSON_SCHEMA = "apiextensions.v1.JSONSchemaProps"
-_Fields: TypeAlias = Mapping[int, list[Any]]
+type _Fields = Mapping[int, list[Any]]
 
 
 def decode_protobuf(body: bytes) -> Object:

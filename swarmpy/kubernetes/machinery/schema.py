@@ -5,11 +5,11 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cache
 from pathlib import Path
-from typing import Any, TypeAlias
+from typing import Any
 
 from swarmpy.errors import InvalidInput
 
-Object: TypeAlias = dict[str, Any]
+type Object = dict[str, Any]
 
 _ALIASES = {
     ("batch/v2alpha1", "CronJob"): "batch/v1beta1",

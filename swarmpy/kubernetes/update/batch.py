@@ -87,9 +87,9 @@ async def apply_documents(
                 _raise_problems(violated, problems)
             raise
         actions = [result.action for result in results]
-        writes = [*map(_as_stored, documents, writes, (result.object for result in results))]
-        changes = [*map(_change, documents, entries, writes, actions)]
         rows = [result.object for result in results]
+        writes = [*map(_as_stored, documents, writes, rows, strict=True)]
+        changes = [*map(_change, documents, entries, writes, actions, strict=True)]
         return Applied(
             [
                 (one.name, OUTCOMES.get(change.action, "configured"))

@@ -10,7 +10,7 @@ import json
 from collections.abc import Awaitable, Callable, Iterable
 from contextlib import aclosing, suppress
 from dataclasses import replace
-from typing import Any, TypeVar
+from typing import Any
 
 from swarmpy.client.cache import ObjectCache
 from swarmpy.client.client import Client
@@ -52,7 +52,6 @@ from swarmpy.kubernetes.update.scale import (
 )
 from swarmpy.pb.control_pb2 import KubernetesWrite
 
-T = TypeVar("T")
 Change = Callable[[Object], Object]
 ATTEMPTS = 10
 RETRY_DELAY_S = 0.02
@@ -68,7 +67,7 @@ class ConcurrentWrite(Conflict):
     """The stored object changed between the read and the write."""
 
 
-async def retrying(attempt: Callable[[], Awaitable[T]]) -> T:
+async def retrying[T](attempt: Callable[[], Awaitable[T]]) -> T:
     """Run a read and write until no other write comes in between."""
     for number in range(1, ATTEMPTS):
         with suppress(ConcurrentWrite):

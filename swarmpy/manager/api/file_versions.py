@@ -2,7 +2,6 @@
 
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import TypeVar
 
 from swarmpy.core.findings.catalogue.rollout import FILE_KEYS_MISSING
 from swarmpy.core.model.file_versions import (
@@ -35,10 +34,8 @@ from swarmpy.store.table import Table
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
 
-R = TypeVar("R", Config, Secret)
 
-
-def resolve_versions(table: Table[R], reference: str) -> list[R]:
+def resolve_versions[R: (Config, Secret)](table: Table[R], reference: str) -> list[R]:
     """Return all versions for a name, or the single version for an id.
 
     Raises:
@@ -49,14 +46,14 @@ def resolve_versions(table: Table[R], reference: str) -> list[R]:
     return [table.resolve(reference)]
 
 
-def newest(table: Table[R], reference: str) -> R:
+def newest[R: (Config, Secret)](table: Table[R], reference: str) -> R:
     """Return the newest of the versions that `reference` resolves to."""
     found = newest_of(resolve_versions(table, reference))
     assert found is not None, "resolving returns at least one version"
     return found
 
 
-def reject_taken_names(table: Table[R], names: Sequence[str]) -> None:
+def reject_taken_names[R: (Config, Secret)](table: Table[R], names: Sequence[str]) -> None:
     """Raise AlreadyExists if a config or secret, or one of its versions, has one of the names."""
     version_names: list[str] = [name for name in names if "." in name and table.by("name", name)]
     for name in (*table.among("family", names), *version_names):
@@ -66,7 +63,9 @@ def reject_taken_names(table: Table[R], names: Sequence[str]) -> None:
         )
 
 
-def next_version(table: Table[R], spec: ConfigSpec | SecretSpec) -> tuple[R, int]:
+def next_version[R: (Config, Secret)](
+    table: Table[R], spec: ConfigSpec | SecretSpec
+) -> tuple[R, int]:
     """Return the newest version of the object that `spec` names, and the next version number.
 
     The number is 0 if `spec` changes nothing.

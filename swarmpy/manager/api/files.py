@@ -7,7 +7,7 @@ handlers and is sent only to the nodes that need it.
 from collections.abc import Callable, Sequence
 from functools import partial
 from hmac import compare_digest
-from typing import Any, Generic, TypeAlias, TypeVar
+from typing import Any
 
 from swarmpy.core.model.file_versions import family_of, new_version, next_number, sizes
 from swarmpy.core.stack.files import check_empty_secret
@@ -55,11 +55,10 @@ from swarmpy.store.table import Table
 from swarmpy.store.transaction import TableWriter, Transaction
 from swarmpy.store.view import View
 
-R = TypeVar("R", Config, Secret)
-Spec: TypeAlias = ConfigSpec | SecretSpec
+type Spec = ConfigSpec | SecretSpec
 
 
-class VersionedFiles(Generic[R]):
+class VersionedFiles[R: (Config, Secret)]:
     """The operations that configs and secrets share. Specs must already be validated."""
 
     def __init__(

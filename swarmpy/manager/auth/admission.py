@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator
 from contextlib import suppress
 from contextvars import ContextVar
 from dataclasses import dataclass
-from typing import Any, TypeVar
+from typing import Any
 
 from swarmpy.core.auth.rbac import EVERYTHING, Authorizer, describe_request, remedy_for
 from swarmpy.core.container.templates.template import STACK_LABEL
@@ -43,8 +43,6 @@ from swarmpy.rpc.call_metadata import Impersonation
 from swarmpy.rpc.call_warnings import warn
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
-
-T = TypeVar("T")
 
 TABLES = (
     "services", "cron_jobs", "load_balancers", "routes", "network_policies", "networks",
@@ -79,7 +77,7 @@ RPC: ContextVar[str] = ContextVar("rpc", default="")
 """The name of the control API call that is being served. Empty in controllers."""
 
 
-def admit(
+def admit[T](
     tx: Transaction, decide: Callable[[Transaction], T], kubernetes: KubernetesBackend | None = None
 ) -> T:
     """Run `decide`, check what it wrote, and return its result.
@@ -129,7 +127,7 @@ def admit(
     return result
 
 
-def _decide(tx: Transaction, decide: Callable[[Transaction], T]) -> T:
+def _decide[T](tx: Transaction, decide: Callable[[Transaction], T]) -> T:
     result = decide(tx)
     if RPC.get():
         protect_restores(tx)

@@ -2,7 +2,7 @@
 
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
-from typing import Any, TypeAlias
+from typing import Any
 
 from swarmpy.core.auth.rbac import EVERYTHING, Authorizer
 from swarmpy.errors import PermissionDenied
@@ -17,7 +17,7 @@ from swarmpy.pb.control_pb2 import WatchBatch
 from swarmpy.pb.objects_pb2 import KubernetesAuthor
 from swarmpy.store.view import View
 
-Handler: TypeAlias = Callable[..., Awaitable[Any]]
+type Handler = Callable[..., Awaitable[Any]]
 
 RIGHTS_TABLES = ("accounts", "roles", "role_bindings")
 """The tables that determine a user's permissions."""

@@ -14,7 +14,7 @@ Expired tokens are kept for a day, so that `token ls` can show why one was rejec
 import asyncio
 from collections import OrderedDict
 from collections.abc import Coroutine, Iterable
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 import grpc
 import structlog
@@ -278,7 +278,6 @@ def _new_node(node_id: str, role: NodeRole.ValueType, now_ms: int) -> Node:
 
 log = structlog.get_logger()
 
-T = TypeVar("T")
 
 MAX_FAILURES = 5
 FAILURE_WINDOW_S = 60.0
@@ -315,10 +314,10 @@ class JoinRateLimiter:
 class StoreLoopRunner(Protocol):
     """Runs a coroutine on the event loop that owns the store."""
 
-    async def __call__(self, coroutine: Coroutine[Any, Any, T], /) -> T: ...
+    async def __call__[T](self, coroutine: Coroutine[Any, Any, T], /) -> T: ...
 
 
-async def run_inline(coroutine: Coroutine[Any, Any, T]) -> T:
+async def run_inline[T](coroutine: Coroutine[Any, Any, T]) -> T:
     """Await a coroutine directly, for when the store's event loop also serves the port."""
     return await coroutine
 

@@ -6,7 +6,6 @@ so existing workloads keep running and can be scaled and restarted.
 """
 
 from collections.abc import Iterator
-from typing import TypeAlias
 
 from swarmpy.core.auth.pod_security import (
     ENFORCE_LABEL,
@@ -35,8 +34,8 @@ from swarmpy.pb.types_pb2 import PUBLISH_MODE_HOST, Mount, PortConfig
 from swarmpy.rpc.call_warnings import warn
 from swarmpy.store.view import View
 
-Workload: TypeAlias = Service | CronJob
-Checked: TypeAlias = Workload | Volume | Network
+type Workload = Service | CronJob
+type Checked = Workload | Volume | Network
 
 
 def enforce_pod_security(cluster: Cluster, *, is_administrator: bool) -> None:

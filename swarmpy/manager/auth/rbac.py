@@ -7,7 +7,7 @@ are checked in the transaction: see admission.py. Listings are filtered: see vis
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import Any, TypeAlias
+from typing import Any
 
 from swarmpy.core.auth.audit import ADMINISTRATOR, printable
 from swarmpy.core.auth.credentials import NEW_CREDENTIAL
@@ -78,7 +78,7 @@ from swarmpy.pb.specs_pb2 import LoadBalancerSpec, NetworkSpec, StackSpec, TaskS
 from swarmpy.rpc.call_metadata import Impersonation
 from swarmpy.store.view import View
 
-PermissionRule: TypeAlias = Callable[[View, Any], Iterable[AccessQuestion]]
+type PermissionRule = Callable[[View, Any], Iterable[AccessQuestion]]
 
 RESOURCE_OF: Mapping[str, str] = {
     "cron_jobs": "cronjobs",

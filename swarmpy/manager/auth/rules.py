@@ -8,7 +8,7 @@ account can write is listed in tests/manager/auth/exempt.py, or a test fails.
 import re
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator
-from typing import Any, TypeAlias
+from typing import Any
 
 from google.protobuf.message import Message
 
@@ -56,8 +56,8 @@ from swarmpy.pb.types_pb2 import (
     TaskAffinity,
 )
 
-Requirements: TypeAlias = Iterator[Requirement]
-Rule: TypeAlias = Callable[[Scope, Any], Requirements]
+type Requirements = Iterator[Requirement]
+type Rule = Callable[[Scope, Any], Requirements]
 
 RULES: dict[str, list[Rule]] = defaultdict(list)
 """Message name -> its rules."""

@@ -1,7 +1,6 @@
 """Which transfer streams a node may open to another node."""
 
 from collections.abc import Callable
-from typing import TypeAlias
 
 from swarmpy.core.storage.standby import transfers as standbys
 from swarmpy.core.storage.volumes import transfers as volume_moves
@@ -10,7 +9,7 @@ from swarmpy.manager.images.queries import may_fetch
 from swarmpy.pb.transfer_pb2 import TransferRequest
 from swarmpy.store.view import View
 
-Rule: TypeAlias = Callable[[View, str, str, str], bool]
+type Rule = Callable[[View, str, str, str], bool]
 """(view, caller's node id, serving node's id, subject) -> whether the stream is allowed."""
 
 

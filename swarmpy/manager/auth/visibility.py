@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Mapping, Sequence
 from functools import cache
-from typing import Any, TypeAlias
+from typing import Any
 
 from swarmpy.core.auth.rbac import EVERYTHING, READ, STACK_HISTORY_RESOURCES, USE, Authorizer
 from swarmpy.core.auth.resources import RESOURCES, object_permission
@@ -224,7 +224,7 @@ def _node_summary(node: Node, *, may_find_api: bool) -> Node:
 
 # --- the responses of unary calls
 
-ResponseFilter: TypeAlias = Callable[[Visibility, Any], None]
+type ResponseFilter = Callable[[Visibility, Any], None]
 
 
 def _keep(items: Any, is_kept: Callable[[Any], bool]) -> None:

@@ -3,7 +3,6 @@
 import asyncio
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
-from typing import Generic, TypeVar
 
 from swarmpy.errors import Unavailable
 from swarmpy.manager.context import ManagerContext
@@ -11,17 +10,15 @@ from swarmpy.manager.dispatcher.session_registry import SessionRegistry
 from swarmpy.pb.dispatcher_pb2 import ManagerMessage
 from swarmpy.task_group import TaskGroup
 
-Report = TypeVar("Report")
-
 
 @dataclass(eq=False, slots=True)
-class _Round(Generic[Report]):
+class _Round[Report]:
     pending: set[str]
     reports: dict[str, Report] = field(default_factory=dict)
     done: asyncio.Event = field(default_factory=asyncio.Event)
 
 
-class FanOut(Generic[Report]):
+class FanOut[Report]:
     """Runs any number of concurrent rounds, identified by id."""
 
     def __init__(self, ctx: ManagerContext, sessions: SessionRegistry, timeout_s: float) -> None:

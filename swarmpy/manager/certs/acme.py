@@ -13,7 +13,7 @@ import time
 from collections.abc import Iterator
 from dataclasses import dataclass
 from email.utils import parsedate_to_datetime
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from acme import errors, messages
 from acme.challenges import (
@@ -48,7 +48,7 @@ REMEDY: Final = (
     "point the host at this swarm and open port 443 or 80; the order is retried automatically"
 )
 
-_Kinds: TypeAlias = tuple[type[KeyAuthorizationChallenge], ...]
+type _Kinds = tuple[type[KeyAuthorizationChallenge], ...]
 
 
 class _Response(KeyAuthorizationChallengeResponse):

@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Protocol, TypeAlias
+from typing import TYPE_CHECKING, Protocol
 
 import structlog
 from cryptography.hazmat.primitives.asymmetric import ec
@@ -66,7 +66,7 @@ class Account(Protocol):
     def renewal_info(self, chain_pem: bytes) -> RenewalInfo: ...
 
 
-AccountFactory: TypeAlias = Callable[[AccountConfig, bytes], Account]
+type AccountFactory = Callable[[AccountConfig, bytes], Account]
 
 
 def acme_account(config: AccountConfig, key_pem: bytes) -> Account:

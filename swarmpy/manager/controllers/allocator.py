@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Iterator, Sequence
 from functools import cache, partial
 from itertools import chain, filterfalse
-from typing import ClassVar, TypeVar
+from typing import ClassVar
 
 from swarmpy.core.allocator.addresses import HeldAddresses
 from swarmpy.core.allocator.allocate import AllocatorInput, allocate
@@ -38,8 +38,6 @@ from swarmpy.store.store import Store
 from swarmpy.store.table import Table
 from swarmpy.store.view import View
 from swarmpy.store.watch import RowChange
-
-R = TypeVar("R", Service, LoadBalancer)
 
 KEY = "everything"
 """The only key: objects compete for the same resources, so all are allocated together."""
@@ -215,7 +213,7 @@ def _needs_policies(view: View, service_id: str) -> bool:
     return not any(task.node_id in lacking and may_have_started(task) for task in tasks)
 
 
-def _oldest_first(table: Table[R], ids: Iterable[str]) -> list[R]:
+def _oldest_first[R: (Service, LoadBalancer)](table: Table[R], ids: Iterable[str]) -> list[R]:
     """Return the rows with these ids. Of two that request the same port, the older gets it."""
     return sorted(filter(None, map(table.find, ids)), key=lambda row: row.created_at_ms)
 

@@ -5,7 +5,7 @@ Assigning a task to a node also binds its volumes to that node, in the same tran
 
 from collections.abc import Iterable
 from functools import partial
-from typing import TypeVar, assert_never
+from typing import assert_never
 
 from swarmpy.core.allocator.ports import set_ports
 from swarmpy.core.container.images import digests_for
@@ -105,8 +105,6 @@ from swarmpy.pb.types_pb2 import (
     TaskState,
 )
 from swarmpy.store.transaction import Transaction
-
-R = TypeVar("R", Service, Event)
 
 
 def apply_actions(  # noqa: C901, PLR0912  # one case per group of actions
@@ -267,7 +265,7 @@ def _extend_drain(tx: Transaction, task: Task, desired_state: int) -> None:
             task.drain_timeout_s = service.spec.endpoint.drain_timeout_s
 
 
-def _with_id(row: R, ids: IdSource) -> R:
+def _with_id[R: (Service, Event)](row: R, ids: IdSource) -> R:
     row.id = ids.new_id()
     return row
 

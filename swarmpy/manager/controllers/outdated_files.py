@@ -1,7 +1,6 @@
 """Deletes old versions of configs and secrets once nothing references them."""
 
 from collections.abc import Iterator
-from typing import TypeVar
 
 import structlog
 
@@ -16,8 +15,6 @@ from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
 
 log = structlog.get_logger()
-
-R = TypeVar("R", Config, Secret)
 
 
 class FileVersionReaper:
@@ -64,7 +61,7 @@ def _unreferenced(view: View) -> Iterator[tuple[str, Config | Secret]]:
         yield from ((table, row) for table, row in candidates if row.id not in by_tasks)
 
 
-def _unreferenced_by_specs(view: View, table: Table[R]) -> Iterator[R]:
+def _unreferenced_by_specs[R: (Config, Secret)](view: View, table: Table[R]) -> Iterator[R]:
     """Yield the old versions that no current or past spec references."""
     users = (view.services, view.revisions, view.cron_jobs, view.stack_revisions)
     for rows in table.groups("family"):

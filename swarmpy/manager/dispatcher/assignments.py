@@ -6,7 +6,7 @@ Every function here is free of I/O.
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from copy import deepcopy
 from functools import lru_cache
-from typing import NamedTuple, TypeAlias, TypeVar
+from typing import NamedTuple
 
 from swarmpy.core.container.logins import logins_of_task
 from swarmpy.core.container.logs.retention import log_owner
@@ -66,12 +66,11 @@ from swarmpy.pb.types_pb2 import TASK_STATE_ASSIGNED, TASK_STATE_RUNNING, FileRe
 from swarmpy.store.table import Table
 from swarmpy.store.view import View
 
-Item: TypeAlias = (
+type Item = (
     Task | Config | Secret | Network | ServiceEndpoints | Volume | NewestFile | RegistryCredential
     | Route | ServerCertificate | IngressSettings | Guard
 )  # fmt: skip
-R = TypeVar("R", Config, Secret)
-Assignments: TypeAlias = dict[tuple[str, str], Item]
+type Assignments = dict[tuple[str, str], Item]
 """(table, id) -> the store's object, which is read-only and is replaced when it changes."""
 
 _FIELD_OF = {
@@ -347,7 +346,9 @@ def _volume(volume: Volume, node_id: str, view: View) -> Iterator[tuple[tuple[st
     yield ("volumes", volume.id), with_discarded(volume, earlier)
 
 
-def _file(reference: FileReference, table: Table[R]) -> Iterator[tuple[tuple[str, str], Item]]:
+def _file[R: (Config, Secret)](
+    reference: FileReference, table: Table[R]
+) -> Iterator[tuple[tuple[str, str], Item]]:
     """Yield the referenced version, or the newest one for a reference that is updated in place."""
     row = table.find(reference.id) if reference.id else None
     name = table.schema.name

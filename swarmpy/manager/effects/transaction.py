@@ -1,7 +1,7 @@
 """Finds the effects of a transaction, including those that controllers complete later."""
 
 from collections.abc import Callable, Collection, Iterator
-from typing import Any, TypeAlias
+from typing import Any
 
 from swarmpy.core.findings.catalogue.traffic import ROUTE_EXPOSED
 from swarmpy.core.model.events import port_name
@@ -40,7 +40,7 @@ from swarmpy.pb.types_pb2 import PUBLISH_MODE_ROUTED
 from swarmpy.store.transaction import TableWriter, Transaction
 from swarmpy.store.view import View
 
-_InputsRow: TypeAlias = StackVariables | GitSource
+type _InputsRow = StackVariables | GitSource
 
 
 def effects_of(tx: Transaction, request: Any, git: Callable[[], GitBackend]) -> list[Effect]:

@@ -1,7 +1,7 @@
 """Makes control API calls inside the leader, with the current permissions of a source's owner."""
 
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import Any
 
 from swarmpy.core.auth import audit
@@ -84,11 +84,8 @@ class OwnerCalls:
             responses.append(response)
             raise _Responded
 
-        with self._as_owner(name):
-            try:
-                await (await self._authorized(name, request)).handler(request, send)
-            except* _Responded:
-                pass
+        with self._as_owner(name), suppress(_Responded):
+            await (await self._authorized(name, request)).handler(request, send)
         return responses[0]
 
     async def _authorized(self, name: str, request: Any) -> Method:

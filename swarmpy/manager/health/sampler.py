@@ -6,7 +6,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from itertools import product
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from swarmpy.core.model.service import rules_of
 from swarmpy.core.model.task import is_running
@@ -38,7 +38,7 @@ UPDATE_FOLLOWED_MS: Final = 120_000
 SAMPLES_AFTER_UPDATE: Final = 7
 """They cover the time that the last old task usually has to stop."""
 
-Samples: TypeAlias = dict[str, Sequence[float]]
+type Samples = dict[str, Sequence[float]]
 """The values of each subject, by its id."""
 
 

@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import Awaitable, Iterable
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from swarmpy.core.cluster.slow_disk import REMEDY, SLOW_DISK, describe, fault_of
 from swarmpy.core.model.events import node_name
@@ -15,8 +15,6 @@ from swarmpy.manager.server import Behaviour, Context, Method
 from swarmpy.pb.gossip_pb2 import SlowDisk
 from swarmpy.pb.monitoring_pb2 import SEVERITY_CRITICAL, SEVERITY_WARNING
 from swarmpy.pb.objects_pb2 import Node
-
-T = TypeVar("T")
 
 CHECK_S: Final = 1.0
 STATUS_CALLS: Final = frozenset({"GetHealth", "GetCluster"})
@@ -62,7 +60,7 @@ def _require_working_disk(ctx: ManagerContext) -> None:
         raise error
 
 
-async def unless_disk_stalls(ctx: ManagerContext, read: Awaitable[T]) -> T:
+async def unless_disk_stalls[T](ctx: ManagerContext, read: Awaitable[T]) -> T:
     """Return the result of a call that changes nothing, or raise the disk's error meanwhile.
 
     The call is cancelled but not awaited, because its cancellation waits for Raft's thread.

@@ -6,7 +6,7 @@ The jobs follow from the stored services, so a new leader starts the same ones a
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from functools import partial
-from typing import Final, TypeAlias
+from typing import Final
 
 import structlog
 
@@ -36,7 +36,7 @@ log = structlog.get_logger()
 
 RETRY_S: Final = 1.0
 
-JobKey: TypeAlias = tuple[str | int, ...]
+type JobKey = tuple[str | int, ...]
 
 
 class ImagePuller:

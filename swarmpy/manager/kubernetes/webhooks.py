@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable
-from typing import Final, TypeVar
+from typing import Final
 
 from swarmpy.core.auth.audit import ADMINISTRATOR
 from swarmpy.core.auth.rbac import SUPERUSERS, groups_of_user
@@ -12,8 +12,6 @@ from swarmpy.manager.auth.service_accounts import sso_account
 from swarmpy.manager.kubernetes.authors import current_author
 from swarmpy.store.view import View
 from swarmpy.task_group import raising_first_error
-
-T = TypeVar("T")
 
 WEBHOOKS_TIMEOUT_S: Final = 60
 """For all calls that one request causes."""
@@ -35,7 +33,7 @@ def user_info(view: View) -> tuple[str, list[str]]:
     return author.user, groups_of_user(author.user, person.sso.groups if person else author.groups)
 
 
-async def review_each(
+async def review_each[T](
     items: Iterable[T], review: Callable[[T], Awaitable[None]], deadline_s: float
 ) -> None:
     """Review several objects at once, until the first error or a time of the event loop."""

@@ -8,7 +8,7 @@ from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 import structlog
 
@@ -21,7 +21,6 @@ from swarmpy.pb.metric_history_pb2 import MetricHistory, MetricSeries
 
 log = structlog.get_logger()
 
-T = TypeVar("T")
 
 UNWRITTEN_MAX: Final = 140
 """An hour of samples, which stay in memory while they cannot be written."""
@@ -93,7 +92,7 @@ class MetricArchive:
             history.warnings.append(f"the leader cannot store new samples: {self._write_error}")
         return history
 
-    async def with_files(self, work: Callable[[HistoryFiles], T]) -> T:
+    async def with_files[T](self, work: Callable[[HistoryFiles], T]) -> T:
         """Run `work` in the thread that owns the files."""
         assert self._files is not None, "the caller checks has_files"
         return await asyncio.get_running_loop().run_in_executor(self._thread, work, self._files)

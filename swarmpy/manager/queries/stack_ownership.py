@@ -6,7 +6,7 @@ a secret that a rollback may need. They can outlive every revision that named th
 """
 
 from collections.abc import Collection, Iterator, Mapping
-from typing import Any, TypeAlias
+from typing import Any
 
 from swarmpy.core.container.templates.template import STACK_LABEL
 from swarmpy.core.model.service import is_one_off
@@ -18,7 +18,7 @@ from swarmpy.pb.objects_pb2 import Stack, StackRevision
 from swarmpy.pb.specs_pb2 import StackSpec
 from swarmpy.store.view import View
 
-Key: TypeAlias = tuple[str, str]
+type Key = tuple[str, str]
 """The kind and name of an object."""
 
 _TABLES: Mapping[str, str] = {**STANDALONE_TABLES, **{kind: table for table, kind in NOUNS.items()}}

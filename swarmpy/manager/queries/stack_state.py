@@ -6,7 +6,7 @@ would make it wait for every concurrent write to them.
 
 from collections.abc import Container, Iterable, Iterator, Sequence
 from dataclasses import dataclass
-from typing import Any, TypeVar
+from typing import Any
 
 from swarmpy.core.model.file_versions import family_of, revision_of
 from swarmpy.core.model.references import file_references
@@ -20,8 +20,6 @@ from swarmpy.pb.specs_pb2 import ServiceSpec, StackSpec
 from swarmpy.pb.types_pb2 import FileReference
 from swarmpy.store.table import Table
 from swarmpy.store.view import View
-
-R = TypeVar("R", Config, Secret)
 
 
 @dataclass(frozen=True, slots=True)
@@ -107,7 +105,7 @@ def current_state(
     )
 
 
-def _droppable(
+def _droppable[R: (Config, Secret)](
     files: Iterable[R],
     stack_id: str,
     listed: Container[str],
@@ -141,7 +139,7 @@ def _distinct(rows: Iterable[Any]) -> list[Any]:
     return list({row.id: row for row in rows}.values())
 
 
-def relevant_files(
+def relevant_files[R: (Config, Secret)](
     table: Table[R], names: Iterable[str], services: Iterable[ServiceSpec], stack_id: str = ""
 ) -> list[R]:
     """Return the configs or secrets that matter for some specs; a swarm may hold many more.

@@ -2,7 +2,6 @@
 
 import re
 from collections.abc import Iterable, Iterator, Mapping
-from typing import TypeVar
 
 from swarmpy.core.container.images import RESOLVE_MODES
 from swarmpy.core.findings.catalogue import RETIRED_CODES, all_kinds, fail_on_values
@@ -129,8 +128,6 @@ def _record(
         what = f"{fields.lstrip('.')} {what}"
     context.problems.add(place, path, what)
 
-
-S = TypeVar("S", ConfigSpec, SecretSpec)
 
 REFUSED = {"models": "run the models as services"}
 
@@ -339,7 +336,9 @@ def _warn_inactive(section: Reader, profiles: list[str], context: Context) -> No
         section.problems.warn(section.position_of("profiles"), section.path, what, INACTIVE_PROFILE)
 
 
-def _file_specs(kind: type[S], declared: Mapping[str, DeclaredFile]) -> list[S]:
+def _file_specs[S: (ConfigSpec, SecretSpec)](
+    kind: type[S], declared: Mapping[str, DeclaredFile]
+) -> list[S]:
     """Return the specs of the configs or secrets that are not external."""
     return [
         kind(

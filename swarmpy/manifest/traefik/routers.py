@@ -12,7 +12,6 @@ from contextlib import suppress
 from dataclasses import dataclass
 from functools import cached_property
 from itertools import product
-from typing import TypeAlias
 
 from swarmpy.core.container.templates.template import STACK_LABEL
 from swarmpy.core.findings.catalogue.manifest import TRAEFIK_ROUTER_OMITTED
@@ -29,7 +28,7 @@ from swarmpy.manifest.tree import MappingNode, Scalar, SequenceNode
 from swarmpy.pb.http_pb2 import HTTP_VERSION_2, ForwardAuth, HttpMatch, RouteSpec
 from swarmpy.pb.objects_pb2 import Service, Stack
 
-DeployedLabels: TypeAlias = Callable[[], Iterable[Mapping[str, str]]]
+type DeployedLabels = Callable[[], Iterable[Mapping[str, str]]]
 """Returns the labels of each service that is already deployed, as from `deployed_labels`."""
 _SERVICE, _DNS_NAMES = "swarmpy.service", "swarmpy.dns_names"
 ROUTERS = "traefik.http.routers."

@@ -4,11 +4,11 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from itertools import count, groupby, repeat
 from operator import itemgetter
-from typing import Final, TypeAlias
+from typing import Final
 
 from swarmpy.pb.raft_pb2 import RaftMember, RaftMembers, RaftRun
 
-Entry: TypeAlias = tuple[bytes, int, int]
+type Entry = tuple[bytes, int, int]
 """(command, index, term), as pysyncobj keeps them."""
 
 
@@ -22,7 +22,7 @@ class Voter:
     """The id of the log that it joined with, or 0 if that has not been recorded yet."""
 
 
-Members: TypeAlias = Mapping[str, Voter]
+type Members = Mapping[str, Voter]
 """Node id -> every voting member."""
 
 TRANSACTION: Final = 0

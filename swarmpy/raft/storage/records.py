@@ -19,7 +19,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from enum import IntEnum
 from itertools import groupby
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 import google_crc32c
 
@@ -162,7 +162,7 @@ def _has_unwritten_sector(data: bytes, start: int, end: int) -> bool:
     return False
 
 
-QueuedItem: TypeAlias = Entry | RaftRecord
+type QueuedItem = Entry | RaftRecord
 """An item queued for the log. Most are entries; consecutive ones are encoded as one run."""
 
 _BATCH_BYTES: Final = 1 << 20

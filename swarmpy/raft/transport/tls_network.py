@@ -11,7 +11,7 @@ supports and dials with the newest first, so a link uses the highest version of 
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from typing import Final, Protocol, TypeAlias
+from typing import Final, Protocol
 
 import structlog
 
@@ -36,7 +36,7 @@ REDIAL_S: Final = 0.5
 FALLBACK_DIAL_S: Final = 2.0
 """How long the node with the lesser id waits for a connection before it dials."""
 
-Handler: TypeAlias = Callable[[asyncio.Transport, Peer | None], Awaitable[None]]
+type Handler = Callable[[asyncio.Transport, Peer | None], Awaitable[None]]
 
 
 class ClusterPort(Protocol):

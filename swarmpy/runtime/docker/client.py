@@ -18,7 +18,7 @@ import ssl
 import threading
 from collections.abc import AsyncGenerator, Awaitable, Callable, Hashable
 from concurrent.futures import Future, ThreadPoolExecutor
-from typing import Any, TypeAlias, TypeVar
+from typing import Any
 from urllib.parse import urlsplit
 
 from docker import APIClient
@@ -138,8 +138,8 @@ HEAD_TIMEOUT_S = 30.0
 ERROR_MAX_BYTES = 64 << 10
 CHUNK_BYTES = 32 << 10
 
-Stream: TypeAlias = tuple[asyncio.StreamReader, asyncio.StreamWriter]
-ErrorFactory: TypeAlias = Callable[[int, str], SwarmPyError]
+type Stream = tuple[asyncio.StreamReader, asyncio.StreamWriter]
+type ErrorFactory = Callable[[int, str], SwarmPyError]
 """Builds an error from the HTTP status and the engine's message."""
 
 
@@ -215,8 +215,7 @@ async def _send_request(
     raise to_error(status, message)
 
 
-T = TypeVar("T")
-Work = Callable[[APIClient], T]
+type Work[T] = Callable[[APIClient], T]
 
 CALL_TIMEOUT_S = 60
 """Far longer than any call takes on a loaded host, so that only a hung engine reaches it."""
@@ -317,7 +316,7 @@ class Engine:
 
         await asyncio.wrap_future(self.submit(self._checks, "respond", ping))
 
-    async def call(self, action: str, work: Work[T]) -> T:
+    async def call[T](self, action: str, work: Work[T]) -> T:
         """Run `work` and return its result. `action` completes the message "could not ...".
 
         Raises:
@@ -326,7 +325,7 @@ class Engine:
         future = asyncio.wrap_future(self.submit(self.calls, action, work))
         return await self._recorded(action, future)
 
-    async def read(self, action: str, key: Hashable, work: Work[T]) -> T:
+    async def read[T](self, action: str, key: Hashable, work: Work[T]) -> T:
         """Like `call`. Callers with the same action and key share a request that is still queued.
 
         The result is therefore never older than the call. Callers must not change it.
@@ -342,7 +341,7 @@ class Engine:
                 del self._reads[key]
         return result
 
-    async def change(
+    async def change[T](
         self, action: str, work: Work[T], *, pool: ThreadPoolExecutor | None = None
     ) -> T:
         """Like `call`, for an operation that changes the engine's state.
@@ -356,7 +355,7 @@ class Engine:
         future = asyncio.wrap_future(self.submit(pool or self.calls, action, work, TaskRefused))
         return await self._recorded(action, uninterrupted(future))
 
-    async def _recorded(self, action: str, pending: Awaitable[T]) -> T:
+    async def _recorded[T](self, action: str, pending: Awaitable[T]) -> T:
         """TaskRefused is not recorded, because it becomes the error of its task."""
         if self._errors is None:
             return await pending
@@ -369,7 +368,7 @@ class Engine:
         self._errors.record_success(action)
         return result
 
-    def submit(
+    def submit[T](
         self,
         pool: ThreadPoolExecutor,
         action: str,

@@ -9,7 +9,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from ipaddress import ip_address
 from math import ceil
-from typing import Any, TypeAlias
+from typing import Any
 
 from swarmpy.core.container.devices import parse_device
 from swarmpy.core.container.step import stop_grace_period_s
@@ -132,7 +132,7 @@ def _rates(rates: Iterable[DeviceRate], key: str) -> list[dict[str, Any]]:
     return [{"Path": entry.path, key: entry.rate} for entry in rates]
 
 
-Json: TypeAlias = dict[str, Any]
+type Json = dict[str, Any]
 
 NODE_LABEL = "swarmpy.node"
 TASK_LABEL = "swarmpy.task"

@@ -9,13 +9,12 @@ import asyncio
 from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
-from typing import TypeAlias
 
 from swarmpy.core.model.volumes import data_kind, engine_name
 from swarmpy.errors import TimedOut
 from swarmpy.pb.objects_pb2 import Volume
 
-Hold: TypeAlias = Callable[[frozenset[str], float], AbstractAsyncContextManager[Collection[str]]]
+type Hold = Callable[[frozenset[str], float], AbstractAsyncContextManager[Collection[str]]]
 """Pauses the users of the volumes with these engine names, with a limit; yields their task ids."""
 
 

@@ -22,7 +22,7 @@ from collections.abc import (
 )
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field, replace
-from typing import Protocol, TypeAlias
+from typing import Protocol
 
 import structlog
 
@@ -42,7 +42,7 @@ OVERLAP = (
     "the previous task still uses its own during a start-first update; "
     "to keep the data, use the order stop-first or a named volume"
 )
-FindTargets: TypeAlias = Callable[[], Awaitable[Iterable[str]]]
+type FindTargets = Callable[[], Awaitable[Iterable[str]]]
 """Returns the paths at which the engine would create anonymous volumes for a new container."""
 
 

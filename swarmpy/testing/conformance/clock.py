@@ -1,11 +1,10 @@
 """Conformance suite for `interfaces.Clock`."""
 
 from collections.abc import Awaitable, Callable
-from typing import TypeAlias
 
 from swarmpy.interfaces import Clock
 
-Promise: TypeAlias = Callable[[Clock], Awaitable[None]]
+type Promise = Callable[[Clock], Awaitable[None]]
 
 NAP_S = 0.02
 

@@ -4,7 +4,7 @@ from collections import Counter
 from collections.abc import Awaitable, Callable
 from contextlib import AbstractContextManager
 from dataclasses import replace
-from typing import Protocol, TypeAlias
+from typing import Protocol
 
 from swarmpy.core.model.protocol import UDP
 from swarmpy.core.network.routing import Endpoint, Listener, RoutingTable, Vip, VirtualPort
@@ -67,7 +67,7 @@ class Stage(Protocol):
         """Occupy the port, as another program would."""
 
 
-Promise: TypeAlias = Callable[[Stage, str], Awaitable[None]]
+type Promise = Callable[[Stage, str], Awaitable[None]]
 """A check that takes a stage and a protocol."""
 
 

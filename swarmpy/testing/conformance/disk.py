@@ -2,11 +2,10 @@
 
 from collections.abc import Awaitable, Callable
 from pathlib import Path
-from typing import TypeAlias
 
 from swarmpy.interfaces import Disk
 
-Promise: TypeAlias = Callable[[Disk, Path], Awaitable[None]]
+type Promise = Callable[[Disk, Path], Awaitable[None]]
 """A check that takes a disk and an empty directory on it, which may not exist yet."""
 
 

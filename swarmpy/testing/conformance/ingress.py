@@ -2,7 +2,7 @@
 
 from collections.abc import Awaitable, Callable
 from contextlib import AbstractContextManager
-from typing import Protocol, TypeAlias
+from typing import Protocol
 
 from swarmpy.core.routes.table import IngressTable
 from swarmpy.interfaces.ingress import Ingress
@@ -35,7 +35,7 @@ class Stage(Protocol):
         """Occupy a router port, as another program would, and yield its "address:port"."""
 
 
-Promise: TypeAlias = Callable[[Stage], Awaitable[None]]
+type Promise = Callable[[Stage], Awaitable[None]]
 
 
 def table(version: int, routes: dict[str, HttpMatch], pool: list[Upstream]) -> IngressTable:

@@ -4,7 +4,6 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import aclosing
 from dataclasses import dataclass
-from typing import TypeAlias
 
 from swarmpy.errors import NotFound
 from swarmpy.interfaces import GossipMembership, GossipSnapshot
@@ -35,7 +34,7 @@ class Side:
         raise AssertionError("the watch ended unexpectedly")
 
 
-Promise: TypeAlias = Callable[[Side, Side], Awaitable[None]]
+type Promise = Callable[[Side, Side], Awaitable[None]]
 
 
 def endpoint(task_id: str, address: str = "10.0.0.1") -> GossipEndpoint:

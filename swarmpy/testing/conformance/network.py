@@ -3,7 +3,6 @@
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
-from typing import TypeAlias
 
 from swarmpy.interfaces import PeerNetwork
 
@@ -46,7 +45,7 @@ class Ear:
                 await self.heard.wait()
 
 
-Promise: TypeAlias = Callable[[Ear, Ear], Awaitable[None]]
+type Promise = Callable[[Ear, Ear], Awaitable[None]]
 """A check that takes two nodes whose networks have not been started."""
 
 

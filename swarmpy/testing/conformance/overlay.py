@@ -3,14 +3,13 @@
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from hashlib import sha256
-from typing import TypeAlias
 
 from swarmpy.core.network.overlay import OverlayNetwork
 from swarmpy.interfaces import Bridge, Overlay
 
-MakeOverlay: TypeAlias = Callable[[], Overlay]
+type MakeOverlay = Callable[[], Overlay]
 """Creates the overlay for the same node each time, as a restarted daemon does."""
-Promise: TypeAlias = Callable[[MakeOverlay], Awaitable[None]]
+type Promise = Callable[[MakeOverlay], Awaitable[None]]
 
 PEERS = {"10.128.0.7": "192.0.2.7", "10.128.0.8": "192.0.2.8"}
 

@@ -5,7 +5,6 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import aclosing
 from dataclasses import dataclass, field
 from itertools import count
-from typing import TypeAlias
 
 from swarmpy.core.container.state import Container
 from swarmpy.core.network.loopback import loopback_targets
@@ -76,7 +75,7 @@ class Bench:
         return b"".join(one.stdout for one in outputs), outputs[-1].exit_code
 
 
-Promise: TypeAlias = Callable[[Bench], Awaitable[None]]
+type Promise = Callable[[Bench], Awaitable[None]]
 
 
 def options(*, follow: bool = False, tail: int = -1, only: str = "") -> LogOptions:

@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
-from typing import Any, TypeAlias
+from typing import Any
 
 import grpc
 
@@ -41,7 +41,7 @@ class Ends:
     client_node_id: str
 
 
-Promise: TypeAlias = Callable[[Ends], Awaitable[None]]
+type Promise = Callable[[Ends], Awaitable[None]]
 
 
 @asynccontextmanager

@@ -3,7 +3,6 @@
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TypeAlias
 
 from swarmpy.core.model.standby import MIN_POOL_BYTES
 from swarmpy.core.model.volumes import engine_name
@@ -68,7 +67,7 @@ class SnapshotBench:
         return self.read(runtime, await runtime.volume_snapshots.directory(volume.id, key))
 
 
-SnapshotPromise: TypeAlias = Callable[[SnapshotBench], Awaitable[None]]
+type SnapshotPromise = Callable[[SnapshotBench], Awaitable[None]]
 
 
 async def stream_of(source: Runtime, volume: Volume, key: str, parent: str = "") -> bytes:

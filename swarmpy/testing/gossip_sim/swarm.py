@@ -8,7 +8,7 @@ import random
 from collections.abc import Callable, Iterable
 from functools import partial
 from heapq import heappop, heappush
-from typing import Any, TypeAlias
+from typing import Any
 
 from swarmpy.core.cluster.gossip_profile import DEFAULT, Profile
 from swarmpy.gossip.swim.context import OVERHEAD_BYTES, PACKET_BYTES
@@ -22,7 +22,7 @@ STREAM_BYTES = 29 + 40
 """Per-frame overhead: encryption, and the TCP and IP headers."""
 HANDSHAKE_BYTES = 120
 
-Watcher: TypeAlias = Callable[[float, Machine, Event], None]
+type Watcher = Callable[[float, Machine, Event], None]
 
 
 class GossipSwarm:

@@ -4,7 +4,7 @@ import asyncio
 import random
 from collections.abc import Awaitable, Callable
 from pathlib import Path
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from swarmpy.errors import StorageCorrupt, SwarmPyError, Unavailable
 from swarmpy.raft.node import RaftNode
@@ -19,7 +19,6 @@ from swarmpy.testing.raft_sim.registers import Registers
 if TYPE_CHECKING:
     from swarmpy.testing.raft_sim.quorum import Quorum
 
-T = TypeVar("T")
 
 DIRECTORY = Path("/raft")
 CLUSTER_ID = "simulated"
@@ -155,7 +154,7 @@ class SimulatedMember:
 
     # --- requests
 
-    def serve(self, work: Callable[[RaftNode], Awaitable[T]]) -> asyncio.Task[T | SwarmPyError]:
+    def serve[T](self, work: Callable[[RaftNode], Awaitable[T]]) -> asyncio.Task[T | SwarmPyError]:
         """Run `work` in the member's process. A SwarmPyError is returned instead of raised.
 
         If the process exits, the task is cancelled and the outcome is unknown.
@@ -165,7 +164,7 @@ class SimulatedMember:
         task.add_done_callback(lambda done: self._serving.pop(done, None))
         return task
 
-    async def _serve(self, work: Callable[[RaftNode], Awaitable[T]]) -> T | SwarmPyError:
+    async def _serve[T](self, work: Callable[[RaftNode], Awaitable[T]]) -> T | SwarmPyError:
         if not self.is_up or self.node is None:
             return Unreachable(f"{self.name} is down")
         node = self.node

@@ -15,7 +15,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from swarmpy.core.model.volumes import engine_name, is_bound, is_moving
 from swarmpy.errors import SwarmPyError, Unavailable
@@ -49,7 +49,6 @@ if TYPE_CHECKING:
     from swarmpy.pb.control_pb2_grpc import ControlAsyncStub
     from swarmpy.testing.simulation import Swarm
 
-T = TypeVar("T")
 
 STACK = "shop"
 MOUNTS = {"db": ("solo",), "app": ("shared", "cache"), "worker": ("shared",)}
@@ -319,7 +318,7 @@ class PlainVolumes:
         with convert_grpc_errors():
             return await getattr(self._client(), method)(request, timeout=CALL_S)
 
-    async def _insist(self, command: Callable[[], Awaitable[T]]) -> T:
+    async def _insist[T](self, command: Callable[[], Awaitable[T]]) -> T:
         """Repeat a command until it succeeds."""
         loop = asyncio.get_running_loop()
         end_s = loop.time() + PATIENCE_S

@@ -1,7 +1,5 @@
 """Building tasks from a service, or as the replacement of another task."""
 
-from typing import TypeAlias
-
 import pytest
 
 from swarmpy.core.model.slots import occupied_slots, slots_of
@@ -18,7 +16,7 @@ from swarmpy.pb.types_pb2 import (
 from swarmpy.testing.builders import service, service_spec, task, task_spec
 
 PORT = PortConfig(target=80, published=8080)
-Ports: TypeAlias = list[tuple[int, int, PublishMode.ValueType]]
+type Ports = list[tuple[int, int, PublishMode.ValueType]]
 
 
 def test_a_new_task_copies_the_service_spec() -> None:

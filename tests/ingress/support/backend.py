@@ -6,7 +6,6 @@ import ssl
 import threading
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
-from typing import TypeAlias
 
 import h11
 
@@ -30,7 +29,7 @@ class ReceivedRequest:
         return [value for key, value in self.headers if key == name]
 
 
-Responder: TypeAlias = Callable[[ReceivedRequest, socket.socket], bool]
+type Responder = Callable[[ReceivedRequest, socket.socket], bool]
 """Sends a response and returns whether to keep the connection open."""
 
 

@@ -4,11 +4,10 @@ from bisect import bisect_right
 from collections.abc import AsyncGenerator, Iterable
 from dataclasses import dataclass, field
 from operator import attrgetter
-from typing import TypeAlias
 
 from swarmpy.pb.dispatcher_pb2 import LogLine
 
-Batches: TypeAlias = AsyncGenerator[list[LogLine]]
+type Batches = AsyncGenerator[list[LogLine]]
 """Lines in time order. A batch may be empty."""
 
 BATCH_BYTES = 256 << 10

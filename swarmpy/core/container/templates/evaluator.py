@@ -3,7 +3,6 @@
 from collections import ChainMap
 from collections.abc import Callable, Iterator, Mapping, MutableMapping, Sequence
 from contextlib import contextmanager
-from typing import TypeAlias
 
 from swarmpy.core.container.templates.functions import (
     BUILTINS,
@@ -34,9 +33,9 @@ MAX_PROCESSED_CHARS = 8 << 20
 """The limit on the total length of the arguments and results of built-in functions."""
 MAX_OUTPUT_CHARS = 64 << 20
 
-Functions: TypeAlias = Mapping[str, Callable[[str], str]]
+type Functions = Mapping[str, Callable[[str], str]]
 """Functions in addition to the built-in ones. Each takes one string."""
-_Scope: TypeAlias = ChainMap[str, Value]
+type _Scope = ChainMap[str, Value]
 """The variables by name, and the current value under "."."""
 
 

@@ -9,7 +9,7 @@ import operator
 import re
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
-from typing import Any, TypeAlias
+from typing import Any
 from urllib.parse import quote_plus
 
 
@@ -22,7 +22,7 @@ class Struct:
     fields: Mapping[str, Value]
 
 
-Value: TypeAlias = str | int | bool | dict[str, str] | Struct
+type Value = str | int | bool | dict[str, str] | Struct
 
 
 class EvaluationError(Exception):

@@ -9,7 +9,6 @@ Source: https://pkg.go.dev/text/template
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass
-from typing import TypeAlias
 
 from swarmpy.errors import InvalidInput
 
@@ -39,8 +38,8 @@ class Selector:
     fields: tuple[str, ...]
 
 
-Operand: TypeAlias = Constant | Name | Selector
-Pipeline: TypeAlias = tuple[tuple[Operand, ...], ...]
+type Operand = Constant | Name | Selector
+type Pipeline = tuple[tuple[Operand, ...], ...]
 """Commands. The result of each is passed to the next as its last argument."""
 
 
@@ -64,7 +63,7 @@ class Block:
     otherwise: tuple[Node, ...]
 
 
-Node: TypeAlias = str | Action | Block
+type Node = str | Action | Block
 
 _BLOCKS = ("if", "with", "range")
 _UNSUPPORTED = ("define", "template", "block", "break", "continue", "nil")

@@ -2,11 +2,11 @@
 
 import json
 from datetime import UTC, datetime
-from typing import Any, Final, Protocol, TypeAlias
+from typing import Any, Final, Protocol
 
 from swarmpy.pb.objects_pb2 import KubernetesObject
 
-Object: TypeAlias = dict[str, Any]
+type Object = dict[str, Any]
 
 TABLE: Final = "kubernetes_objects"
 FORMAT: Final = 1

@@ -1,7 +1,6 @@
 """Describes the problems that keep a route's requests from reaching its services."""
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from typing import TypeAlias
 
 from swarmpy.core.model.service import desired_replicas, is_job, is_job_finished, phase
 from swarmpy.core.model.task import occupies_slot
@@ -15,7 +14,7 @@ from swarmpy.pb.http_pb2 import HttpMatch, RouteBackend
 from swarmpy.pb.objects_pb2 import LoadBalancer, Route, Service, Task
 from swarmpy.pb.types_pb2 import PROTOCOL_TCP, PUBLISH_MODE_HOST
 
-TargetLookup: TypeAlias = Callable[[str], Service | LoadBalancer | None]
+type TargetLookup = Callable[[str], Service | LoadBalancer | None]
 """Returns what the name of a backend refers to."""
 
 

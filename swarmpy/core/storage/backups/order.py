@@ -14,13 +14,12 @@ is a backup's own time, or if it is earlier, the time of a backup that is known 
 
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Sequence
-from typing import NamedTuple, TypeAlias, TypeVar
+from typing import NamedTuple
 
 from swarmpy.core.storage.backups.snapshots import Snapshot, volume_snapshot
 from swarmpy.pb.backups_pb2 import RaftLog, VolumeSnapshot
 
-T = TypeVar("T")
-_LogKey: TypeAlias = tuple[str, str]
+type _LogKey = tuple[str, str]
 """The ids of a swarm and of one of its logs."""
 
 
@@ -76,7 +75,7 @@ def position(snapshot: Snapshot) -> VolumeSnapshot:
     return volume_snapshot(snapshot, "")
 
 
-def oldest_first(items: Iterable[T], describe: Callable[[T], VolumeSnapshot]) -> list[T]:
+def oldest_first[T](items: Iterable[T], describe: Callable[[T], VolumeSnapshot]) -> list[T]:
     """Sort snapshots, or the restore points that consist of them. Ids decide at equal ranks."""
     listed = list(items)
     backups = [describe(item) for item in listed]
@@ -84,7 +83,9 @@ def oldest_first(items: Iterable[T], describe: Callable[[T], VolumeSnapshot]) ->
     return [listed[index] for index in sorted(range(len(listed)), key=keys.__getitem__)]
 
 
-def newest(items: Iterable[T], describe: Callable[[T], VolumeSnapshot], not_after_ms: int = 0) -> T:
+def newest[T](
+    items: Iterable[T], describe: Callable[[T], VolumeSnapshot], not_after_ms: int = 0
+) -> T:
     """Return the newest of one or more items.
 
     If the caller has selected them by `not_after_ms`, the user has asked for a time. Their own

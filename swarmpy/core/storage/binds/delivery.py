@@ -16,7 +16,7 @@ import hashlib
 import posixpath
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
-from typing import Final, TypeAlias
+from typing import Final
 
 from swarmpy.pb.binds_pb2 import (
     FILE_KIND_IGNORED,
@@ -31,7 +31,7 @@ from swarmpy.pb.binds_pb2 import (
     FileTreeEntry,
 )
 
-Listing: TypeAlias = Mapping[str, str]
+type Listing = Mapping[str, str]
 DIRECTORY: Final = "directory"
 FOREIGN: Final = "foreign"
 """The content of what no delivery makes, such as a link or a file that is open for writing."""

@@ -6,7 +6,6 @@ allocated earlier is caught by the transaction that would assign it.
 """
 
 from collections.abc import Callable, Iterable, Iterator
-from typing import TypeAlias
 
 from swarmpy.core.model.actions import (
     Action,
@@ -27,7 +26,7 @@ from swarmpy.pb.objects_pb2 import Task, Volume
 from swarmpy.pb.types_pb2 import TASK_STATE_SHUTDOWN
 from swarmpy.pb.volume_move_pb2 import MOVE_KIND_CONVERSION
 
-TaskLookup: TypeAlias = Callable[[str], Iterable[Task]]
+type TaskLookup = Callable[[str], Iterable[Task]]
 """Returns the tasks with a given node id or service id."""
 
 

@@ -10,7 +10,6 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, S
 from contextlib import suppress
 from copy import deepcopy
 from dataclasses import dataclass
-from typing import TypeAlias
 
 from swarmpy.core.model.actions import AssignTask
 from swarmpy.core.model.binds import all_constraints, bind_mounts
@@ -98,7 +97,7 @@ class _Group:
     """Examples of the tasks that services and cron jobs would create."""
 
 
-_User: TypeAlias = tuple[Task, list[Volume]]
+type _User = tuple[Task, list[Volume]]
 
 
 def plan_move(

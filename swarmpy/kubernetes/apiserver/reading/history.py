@@ -13,7 +13,7 @@ from bisect import bisect_right
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass
 from operator import attrgetter
-from typing import Any, TypeAlias
+from typing import Any
 
 from swarmpy.client.streams import Changes
 from swarmpy.core.model.kubernetes.kubernetes_object import (
@@ -37,7 +37,7 @@ DECODED_S = 15.0
 SNAPSHOTS_MAX = 4
 """Sorted lists that are kept for the next page."""
 
-Key: TypeAlias = tuple[str, str, str]
+type Key = tuple[str, str, str]
 _ENCODER = json.JSONEncoder(separators=(",", ":"), check_circular=False)
 _VERSION, _TIME = attrgetter("version"), attrgetter("at_s")
 

@@ -9,7 +9,7 @@ There are two stages, because a stored object and a view are combined by name:
 
 from collections import defaultdict
 from collections.abc import Collection, Hashable, Iterable, Iterator
-from typing import Any, Generic, TypeAlias, TypeVar
+from typing import Any
 
 from swarmpy.client.cache import TABLE_OF, ObjectCache
 from swarmpy.client.streams import Changes
@@ -17,9 +17,7 @@ from swarmpy.core.model.kubernetes.kubernetes_object import TABLE
 from swarmpy.kubernetes.encode.cluster import INDEXES, ClusterView, Object
 from swarmpy.kubernetes.encode.kind import Name, ResourceType, name_of_view
 
-K = TypeVar("K")
-
-Source: TypeAlias = tuple[str, str]
+type Source = tuple[str, str]
 """The table and id of the row from which views are computed."""
 WHOLE_KIND: Source = ("", "")
 """Stands for the views that have no source row, which are computed together."""
@@ -115,7 +113,7 @@ class LiveObjects:
         return objects
 
 
-class _Readers(Generic[K]):
+class _Readers[K]:
     """Which computations have read a row, an index value or a whole table."""
 
     def __init__(self) -> None:

@@ -6,7 +6,7 @@ The files are updated in place, as in Kubernetes.
 import re
 from collections.abc import Callable, Mapping, MutableSequence, Sequence
 from functools import partial
-from typing import Literal, TypeAlias
+from typing import Literal
 
 from swarmpy.core.auth.service_accounts import CA_CERTIFICATE, LIFETIME_MAX_S, token_key
 from swarmpy.core.container.downward_api import METADATA_FIELDS
@@ -19,8 +19,8 @@ from swarmpy.manifest.reader import Reader
 from swarmpy.pb.specs_pb2 import ConfigSpec, ContainerSpec
 from swarmpy.pb.types_pb2 import FILE_CHANGE_LIVE, FileReference
 
-Field: TypeAlias = Literal["configs", "secrets", "service_account_files"]
-Mounter: TypeAlias = Callable[[ContainerSpec, VolumeMount], None]
+type Field = Literal["configs", "secrets", "service_account_files"]
+type Mounter = Callable[[ContainerSpec, VolumeMount], None]
 
 ROOT_CA = "kube-root-ca.crt"
 """In Kubernetes, a ConfigMap in every namespace. Here the node gets its file with the token."""

@@ -1,7 +1,6 @@
 """Decodes the probes and lifecycle hooks of a container."""
 
 from collections.abc import Mapping
-from typing import TypeAlias
 
 from swarmpy.core.validation.errors import DURATION_MAX_S
 from swarmpy.core.validation.task import PERIOD_MAX_S
@@ -11,7 +10,7 @@ from swarmpy.manifest.reader import Reader
 from swarmpy.pb.specs_pb2 import ContainerSpec
 from swarmpy.pb.types_pb2 import ExecAction, GrpcAction, Hook, HttpAction, Probe, TcpAction
 
-Ports: TypeAlias = Mapping[str, int]
+type Ports = Mapping[str, int]
 """Port name -> port number, within one container."""
 SCHEMES = {"HTTP": False, "HTTPS": True}
 

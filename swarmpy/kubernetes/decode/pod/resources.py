@@ -3,7 +3,6 @@
 from collections.abc import Callable, Mapping
 from decimal import Decimal
 from math import ceil
-from typing import TypeAlias
 
 from swarmpy.core.container.downward_api import ALLOCATABLE, NANO
 from swarmpy.core.validation.task import MEMORY_LIMIT_MIN_BYTES, NANO_CPUS_MIN
@@ -78,7 +77,7 @@ def _request_gpus(amounts: Reader, name: str, driver: str, container: ContainerS
         container.device_requests.add(driver=driver, count=count, capabilities=["gpu"])
 
 
-AmountResolver: TypeAlias = Callable[[Mapping[str, ContainerSpec]], tuple[str, str]]
+type AmountResolver = Callable[[Mapping[str, ContainerSpec]], tuple[str, str]]
 """Computes an amount from the pod's containers, which are keyed by name. The second result is the
 field with which the node replaces an unset limit, or "".
 """

@@ -2,7 +2,6 @@
 
 import re
 from collections.abc import Callable, Collection, Mapping
-from typing import TypeAlias
 
 from swarmpy.core.model.template_text import escape_template
 from swarmpy.kubernetes.decode.pod.files import downward_volume, file_volume, projected_volume
@@ -14,7 +13,7 @@ from swarmpy.manifest.reader import Reader
 from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_PINNED, ContainerSpec, VolumeSpec
 from swarmpy.pb.types_pb2 import MOUNT_TYPE_BIND, MOUNT_TYPE_EPHEMERAL, MOUNT_TYPE_VOLUME, Mount
 
-Mounter: TypeAlias = Callable[[ContainerSpec, VolumeMount], None]
+type Mounter = Callable[[ContainerSpec, VolumeMount], None]
 """Adds a volume mount to a container's spec."""
 EXTERNAL_DISK_TYPES = (
     *("awsElasticBlockStore", "azureDisk", "azureFile", "cephfs", "cinder", "fc", "flocker"),

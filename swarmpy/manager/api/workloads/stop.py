@@ -5,7 +5,6 @@ manager/controllers/stop.py orders a stop, and core/orchestrator/depends_on.py a
 
 from collections.abc import Sequence
 from copy import deepcopy
-from typing import TypeAlias
 
 from swarmpy.core.findings.catalogue import rollout
 from swarmpy.core.findings.catalogue.protection import BACKUP_STOPPED
@@ -41,7 +40,7 @@ from swarmpy.rpc.call_warnings import warn
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
 
-Workload: TypeAlias = Service | CronJob
+type Workload = Service | CronJob
 
 
 class Stops:

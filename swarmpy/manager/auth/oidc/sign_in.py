@@ -13,7 +13,7 @@ import hmac
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from functools import cache
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import parse_qsl
 
 from swarmpy.core.auth import sso
@@ -39,7 +39,6 @@ from swarmpy.store.view import View
 if TYPE_CHECKING:
     from swarmpy.manager.auth.oidc.provider import Provider
 
-T = TypeVar("T")
 
 ACCOUNT_RETENTION_MS: Final = 30 * 86400 * 1000
 """Longer than a credential: a waiting Kubernetes object is admitted with its author's groups."""
@@ -219,7 +218,7 @@ def _new_credential(
     return record_of(read_certificate(certificate_pem)), certificate_pem
 
 
-async def _ask(settings: SsoSettings, question: Callable[[Provider], T]) -> T:
+async def _ask[T](settings: SsoSettings, question: Callable[[Provider], T]) -> T:
     """Run blocking requests to the provider in a thread."""
 
     def run() -> T:

@@ -5,7 +5,7 @@ from collections import defaultdict
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterable, Mapping
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass, field
-from typing import Final, TypeAlias
+from typing import Final
 from weakref import WeakValueDictionary
 
 import structlog
@@ -41,7 +41,7 @@ from swarmpy.task_group import raising_first_error
 log = structlog.get_logger()
 
 BACKUPS_PER_NODE: Final = 2
-OnProgress: TypeAlias = Callable[[BackupProgress], Awaitable[None]]
+type OnProgress = Callable[[BackupProgress], Awaitable[None]]
 
 
 @dataclass(frozen=True, slots=True)

@@ -11,7 +11,7 @@ from collections.abc import Callable, Coroutine, Iterator
 from contextlib import suppress
 from contextvars import Context
 from functools import cached_property, partial
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 from swarmpy.core.model.clock_steps import CLOCK_STEPPED, SCHEDULE_CONTINUES
 from swarmpy.core.model.events import volume_event
@@ -41,7 +41,6 @@ from swarmpy.task_group import TaskGroup
 if TYPE_CHECKING:
     from swarmpy.manager.storage.restore_points.points import RestorePoints
 
-T = TypeVar("T")
 
 RETRY_S: Final = 1.0
 RECONNECT_S: Final = 10.0
@@ -77,7 +76,7 @@ class LeaderBackups:
             finally:
                 self._group = None
 
-    def start(self, work: Callable[[], Coroutine[Any, Any, T]]) -> asyncio.Task[T]:
+    def start[T](self, work: Callable[[], Coroutine[Any, Any, T]]) -> asyncio.Task[T]:
         """Start work of the leader that may outlast the call that needs it. Raises NotLeader."""
         if self._group is None:
             raise self._ctx.not_leader()

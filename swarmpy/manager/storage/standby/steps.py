@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import AsyncIterator, Callable, Iterable, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass
-from typing import Final, TypeAlias
+from typing import Final
 
 from swarmpy.core.model.actions import Action
 from swarmpy.core.model.events import node_display_name
@@ -29,7 +29,7 @@ STEP_LIMIT_S: Final = 300.0
 NODE_FIELD: Final = "node_id"
 """The field of a step's error that names the node."""
 
-Edit: TypeAlias = Callable[[Volume], Iterable[Action] | None]
+type Edit = Callable[[Volume], Iterable[Action] | None]
 """Changes the volume that it is given, and may return events."""
 
 

@@ -82,7 +82,9 @@ def _sent_files(directory: Path, ignore_file: Path | None, source: str = "") -> 
     for text in rules:
         for path in context_files(root, text):
             is_file = path.is_symlink() or not path.is_dir()
-            if is_file and all(map(fnmatchcase, path.relative_to(root).parts, pattern)):
+            if is_file and all(
+                map(fnmatchcase, path.relative_to(root).parts, pattern, strict=False)
+            ):
                 yield path
 
 

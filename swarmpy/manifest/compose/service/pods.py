@@ -17,7 +17,6 @@ Probes and hooks next to `containers` apply to the service's main container.
 
 import re
 from collections.abc import Callable
-from typing import TypeAlias
 
 from swarmpy.manifest.compose.service.container_names import read_container_name
 from swarmpy.manifest.compose.service.dependencies import (
@@ -44,7 +43,7 @@ from swarmpy.pb.types_pb2 import (
     TcpAction,
 )
 
-ReadContainer: TypeAlias = Callable[[str, Reader], ContainerSpec]
+type ReadContainer = Callable[[str, Reader], ContainerSpec]
 RESTARTS = {
     "always": CONTAINER_RESTART_ALWAYS,
     "on-failure": CONTAINER_RESTART_ON_FAILURE,

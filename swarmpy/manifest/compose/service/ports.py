@@ -3,7 +3,6 @@
 from collections.abc import Mapping
 from dataclasses import dataclass
 from ipaddress import ip_address
-from typing import TypeVar
 
 from swarmpy.core.findings.catalogue.manifest import PORT_IGNORED
 from swarmpy.core.model.protocol import PROTOCOLS, SUPPORTED_PROTOCOLS_TEXT, TCP
@@ -21,8 +20,6 @@ from swarmpy.pb.types_pb2 import (
     PUBLISH_MODE_ROUTED,
     PortConfig,
 )
-
-T = TypeVar("T")
 
 MODES = {
     "ingress": PUBLISH_MODE_MESH,
@@ -174,7 +171,7 @@ def _long(port: Reader) -> _PortRange | None:
     return _PortRange(settings, pairs, host, place) if pairs else None
 
 
-def _keyword(port: Reader, key: str, choices: Mapping[str, T], default: T) -> T:
+def _keyword[T](port: Reader, key: str, choices: Mapping[str, T], default: T) -> T:
     """Like `Reader.choice`, but case-insensitive, and an empty string means the default."""
     expected = "one of " + ", ".join(choices)
     return port.scalar(

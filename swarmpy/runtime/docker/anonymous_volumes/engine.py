@@ -5,7 +5,6 @@ import math
 import posixpath
 from collections.abc import Awaitable, Callable, Collection, Mapping
 from functools import partial
-from typing import TypeAlias
 
 from docker import APIClient
 from docker.errors import APIError, NotFound
@@ -30,7 +29,7 @@ from swarmpy.runtime.docker.pod.pods import CONTAINER_LABEL
 from swarmpy.runtime.docker.volumes import survey_volumes
 from swarmpy.runtime.storage.anonymous_volumes import ContainerVolumes
 
-Inspect: TypeAlias = Callable[[str, str], Awaitable[Json | None]]
+type Inspect = Callable[[str, str], Awaitable[Json | None]]
 """Inspects a container, given its task id and name."""
 
 

@@ -15,7 +15,6 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
-from typing import TypeVar
 from weakref import WeakValueDictionary
 
 import structlog
@@ -44,8 +43,6 @@ from swarmpy.runtime.storage.volume_data.staging import remove_tree
 
 log = structlog.get_logger()
 
-T = TypeVar("T")
-
 
 @contextmanager
 def translated_errors(name: str) -> Iterator[None]:
@@ -65,7 +62,7 @@ def translated_errors(name: str) -> Iterator[None]:
         ) from error
 
 
-async def in_pool(name: str, work: Callable[[], T]) -> T:
+async def in_pool[T](name: str, work: Callable[[], T]) -> T:
     """Run blocking work on the pool of a volume. It has ended on any return."""
     with translated_errors(name):
         return await run_blocking(work)

@@ -10,7 +10,7 @@ from contextlib import aclosing, suppress
 from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
-from typing import Any, BinaryIO, Final, TypeVar
+from typing import Any, BinaryIO, Final
 
 from swarmpy.core.storage.backups.order import oldest_first, position
 from swarmpy.core.storage.backups.repositories import local_path, shown_location
@@ -41,8 +41,6 @@ from swarmpy.runtime.storage.restic.listing import lines_of, listed_files
 from swarmpy.runtime.storage.restic.process import READ_BYTES, Command, running
 from swarmpy.runtime.storage.restic.spool import spooled
 from swarmpy.runtime.storage.volume_data.tree_writer import reserve_bytes
-
-T = TypeVar("T")
 
 OPEN_S: Final = 25.0
 LIST_S: Final = 600.0
@@ -262,7 +260,7 @@ class Restic:
             self._local_ids[config] = await self.open(access)
         _require_id(access, self._local_ids[config])
 
-    async def _locking(self, access: RepositoryAccess, run: Callable[[], Awaitable[T]]) -> T:
+    async def _locking[T](self, access: RepositoryAccess, run: Callable[[], Awaitable[T]]) -> T:
         """Run a command that takes a lock. `restic unlock` removes only stale locks."""
         await self._require_same(access)
         for wait_s in LOCK_WAITS_S:

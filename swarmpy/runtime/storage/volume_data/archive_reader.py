@@ -11,7 +11,6 @@ import re
 import stat
 import zlib
 from collections.abc import Callable, Iterator
-from typing import TypeAlias
 
 from swarmpy.core.storage.volumes.archive import MARKER, TRAILER_BYTES, VERSION, trailer
 from swarmpy.errors import InvalidInput, StorageCorrupt
@@ -25,9 +24,9 @@ from swarmpy.runtime.storage.volume_data.archive_writer import (
 from swarmpy.runtime.storage.volume_data.entry import HARD_LINK, Entry, Totals, UnsafePath, quoted
 from swarmpy.runtime.storage.volume_data.tree_writer import TreeWriter, set_metadata
 
-ReadSome: TypeAlias = Callable[[int], bytes | memoryview]
+type ReadSome = Callable[[int], bytes | memoryview]
 """Returns at most that many bytes, and none only at the end."""
-Records: TypeAlias = dict[bytes, bytes]
+type Records = dict[bytes, bytes]
 
 MAX_HEADER_BYTES = 16 << 20
 """For the extended headers of one entry, which hold its names and extended attributes."""

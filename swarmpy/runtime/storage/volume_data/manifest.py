@@ -9,7 +9,7 @@ import stat
 import struct
 from collections.abc import Callable, Iterator
 from contextlib import closing
-from typing import Final, TypeAlias
+from typing import Final
 
 from xxhash import xxh3_128_digest
 
@@ -33,7 +33,7 @@ MAX_PATH_BYTES: Final = 1 << 18
 TIMESTAMP_GRANULARITY_S: Final = 2.0
 """A file that changed this recently can change again without getting a new ctime."""
 
-Stamp: TypeAlias = tuple[bool, int, int, int]
+type Stamp = tuple[bool, int, int, int]
 """Whether any later change must alter the rest; and the source's inode number, ctime and size."""
 NO_STAMP: Final[Stamp] = (False, 0, 0, 0)
 

@@ -4,11 +4,9 @@ import asyncio
 import concurrent.futures
 import threading
 from collections.abc import Callable, Coroutine
-from typing import Any, TypeVar
+from typing import Any
 
 from swarmpy.interfaces.transfer import MAX_FRAME_BYTES, TransferStream
-
-T = TypeVar("T")
 
 
 class Aborted(BaseException):
@@ -98,18 +96,20 @@ class Pipe:
         with self._lock:
             self._sending = self._submit(lambda: self._stream.send(frame))
 
-    def _submit(self, call: Callable[[], Coroutine[Any, Any, T]]) -> concurrent.futures.Future[T]:
+    def _submit[T](
+        self, call: Callable[[], Coroutine[Any, Any, T]]
+    ) -> concurrent.futures.Future[T]:
         self.check()
         return asyncio.run_coroutine_threadsafe(call(), self._loop)
 
-    def _result(self, future: concurrent.futures.Future[T]) -> T:
+    def _result[T](self, future: concurrent.futures.Future[T]) -> T:
         try:
             return future.result()
         except concurrent.futures.CancelledError:
             raise Aborted from None
 
 
-async def run_with_pipe(stream: TransferStream, work: Callable[[Pipe], T]) -> T:
+async def run_with_pipe[T](stream: TransferStream, work: Callable[[Pipe], T]) -> T:
     pipe = Pipe(stream)
     try:
         return await run_blocking(lambda: work(pipe), on_cancel=pipe.abort)
@@ -117,7 +117,7 @@ async def run_with_pipe(stream: TransferStream, work: Callable[[Pipe], T]) -> T:
         pipe.abort()
 
 
-async def run_blocking(work: Callable[[], T], on_cancel: Callable[[], None] = lambda: None) -> T:
+async def run_blocking[T](work: Callable[[], T], on_cancel: Callable[[], None] = lambda: None) -> T:
     """Run `work` in a thread of its own, since it can last hours. It has ended on any return."""
     executor = concurrent.futures.ThreadPoolExecutor(1, "volume-data")
     future = asyncio.get_running_loop().run_in_executor(executor, work)
