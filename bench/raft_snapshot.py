@@ -17,13 +17,13 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from swarmpy.daemon.clock import SystemClock
-from swarmpy.ids import IdSource
 from swarmpy.raft.settings import RaftSettings
 from swarmpy.raft.storage.disk import LocalDisk
 from swarmpy.raft.storage.encryption import Encryption
 from swarmpy.raft.storage.snapshot_file import Snapshot
 from swarmpy.raft.storage.snapshots import SnapshotStore
 from swarmpy.security.data_keys import DataKeys
+from swarmpy.store.ids import IdSource
 from swarmpy.store.store import Store
 from swarmpy.testing.builders import task
 

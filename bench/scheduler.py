@@ -18,10 +18,10 @@ from swarmpy.core.model.actions import MAX_ACTIONS_PER_DECISION
 from swarmpy.core.scheduler.node_info import build_node_infos
 from swarmpy.core.scheduler.place import place
 from swarmpy.daemon.clock import SystemClock
-from swarmpy.ids import IdSource
 from swarmpy.manager.controllers.scheduler import Scheduler
 from swarmpy.pb.objects_pb2 import Node, Service, Task
 from swarmpy.pb.types_pb2 import TASK_STATE_ASSIGNED, TASK_STATE_PENDING, Platform
+from swarmpy.store.ids import IdSource
 from swarmpy.store.store import Store
 from swarmpy.testing import builders
 

@@ -9,7 +9,7 @@ import os
 import tarfile
 
 from swarmpy.errors import ImageMissing
-from swarmpy.image_archive import ImageArchive
+from swarmpy.images.archive import ImageArchive
 
 
 def digest(data):

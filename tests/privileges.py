@@ -3,7 +3,7 @@
 import os
 from pathlib import Path
 
-from swarmpy.linux import NOBODY
+from swarmpy.system.linux import NOBODY
 
 NO_IMPORTS = """
 import sys

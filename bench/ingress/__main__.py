@@ -19,7 +19,6 @@ from bench.ingress.load import CASES, Case, Measurement, measure
 from bench.ingress.ours import running
 from bench.ingress.peers import CORE, TASKS, Peer, haproxy, nginx, tasks
 from bench.ingress.tunnel import TUNNEL_PORT
-from swarmpy import watchdog
 from swarmpy.core.routes.table import IngressTable
 from swarmpy.ingress.http_router import HttpRouter
 from swarmpy.ingress.ports import Port
@@ -31,6 +30,7 @@ from swarmpy.pb.http_pb2 import (
     Upstream,
     UpstreamPool,
 )
+from swarmpy.system import watchdog
 from tests.ingress.support.certificates import certificate
 from tests.release.checkout import environment_for
 

@@ -56,6 +56,7 @@ from swarmpy.agent.tasks.pull_reports import PullReports
 from swarmpy.agent.tasks.task_runner import RunnerContext
 from swarmpy.agent.tasks.worker import Worker
 from swarmpy.agent.transfers import NodeTransfers
+from swarmpy.concurrency.task_group import TaskGroup, cancel_and_wait
 from swarmpy.core.cluster import slow_disk
 from swarmpy.core.cluster.free_disk import DEFAULT_MIN_FREE, MinFreeDisk
 from swarmpy.core.container.restarts.offline_start import Hold
@@ -90,7 +91,6 @@ from swarmpy.pb.specs_pb2 import TaskSpec
 from swarmpy.pb.types_pb2 import NodeRole
 from swarmpy.rpc.transfer_port import TransferPort
 from swarmpy.security.sealed import FileCipher
-from swarmpy.task_group import TaskGroup, cancel_and_wait
 
 log = structlog.get_logger()
 

@@ -2,10 +2,10 @@
 
 import structlog
 
+from swarmpy.concurrency.ticks import next_tick
 from swarmpy.errors import SwarmPyError
 from swarmpy.interfaces import Clock, Runtime
 from swarmpy.pb.dispatcher_pb2 import EngineReport
-from swarmpy.ticks import next_tick
 
 log = structlog.get_logger()
 

@@ -15,12 +15,12 @@ from typing import TYPE_CHECKING
 import structlog
 
 from swarmpy.agent.stream import Stream
+from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.core.auth.pod_security import check_exec_user
 from swarmpy.errors import SwarmPyError, Unavailable
 from swarmpy.interfaces import Runtime
 from swarmpy.interfaces.runtime import ExecOptions
 from swarmpy.pb.dispatcher_pb2 import ExecInput, ExecOutput, ExecRequest
-from swarmpy.task_group import TaskGroup
 
 if TYPE_CHECKING:
     from swarmpy.pb.dispatcher_pb2_grpc import DispatcherAsyncStub

@@ -28,6 +28,7 @@ from swarmpy.agent.swarm_time import SwarmTime
 from swarmpy.agent.tasks.worker import Worker
 from swarmpy.agent.transfers import NodeTransfers
 from swarmpy.agent.usage import measure_usage
+from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.core.cluster.protocol_versions import (
     SUPPORTED,
     from_wire,
@@ -64,7 +65,6 @@ from swarmpy.pb.dispatcher_pb2 import (
 )
 from swarmpy.pb.storage_pb2 import StorageReport
 from swarmpy.pb.types_pb2 import NodeRole
-from swarmpy.task_group import TaskGroup
 
 REFUSALS = (PermissionDenied, WrongState, InvalidInput, StorageFull, StorageCorrupt)
 """Errors that retrying does not resolve."""

@@ -5,11 +5,11 @@ from contextlib import suppress
 
 import psutil
 
+from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.errors import SwarmPyError
 from swarmpy.interfaces import Clock, Runtime
 from swarmpy.pb.dispatcher_pb2 import TaskUsage, UsageReport, UsageRequest
 from swarmpy.pb.metric_history_pb2 import HostCounters, HostUsage
-from swarmpy.task_group import TaskGroup
 
 MAX_CONCURRENT_SAMPLES = 16
 """The engine takes up to a second per sample."""

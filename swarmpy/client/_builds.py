@@ -20,6 +20,7 @@ from typing import TYPE_CHECKING, Any, Final
 from swarmpy.client._disk_cache import DiskCache
 from swarmpy.client.images import ImageCalls
 from swarmpy.client.loaded_stacks import LoadedStackCalls
+from swarmpy.concurrency.task_group import raising_first_error
 from swarmpy.core.container.images import (
     ImageBuild,
     has_registry,
@@ -44,7 +45,6 @@ from swarmpy.pb.objects_pb2 import Node
 from swarmpy.pb.specs_pb2 import StackSpec
 from swarmpy.pb.types_pb2 import Platform
 from swarmpy.rpc.call_warnings import warn
-from swarmpy.task_group import raising_first_error
 
 if TYPE_CHECKING:
     from swarmpy.runtime.docker.build import BuildOutput

@@ -26,7 +26,7 @@ from swarmpy.core.container.images import repository_of
 from swarmpy.core.container.platforms import can_run, has_engine, parse_platform, platform_name
 from swarmpy.core.container.pushed_images import ENGINE_HOST
 from swarmpy.errors import EngineUnavailable, NotFound, StorageFull, SwarmPyError
-from swarmpy.image_archive import Blob, ImageArchive, ImageFiles, ImageLayout
+from swarmpy.images.archive import Blob, ImageArchive, ImageFiles, ImageLayout
 from swarmpy.pb.images_pb2 import ImageOffer, ImageSummary
 from swarmpy.pb.objects_pb2 import Node
 from swarmpy.pb.types_pb2 import Platform

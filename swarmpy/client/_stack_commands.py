@@ -12,6 +12,7 @@ from swarmpy.client.dependencies import DependencyCalls
 from swarmpy.client.loaded_stacks import _DEFAULT_MODE, LoadedStackCalls
 from swarmpy.client.stacks import MIGRATION_TIMEOUT_S
 from swarmpy.client.wait import WAIT_S, Asked, Outcome, WaitCalls
+from swarmpy.concurrency.task_group import raising_first_error
 from swarmpy.core.findings.catalogue import accepted_codes
 from swarmpy.core.findings.finding import identities, merged, uncoded
 from swarmpy.core.findings.policy import at_least, unsilenced
@@ -29,7 +30,6 @@ from swarmpy.pb.dispatcher_pb2 import LogOptions
 from swarmpy.pb.findings_pb2 import FINDING_SEVERITY_WARNING, Finding
 from swarmpy.pb.objects_pb2 import REVISION_OUTCOME_IN_PROGRESS, Service
 from swarmpy.rpc.call_warnings import reported_to, warn
-from swarmpy.task_group import raising_first_error
 
 
 class StackCommandCalls(DependencyCalls, WaitCalls, LoadedStackCalls, CronJobCalls):

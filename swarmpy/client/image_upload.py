@@ -16,7 +16,7 @@ from swarmpy.errors import (
     Unavailable,
     WrongState,
 )
-from swarmpy.image_archive import ImageFiles
+from swarmpy.images.archive import ImageFiles
 from swarmpy.pb.images_pb2 import (
     LayerChunk,
     PushImageRequest,

@@ -26,7 +26,7 @@ from swarmpy.pb.objects_pb2 import Node
 from swarmpy.pb.specs_pb2 import StackSpec
 
 if TYPE_CHECKING:
-    from swarmpy.image_archive import Blob
+    from swarmpy.images.archive import Blob
 
 
 class ImageCalls(StreamCalls, ServiceCalls, CronJobCalls):

@@ -22,9 +22,9 @@ from typing import TYPE_CHECKING
 import grpc
 
 from swarmpy.client.dialing import Dial, reachable
+from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.errors import DaemonUnreachable, SwarmPyError, Unavailable
 from swarmpy.pb.control_pb2_grpc import ControlStub
-from swarmpy.task_group import TaskGroup
 
 if TYPE_CHECKING:
     from swarmpy.pb.control_pb2_grpc import ControlAsyncStub

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Protocol
 from swarmpy.client._stack_variables import StackVariableCalls
 from swarmpy.client.images import ImageCalls
 from swarmpy.client.stacks import MIGRATION_TIMEOUT_S, StackCalls
+from swarmpy.concurrency.task_group import raising_first_error
 from swarmpy.core.findings.catalogue import accepted_codes
 from swarmpy.errors import InvalidInput, NotFound, PermissionDenied, WrongState
 from swarmpy.pb.binds_pb2 import BindSource
@@ -23,7 +24,6 @@ from swarmpy.pb.findings_pb2 import Finding
 from swarmpy.pb.objects_pb2 import StackInputs
 from swarmpy.pb.specs_pb2 import StackSpec
 from swarmpy.rpc.call_warnings import reported_to, warn
-from swarmpy.task_group import raising_first_error
 
 if TYPE_CHECKING:
     from swarmpy.client._checkout import Checkout

@@ -27,6 +27,7 @@ from swarmpy.client.connection import CALL_S, Connection
 from swarmpy.client.dialing import OPTIONS
 from swarmpy.client.link import Link
 from swarmpy.client.targets import SshAddress
+from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.errors import (
     DaemonUnreachable,
     InvalidInput,
@@ -38,7 +39,6 @@ from swarmpy.errors import (
 )
 from swarmpy.pb.control_pb2 import GetClusterRequest
 from swarmpy.rpc.grpc_errors import convert_grpc_errors
-from swarmpy.task_group import TaskGroup
 
 if TYPE_CHECKING:
     from swarmpy.client.contexts import Context

@@ -23,7 +23,7 @@ from swarmpy.observe.logging import configure
 from swarmpy.observe.thread_log_writer import ThreadLogWriter
 from swarmpy.raft.storage.disk import LocalDisk
 from swarmpy.rpc.event_loop import GrpcEventLoop
-from swarmpy.watchdog import enable_stack_dump
+from swarmpy.system.watchdog import enable_stack_dump
 
 OPEN_FILES = 65_536
 SWITCH_INTERVAL_S = 0.001

@@ -35,7 +35,6 @@ from swarmpy.daemon.settings import Settings, load, save
 from swarmpy.daemon.state_volumes import remove_state
 from swarmpy.daemon.supervise import log_file, pid_file
 from swarmpy.errors import SwarmPyError, TimedOut, WrongState
-from swarmpy.ids import IdSource
 from swarmpy.pb.specs_pb2 import ClusterSpec
 from swarmpy.raft.storage.disk import LocalDisk
 from swarmpy.rpc.grpc_transport import is_listening
@@ -43,6 +42,7 @@ from swarmpy.rpc.join_client import join
 from swarmpy.security.certificates import Authority, new_key_and_csr
 from swarmpy.security.node_identity import NodeIdentity, StoredIdentity
 from swarmpy.security.operator_keys import UNLOCK_KEY
+from swarmpy.store.ids import IdSource
 
 START_TIMEOUT_S = 120.0
 SAFE_PATH = {"PYTHONSAFEPATH": "1"}

@@ -13,6 +13,7 @@ from swarmpy.agent.disk_writer import ThreadWriter
 from swarmpy.agent.network.listeners import NodeListeners
 from swarmpy.agent.tasks.checkpoint import TaskCheckpoints
 from swarmpy.agent.usage import host_memory
+from swarmpy.concurrency.task_group import TaskGroup, cancel_and_wait
 from swarmpy.core.cluster.slow_disk import is_stalled
 from swarmpy.core.network.reserved_ports import GOSSIP
 from swarmpy.daemon import systemd
@@ -63,7 +64,6 @@ from swarmpy.raft.storage.disk import LocalDisk
 from swarmpy.rpc.grpc_transport import GrpcTransport, is_listening
 from swarmpy.security.node_identity import NodeIdentity
 from swarmpy.security.sealed import FileCipher
-from swarmpy.task_group import TaskGroup, cancel_and_wait
 from swarmpy.traffic.clients import ApiRelayClient, DnsClient, IngressClient, ProxyClient
 from swarmpy.traffic.link import TrafficLink
 from swarmpy.traffic.protocol import KeepGossip

@@ -4,9 +4,9 @@ import asyncio
 from collections.abc import AsyncGenerator, Awaitable, Callable
 from contextlib import aclosing
 
+from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.dashboard.views import Json, ViewContext
 from swarmpy.errors import SwarmPyError, Unavailable
-from swarmpy.task_group import TaskGroup
 
 PAUSE_MIN_S, PAUSE_MAX_S = 0.2, 5.0
 PAUSE_PER_BUSY_S = 4

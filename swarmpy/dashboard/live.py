@@ -14,13 +14,13 @@ from typing import Any
 import structlog
 from starlette.websockets import WebSocket, WebSocketDisconnect, WebSocketState
 
+from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.dashboard.auth import CLOSE_UNAUTHENTICATED, Authenticator, Session, Unauthenticated
 from swarmpy.dashboard.cache import WatchCache
 from swarmpy.dashboard.permissions import Permissions
 from swarmpy.dashboard.views import Json, Params, Stream, View, ViewContext, error_model
 from swarmpy.errors import InvalidInput, NotFound, PermissionDenied, SwarmPyError, Unavailable
 from swarmpy.interfaces.clock import Clock
-from swarmpy.task_group import TaskGroup
 
 log = structlog.get_logger(__name__)
 

@@ -13,11 +13,11 @@ from contextlib import aclosing, suppress
 from starlette.websockets import WebSocket, WebSocketDisconnect
 
 from swarmpy.client.client import Client
+from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.dashboard.auth import CLOSE_UNAUTHENTICATED, Authenticator, Unauthenticated
 from swarmpy.dashboard.views import Json, Params, error_model
 from swarmpy.errors import InvalidInput, SwarmPyError, TaskRefused
 from swarmpy.pb.dispatcher_pb2 import TerminalSize
-from swarmpy.task_group import TaskGroup
 
 SHELL = ("sh", "-c", "export TERM=xterm-256color; command -v bash >/dev/null && exec bash; exec sh")
 SIZE_MAX = 1000

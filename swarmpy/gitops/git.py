@@ -23,6 +23,7 @@ from subprocess import DEVNULL, PIPE
 from typing import Final, NamedTuple
 from urllib.parse import urljoin
 
+from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.core.auth.audit import printable
 from swarmpy.core.findings.catalogue.git import DELETED_TAG
 from swarmpy.core.stack.git_source import (
@@ -40,7 +41,6 @@ from swarmpy.gitops.versions import highest_first
 from swarmpy.pb.findings_pb2 import Finding
 from swarmpy.pb.git_pb2 import GitCommit, GitSource
 from swarmpy.rpc.address import join_address, source_address
-from swarmpy.task_group import TaskGroup
 
 POLL_TIMEOUT_S: Final = 30.0
 FETCH_TIMEOUT_S: Final = 180.0

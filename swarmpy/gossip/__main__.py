@@ -7,7 +7,7 @@ import socket
 import sys
 
 from swarmpy.gossip.process import run
-from swarmpy.linux import drop_privileges
+from swarmpy.system.linux import drop_privileges
 
 
 def main() -> None:

@@ -6,10 +6,10 @@ import ssl
 from collections.abc import Awaitable, Callable
 from typing import Final
 
+from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.errors import WrongState
 from swarmpy.rpc.address import split_address
 from swarmpy.rpc.dial import CLOSE_TIMEOUT_S, close_connection
-from swarmpy.task_group import TaskGroup
 
 MAX_CONNECTIONS: Final = 64
 """Limit on concurrent streams. Further connections are closed before the TLS handshake."""

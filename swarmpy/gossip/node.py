@@ -14,6 +14,7 @@ from typing import Final
 
 from google.protobuf.message import DecodeError
 
+from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.gossip.listener import Listener
 from swarmpy.gossip.streams import StreamResult, StreamTransport
 from swarmpy.gossip.swim import fingerprint
@@ -23,7 +24,6 @@ from swarmpy.gossip.udp import UdpSocket, sockaddr
 from swarmpy.gossip.wire import DropReason, PacketCodec
 from swarmpy.pb.gossip_pb2 import GossipFrame, GossipMember, GossipPacket, GossipPing
 from swarmpy.security.tls_context import TlsCredentials
-from swarmpy.task_group import TaskGroup
 
 MAX_OUTGOING_STREAMS: Final = 16
 """Limit on concurrent outgoing streams. Further requests are dropped; the state machine retries."""

@@ -12,6 +12,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Final, assert_never
 
+from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.core.cluster.gossip_profile import DAEMON_ABSENT, PROFILES
 from swarmpy.errors import SwarmPyError
 from swarmpy.gossip import pipe
@@ -32,7 +33,6 @@ from swarmpy.pb.gossip_local_pb2 import (
     GossipStarted,
 )
 from swarmpy.pb.gossip_pb2 import GossipEndpoint, GossipMember
-from swarmpy.task_group import TaskGroup
 
 REPORT_INTERVAL_S: Final = 0.1
 PULSE_INTERVAL_S: Final = 1.0

@@ -5,12 +5,12 @@ from collections import Counter
 from collections.abc import Awaitable, Callable
 from typing import Final
 
+from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.core.routes.table import IngressTable
 from swarmpy.interfaces import Clock
 from swarmpy.pb.http_pb2 import Upstream
 from swarmpy.pb.types_pb2 import HttpAction
 from swarmpy.rpc.http_get import http_get
-from swarmpy.task_group import TaskGroup
 
 INTERVAL_S: Final = 5.0
 TIMEOUT_S: Final = 2.0

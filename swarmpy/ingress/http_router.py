@@ -9,6 +9,7 @@ from typing import Final
 
 import structlog
 
+from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.core.routes.reports.stats import merge_reports
 from swarmpy.core.routes.table import IngressTable
 from swarmpy.ingress.health import HealthChecker
@@ -17,10 +18,9 @@ from swarmpy.ingress.ports import Port, describe_bind_error, open_listeners
 from swarmpy.ingress.request_buffer import RequestBuffer
 from swarmpy.ingress.supervisor import WorkerSupervisor
 from swarmpy.interfaces import Clock
-from swarmpy.listening_sockets import ListeningSockets
 from swarmpy.pb.http_pb2 import IngressReport, TaskTraffic
 from swarmpy.pb.ingress_local_pb2 import IngressHealth, IngressTrace
-from swarmpy.task_group import TaskGroup
+from swarmpy.system.listening_sockets import ListeningSockets
 
 log = structlog.get_logger()
 

@@ -9,8 +9,8 @@ import socket
 from dataclasses import dataclass
 from typing import Final
 
-from swarmpy.listening_sockets import ListeningSockets
 from swarmpy.observe.port_holder import port_holder
+from swarmpy.system.listening_sockets import ListeningSockets
 
 BACKLOG: Final = 4096
 """Maximum number of connections waiting to be accepted."""

@@ -8,6 +8,7 @@ from typing import Final
 
 import structlog
 
+from swarmpy.concurrency.task_group import raising_first_error
 from swarmpy.core.routes.reports.stats import merge_reports
 from swarmpy.core.routes.table import IngressTable
 from swarmpy.errors import InvalidInput
@@ -26,8 +27,7 @@ from swarmpy.pb.ingress_local_pb2 import (
     IngressTell,
     IngressTrace,
 )
-from swarmpy.task_group import raising_first_error
-from swarmpy.watchdog import Cause, Watchdog
+from swarmpy.system.watchdog import Cause, Watchdog
 
 log = structlog.get_logger()
 

@@ -7,9 +7,9 @@ from contextlib import aclosing, asynccontextmanager, closing, suppress
 from typing import Final
 
 from swarmpy.client.client import Client
+from swarmpy.concurrency.task_group import TaskGroup, shielded
 from swarmpy.errors import SwarmPyError
 from swarmpy.pb.objects_pb2 import Task
-from swarmpy.task_group import TaskGroup, shielded
 
 CHUNK_BYTES: Final = 64 * 1024
 

@@ -5,8 +5,8 @@ from collections.abc import AsyncIterator, Coroutine, Iterator
 from contextlib import asynccontextmanager, contextmanager
 from typing import Any
 
+from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.errors import SwarmPyError
-from swarmpy.task_group import TaskGroup
 
 
 class CancelScope:

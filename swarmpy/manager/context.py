@@ -10,8 +10,8 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any, Protocol
 
+from swarmpy.concurrency.task_group import shielded
 from swarmpy.errors import Conflict, InvalidInput, NotLeader, WrongState
-from swarmpy.ids import IdSource
 from swarmpy.interfaces import Clock, Consensus, GossipMembership, ImageResolver
 from swarmpy.interfaces.backups import BackupEngineFactory, no_backup_engine
 from swarmpy.interfaces.notifications import NotificationSender
@@ -35,11 +35,11 @@ from swarmpy.pb.audit_pb2 import AuditEntry
 from swarmpy.pb.gossip_pb2 import SlowDisk
 from swarmpy.pb.objects_pb2 import Node
 from swarmpy.security.certificates import Authority
+from swarmpy.store.ids import IdSource
 from swarmpy.store.read_write_sets import WriteSet
 from swarmpy.store.store import Store
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import TrackedView, View
-from swarmpy.task_group import shielded
 
 
 class WriteGuard(Protocol):

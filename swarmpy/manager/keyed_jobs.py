@@ -4,8 +4,8 @@ import asyncio
 from collections.abc import Callable, Coroutine, Hashable, Iterable
 from typing import Any
 
+from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.store.store import Store
-from swarmpy.task_group import TaskGroup
 
 type Job = Callable[[], Coroutine[Any, Any, None]]
 type KeyedJob = tuple[Hashable, Job]

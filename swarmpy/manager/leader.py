@@ -6,6 +6,7 @@ A new leader rebuilds all of it from the store and from agent reports, so nothin
 from contextlib import AbstractAsyncContextManager
 from functools import partial
 
+from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.manager.api.stack.automatic_rollback import restore
 from swarmpy.manager.auth.join import TokenExpiryController
 from swarmpy.manager.brokers.access_log import AccessLogBroker
@@ -56,7 +57,6 @@ from swarmpy.manager.storage.recovery.jobs import (
 )
 from swarmpy.manager.storage.standby.lazy import keep_standbys
 from swarmpy.manager.storage.volumes.copier import VolumeCopier
-from swarmpy.task_group import TaskGroup
 
 CONTROLLERS: tuple[type[Controller], ...] = (
     *PLACEMENT_CONTROLLERS,

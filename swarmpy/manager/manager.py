@@ -13,8 +13,8 @@ from typing import Any
 import grpc
 import structlog
 
+from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.errors import NoLeader, SwarmPyError
-from swarmpy.ids import IdSource
 from swarmpy.interfaces import Clock, Consensus, GossipMembership, ImageResolver, Transport
 from swarmpy.interfaces.backups import BackupEngineFactory, no_backup_engine
 from swarmpy.interfaces.notifications import NotificationSender
@@ -57,8 +57,8 @@ from swarmpy.pb import audit_pb2, control_pb2, dispatcher_pb2, metric_files_pb2,
 from swarmpy.pb.audit_pb2 import AuditEntry
 from swarmpy.pb.gossip_pb2 import SlowDisk
 from swarmpy.rpc.peer import Peer, peer_of
+from swarmpy.store.ids import IdSource
 from swarmpy.store.store import Store
-from swarmpy.task_group import TaskGroup
 
 log = structlog.get_logger()
 

@@ -20,9 +20,9 @@ from google.protobuf.descriptor import MethodDescriptor, ServiceDescriptor
 from google.protobuf.message import Message
 from google.protobuf.message_factory import GetMessageClass
 
+from swarmpy.concurrency.task_group import shielded
 from swarmpy.errors import Unavailable
 from swarmpy.rpc.peer import Peer
-from swarmpy.task_group import shielded
 
 type Context = grpc.aio.ServicerContext[Any, Any]
 type Send = Callable[[Any], Awaitable[None]]

@@ -16,6 +16,7 @@ from pathlib import Path
 
 import structlog
 
+from swarmpy.concurrency.task_group import TaskGroup, uninterrupted
 from swarmpy.errors import InvalidInput, NotLeader, StorageCorrupt, SwarmPyError
 from swarmpy.interfaces import Clock, Disk, Leadership, PeerNetwork, StateMachine
 from swarmpy.raft.failures import Failures
@@ -36,7 +37,6 @@ from swarmpy.raft.storage.segments import Segments
 from swarmpy.raft.storage.snapshot_file import Snapshot
 from swarmpy.raft.storage.snapshot_writer import SnapshotWriter
 from swarmpy.raft.storage.snapshots import SnapshotStore
-from swarmpy.task_group import TaskGroup, uninterrupted
 
 
 class StepScheduler:

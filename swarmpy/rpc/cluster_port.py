@@ -14,6 +14,7 @@ from typing import Final
 import structlog
 from cryptography import x509
 
+from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.errors import SwarmPyError, WrongState
 from swarmpy.rpc.address import join_address, split_address
 from swarmpy.rpc.dial import close_connection, open_tls, set_no_delay
@@ -22,7 +23,6 @@ from swarmpy.rpc.tls_transport import TlsTransport, tls_handshake
 from swarmpy.security.names import node_name
 from swarmpy.security.node_identity import NodeIdentity
 from swarmpy.security.tls_context import client_context, server_context
-from swarmpy.task_group import TaskGroup
 
 log = structlog.get_logger()
 

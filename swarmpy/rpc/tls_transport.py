@@ -14,7 +14,7 @@ from collections.abc import Iterable
 from contextlib import suppress
 from typing import Any, Final
 
-from swarmpy.task_group import shielded
+from swarmpy.concurrency.task_group import shielded
 
 READ_BYTES: Final = 64 << 10
 """Maximum bytes per socket read."""

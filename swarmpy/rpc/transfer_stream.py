@@ -11,11 +11,11 @@ from contextlib import asynccontextmanager, suppress
 from functools import partial
 from typing import IO, Any, Final
 
+from swarmpy.concurrency.task_group import TaskGroup, cancel_and_wait
 from swarmpy.errors import SwarmPyError, Unavailable, error_classes, wire_name
 from swarmpy.interfaces.transfer import MAX_FRAME_BYTES, TransferStream
 from swarmpy.pb.errors_pb2 import ErrorDetail
 from swarmpy.pb.transfer_pb2 import TransferClose, TransferFrame
-from swarmpy.task_group import TaskGroup, cancel_and_wait
 
 QUEUED_FRAMES: Final = 2
 """Frames buffered in each direction before the sender blocks."""

@@ -25,7 +25,7 @@ def syscall(name: str, *arguments: object) -> int:
     """Clients on any system import this module with the identity, so Linux is needed only here."""
     if sys.platform != "linux":
         raise OSError(errno.ENOSYS, "the kernel keyring needs Linux")
-    from swarmpy import linux  # noqa: PLC0415
+    from swarmpy.system import linux  # noqa: PLC0415
 
     return linux.syscall(name, *arguments)
 

@@ -8,7 +8,7 @@ import ssl
 from collections.abc import Iterable
 from typing import Protocol
 
-from swarmpy.linux import memory_file
+from swarmpy.system.linux import memory_file
 
 
 class TlsCredentials(Protocol):

@@ -14,8 +14,8 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from swarmpy.errors import TokenRefused
-from swarmpy.ids import ALPHABET
 from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER, NODE_ROLE_WORKER, NodeRole
+from swarmpy.store.ids import ALPHABET
 
 SECRET_BYTES: Final = 16
 """Too long to guess, so the hash needs no salt or key stretching."""

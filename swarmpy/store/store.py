@@ -10,12 +10,12 @@ from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterable, I
 from contextlib import asynccontextmanager, contextmanager
 
 from swarmpy.errors import Conflict
-from swarmpy.ids import IdSource
 from swarmpy.interfaces import Clock, Propose
 from swarmpy.pb.transaction_pb2 import RowVersion, StoreSnapshot
 from swarmpy.pb.transaction_pb2 import Transaction as TransactionEntry
 from swarmpy.store.apply import apply_changes, prepare_changes
 from swarmpy.store.guard import WriteGuard
+from swarmpy.store.ids import IdSource
 from swarmpy.store.snapshot import snapshot_of
 from swarmpy.store.tables import SCHEMAS, rows_in
 from swarmpy.store.transaction import Transaction

@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from typing import TYPE_CHECKING
 
+from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.pb.volume_move_pb2 import (
     MOVE_PHASE_COMMITTING,
     MOVE_PHASE_COMPLETED,
@@ -12,7 +13,6 @@ from swarmpy.pb.volume_move_pb2 import (
     MOVE_PHASE_STOPPING,
     MOVE_PHASE_SYNCING,
 )
-from swarmpy.task_group import TaskGroup
 from swarmpy.testing.simulated_host import SYNC_S
 
 if TYPE_CHECKING:

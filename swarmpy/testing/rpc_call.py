@@ -7,7 +7,7 @@ from typing import Any
 
 import grpc
 
-from swarmpy.task_group import shielded
+from swarmpy.concurrency.task_group import shielded
 from swarmpy.testing.connection import Socket
 from swarmpy.testing.memory_network import ConnectFailed
 from swarmpy.testing.rpc_frames import (

@@ -5,7 +5,7 @@ import random
 import time
 from dataclasses import dataclass
 
-from swarmpy.task_group import TaskGroup
+from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.testing.fault_schedule import FaultSchedule
 from swarmpy.testing.one_at_a_time import declare_data
 from swarmpy.testing.settled import false_health, unsettled

@@ -19,7 +19,6 @@ from swarmpy.core.model.service import (
 from swarmpy.core.model.task import has_completed, is_serving, occupies_slot
 from swarmpy.core.network.routing import LocalNode, routing_table
 from swarmpy.core.status.service import STARTUP_GRACE_MS
-from swarmpy.ids import IdSource
 from swarmpy.interfaces import Clock
 from swarmpy.manager.dispatcher.balancers import compute_endpoints
 from swarmpy.manager.health.snapshot import Snapshot
@@ -28,6 +27,7 @@ from swarmpy.manager.leader import CONTROLLERS
 from swarmpy.pb.monitoring_pb2 import Health
 from swarmpy.pb.objects_pb2 import JOB_STATE_COMPLETE, JobState, Service, Task
 from swarmpy.pb.types_pb2 import NODE_STATE_READY, NodeState
+from swarmpy.store.ids import IdSource
 from swarmpy.store.store import Store
 from swarmpy.store.view import View
 from swarmpy.testing.ticks import late

@@ -8,12 +8,12 @@ from typing import TYPE_CHECKING
 
 from swarmpy.agent.agent import Agent
 from swarmpy.agent.network.listeners import EVERY_ROLE, NodeListeners
+from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.core.model.protocol import TCP
 from swarmpy.core.network.reserved_ports import TRANSFER_PORT, TRANSFERS
 from swarmpy.core.network.routing import Listener
 from swarmpy.errors import SwarmPyError
 from swarmpy.gitops.deployer import GitDeployer
-from swarmpy.ids import IdSource
 from swarmpy.kubernetes.lazy import LazyBackend
 from swarmpy.manager.manager import Manager
 from swarmpy.pb.dispatcher_pb2 import JoinQuorumRequest
@@ -22,8 +22,8 @@ from swarmpy.pb.types_pb2 import NodeRole
 from swarmpy.raft.node import RaftNode
 from swarmpy.raft.settings import RaftSettings
 from swarmpy.rpc.grpc_errors import convert_grpc_errors
+from swarmpy.store.ids import IdSource
 from swarmpy.store.store import Store
-from swarmpy.task_group import TaskGroup
 from swarmpy.testing.builders import seal
 from swarmpy.testing.fake_neighbours import FakeGossip, FakeNeighbours
 from swarmpy.testing.memory_peers import MemoryPeerNetwork

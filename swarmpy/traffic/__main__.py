@@ -16,12 +16,12 @@ import structlog
 
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.daemon.lifecycle import processes
-from swarmpy.listening_sockets import ListeningSockets
 from swarmpy.observe.logging import configure
+from swarmpy.system.listening_sockets import ListeningSockets
+from swarmpy.system.watchdog import enable_stack_dump
 from swarmpy.traffic.channel import Channel, peer_pid
 from swarmpy.traffic.handover import Predecessor
 from swarmpy.traffic.process import TrafficProcess
-from swarmpy.watchdog import enable_stack_dump
 
 log = structlog.get_logger()
 

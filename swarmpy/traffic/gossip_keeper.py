@@ -7,7 +7,7 @@ import os
 import signal
 from contextlib import suppress
 
-from swarmpy.linux import pidfd_open, pidfd_send_signal
+from swarmpy.system.linux import pidfd_open, pidfd_send_signal
 from swarmpy.traffic.channel import readable
 
 

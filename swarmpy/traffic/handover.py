@@ -21,7 +21,7 @@ from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import Final
 
-from swarmpy.listening_sockets import ListeningSockets
+from swarmpy.system.listening_sockets import ListeningSockets
 from swarmpy.traffic.channel import short_path
 
 SOCKET_NAME: Final = "handover.sock"

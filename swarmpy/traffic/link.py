@@ -11,17 +11,17 @@ from typing import Any, Final
 
 import structlog
 
+from swarmpy.concurrency.task_group import raising_first_error
+from swarmpy.concurrency.ticks import next_tick
 from swarmpy.interfaces import Clock
 from swarmpy.observe.mesh_counts import COUNTS
 from swarmpy.pb.http_pb2 import TaskTraffic
 from swarmpy.pb.ingress_local_pb2 import IngressRequests
-from swarmpy.replaced_code import replaced_files_in_tree
 from swarmpy.rpc.child_process import detached_process
-from swarmpy.task_group import raising_first_error
-from swarmpy.ticks import next_tick
+from swarmpy.system.replaced_code import replaced_files_in_tree
+from swarmpy.system.watchdog import Cause, Watchdog, send_heartbeats
 from swarmpy.traffic.channel import Channel, peer_pid, short_path
 from swarmpy.traffic.protocol import SOCKET_NAME, Heartbeat, Hello, Order, Reply, Serving
-from swarmpy.watchdog import Cause, Watchdog, send_heartbeats
 
 log = structlog.get_logger()
 

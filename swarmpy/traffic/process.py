@@ -11,20 +11,20 @@ from typing import Final
 
 import structlog
 
+from swarmpy.concurrency.task_group import TaskGroup, cancel_and_wait
+from swarmpy.concurrency.ticks import next_tick
 from swarmpy.core.dns.zone import ServiceEntry, Zone
 from swarmpy.core.model.diff import patched
 from swarmpy.core.network.routing import RoutingTable
 from swarmpy.core.routes.table import IngressTable
 from swarmpy.interfaces import Clock
-from swarmpy.listening_sockets import ListeningSockets
 from swarmpy.observe.mesh_counts import COUNTS
 from swarmpy.pb.objects_pb2 import Task
-from swarmpy.task_group import TaskGroup, cancel_and_wait
-from swarmpy.ticks import next_tick
+from swarmpy.system.listening_sockets import ListeningSockets
+from swarmpy.system.watchdog import Watchdog
 from swarmpy.traffic import handover, protocol, servers, tables, unit_watch
 from swarmpy.traffic.channel import Channel, listen, peer_pid
 from swarmpy.traffic.gossip_keeper import GossipKeeper
-from swarmpy.watchdog import Watchdog
 
 log = structlog.get_logger()
 

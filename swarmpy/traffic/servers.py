@@ -11,16 +11,16 @@ from typing import TYPE_CHECKING, Final
 
 import structlog
 
+from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.core.dns.zone import Zone
 from swarmpy.core.network.routing import RoutingTable
 from swarmpy.core.routes.table import IngressTable
 from swarmpy.errors import Unavailable
 from swarmpy.ingress.request_buffer import RequestBuffer
 from swarmpy.interfaces import Clock, PidLookup
-from swarmpy.listening_sockets import ListeningSockets
 from swarmpy.pb.http_pb2 import IngressReport, TaskTraffic
 from swarmpy.pb.ingress_local_pb2 import IngressTrace
-from swarmpy.task_group import TaskGroup
+from swarmpy.system.listening_sockets import ListeningSockets
 from swarmpy.traffic import tables
 from swarmpy.traffic.protocol import Hello, ProxyKind
 

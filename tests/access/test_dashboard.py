@@ -5,6 +5,7 @@ from contextlib import aclosing
 
 import pytest
 
+from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.daemon.dashboard.apps import _kinds, dashboard_app
 from swarmpy.dashboard.auth import Session
@@ -16,7 +17,6 @@ from swarmpy.dashboard.views import Params, View, ViewContext
 from swarmpy.errors import NotFound, PermissionDenied, SwarmPyError
 from swarmpy.pb.backups_pb2 import Repository
 from swarmpy.pb.types_pb2 import TASK_STATE_RUNNING
-from swarmpy.task_group import TaskGroup
 from tests.access.matrix import ANYONE, CLUSTER, DENIED, FOREIGN, OWN, matrix
 
 pytestmark = pytest.mark.slow

@@ -23,7 +23,6 @@ import grpc
 
 from swarmpy.agent.images.lazy import PushedImages
 from swarmpy.errors import SwarmPyError
-from swarmpy.ids import IdSource
 from swarmpy.manager.cancel_scope import CancelScopeGroup
 from swarmpy.manager.leader import CONTROLLERS
 from swarmpy.pb.control_pb2 import CreateServiceRequest
@@ -31,6 +30,7 @@ from swarmpy.pb.objects_pb2 import Cluster, Service
 from swarmpy.pb.specs_pb2 import ServiceSpec
 from swarmpy.rpc.grpc_transport import GrpcTransport, serve_local
 from swarmpy.security.node_identity import NodeIdentity
+from swarmpy.store.ids import IdSource
 from swarmpy.store.store import Store
 from swarmpy.testing.simulation import Swarm
 from tests.images import FakeImageStore

@@ -7,7 +7,7 @@ import secrets
 import pytest
 
 from swarmpy.errors import ImageMissing
-from swarmpy.image_archive import ArchiveWriter, ImageArchive
+from swarmpy.images.archive import ArchiveWriter, ImageArchive
 from swarmpy.runtime.docker.client import Engine
 from swarmpy.runtime.docker.images.store import DockerImageStore
 from tests.e2e.local_swarm import require_engine

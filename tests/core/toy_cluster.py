@@ -14,7 +14,6 @@ from swarmpy.core.model.service import is_pulling
 from swarmpy.core.model.task import is_live, is_terminated, occupies_slot, should_run
 from swarmpy.core.orchestrator.eviction import is_eligible_node
 from swarmpy.core.storage.affinity import AffinityState, VolumeAffinityResolver
-from swarmpy.ids import IdSource
 from swarmpy.manager.api.workloads.service_changes import set_spec
 from swarmpy.manager.controllers.apply_actions import apply_actions
 from swarmpy.manager.controllers.base import Controller
@@ -36,6 +35,7 @@ from swarmpy.pb.types_pb2 import (
     TASK_STATE_SHUTDOWN,
     TaskState,
 )
+from swarmpy.store.ids import IdSource
 from swarmpy.store.store import Store
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View

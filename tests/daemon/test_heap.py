@@ -4,8 +4,8 @@ import asyncio
 import gc
 import weakref
 
+from swarmpy.concurrency.task_group import cancel_and_wait
 from swarmpy.daemon.heap import COLLECT_CPU_S, trim_heap
-from swarmpy.task_group import cancel_and_wait
 
 
 class SteppedClock:

@@ -9,11 +9,11 @@ from contextlib import asynccontextmanager
 
 from websockets.asyncio.client import connect
 
+from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.dashboard.app import create_app
 from swarmpy.dashboard.auth import LocalAuthenticator
 from swarmpy.httpapi.server import serve_http
-from swarmpy.task_group import TaskGroup
 
 
 class Tab:

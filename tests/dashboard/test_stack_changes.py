@@ -5,13 +5,13 @@ import json
 
 import pytest
 
+from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.dashboard.auth import Session
 from swarmpy.dashboard.cache import WatchCache
 from swarmpy.dashboard.pages import ACTIONS, VIEWS
 from swarmpy.dashboard.permissions import Permissions
 from swarmpy.dashboard.views import Params, ViewContext
 from swarmpy.errors import AlreadyExists, InvalidInput, StateConflict, WrongState
-from swarmpy.task_group import TaskGroup
 from tests.access.test_dashboard import first_model
 from tests.dashboard.tab import labels
 from tests.gitops.team import URL, simulated

@@ -4,11 +4,11 @@ import asyncio
 
 from starlette.requests import Request
 
+from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.dockerapi import remote
 from swarmpy.dockerapi.connection import CONNECTION
 from swarmpy.pb.control_pb2 import ObjectName
 from swarmpy.rpc.peer import PeerCertificate
-from swarmpy.task_group import TaskGroup
 from tests.manager.tenants import tenants
 
 

@@ -12,11 +12,11 @@ import structlog
 
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.errors import Unavailable
-from swarmpy.ids import IdSource
 from swarmpy.pb.objects_pb2 import Config
 from swarmpy.pb.specs_pb2 import ConfigSpec
 from swarmpy.pb.transaction_pb2 import Changes, Transaction
 from swarmpy.raft.settings import RaftSettings
+from swarmpy.store.ids import IdSource
 from swarmpy.store.store import Store
 from tests.e2e.child import Response, serve_parent
 from tests.e2e.raft_member import RaftMember

@@ -26,7 +26,7 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 
-from swarmpy.linux import libc
+from swarmpy.system.linux import libc
 
 SWARMPY = str(Path(sys.executable).parent / "swarmpy")
 """Path of the installed executable."""

@@ -8,6 +8,7 @@ from contextlib import closing, contextmanager
 
 import pytest
 
+from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.core.dns.zone import Zone
 from swarmpy.core.model.protocol import TCP, UDP
 from swarmpy.core.network.routing import Endpoint, Listener, RoutingTable
@@ -17,7 +18,6 @@ from swarmpy.dataplane.host.kernel import HostKernel
 from swarmpy.dataplane.host.rules import HostRules
 from swarmpy.dataplane.ipvs import IpvsRouter
 from swarmpy.pb.objects_pb2 import Task
-from swarmpy.task_group import TaskGroup
 from tests.dataplane.dns.harness import NETWORK, service
 from tests.dataplane.stages import GATEWAY, NODE, VIRTUAL, kernel_stage
 from tests.e2e.networking.dnsmasq import DNSMASQ, LAN_ADDRESS, LAN_NAME, needs_dnsmasq, resolves

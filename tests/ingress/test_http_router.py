@@ -15,8 +15,8 @@ from swarmpy.core.routes.url import DASHBOARD_ROUTE_ID, HEALTH_PATH
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.ingress.http_router import HttpRouter
 from swarmpy.ingress.ports import Port
-from swarmpy.listening_sockets import ListeningSockets
 from swarmpy.pb.http_pb2 import IngressSettings, TaskTraffic, Upstream
+from swarmpy.system.listening_sockets import ListeningSockets
 from swarmpy.testing.conformance.ingress import SHOP, TASKS, table
 from tests.ingress.support import harness
 from tests.ingress.support.backend import backend

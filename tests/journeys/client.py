@@ -12,7 +12,7 @@ from http.client import HTTPConnection, HTTPException, HTTPMessage
 from pathlib import Path
 from typing import Any
 
-from swarmpy.linux import libc
+from swarmpy.system.linux import libc
 from tests.e2e.cluster import until
 from tests.e2e.hosts import FABRIC_FILE
 from tests.journeys.judge import Orders, Page, Request, Sample

@@ -5,10 +5,10 @@ import socket
 
 import pytest
 
+from swarmpy.concurrency.task_group import TaskGroup, cancel_and_wait
 from swarmpy.errors import SwarmPyError
 from swarmpy.kubernetes.webhooks import transport
 from swarmpy.store.view import View
-from swarmpy.task_group import TaskGroup, cancel_and_wait
 
 
 async def test_calls_beyond_the_limit_fail_at_once_and_other_webhooks_are_still_called(monkeypatch):

@@ -6,7 +6,6 @@ from typing import Any
 
 from swarmpy.core.cluster.capabilities import CAPABILITIES
 from swarmpy.core.cluster.protocol_versions import SUPPORTED, to_wire
-from swarmpy.ids import IdSource
 from swarmpy.interfaces import Clock
 from swarmpy.manager.api.nodes import Nodes
 from swarmpy.manager.bootstrap import bootstrap_cluster
@@ -18,6 +17,7 @@ from swarmpy.pb.objects_pb2 import ManagerStatus, NodeDescription
 from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER, NODE_ROLE_WORKER
 from swarmpy.rpc.peer import Peer
 from swarmpy.security.certificates import Authority
+from swarmpy.store.ids import IdSource
 from swarmpy.store.store import Store
 from swarmpy.testing.fake_neighbours import FakeGossip, FakeNeighbours
 from tests.manager.fake_quorum import FakeQuorum

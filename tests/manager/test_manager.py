@@ -10,7 +10,6 @@ import pytest
 
 from swarmpy.core.model.actions import Decision
 from swarmpy.errors import NotLeader
-from swarmpy.ids import IdSource
 from swarmpy.manager.api.handlers import control_handlers
 from swarmpy.manager.auth.join import EXPIRED_TOKEN_RETENTION_MS, TokenExpiryController
 from swarmpy.manager.context import ManagerContext
@@ -25,6 +24,7 @@ from swarmpy.manager.server import bind_methods, snake_case
 from swarmpy.manager.storage.leases.lazy import LeaseHandler
 from swarmpy.pb import control_pb2, dispatcher_pb2
 from swarmpy.pb.objects_pb2 import JoinToken
+from swarmpy.store.ids import IdSource
 from swarmpy.store.view import View
 from swarmpy.store.watch import RowChange
 from tests.manager.fake_quorum import FakeQuorum

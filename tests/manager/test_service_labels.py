@@ -9,10 +9,10 @@ from swarmpy.core.container.templates.template import values_of
 from swarmpy.core.model.actions import CreateTask
 from swarmpy.core.orchestrator.task_factory import new_task
 from swarmpy.core.validation.stack import validate_stack
-from swarmpy.ids import IdSource
 from swarmpy.manager.controllers.apply_actions import apply_actions
 from swarmpy.manifest.load import load_stack
 from swarmpy.pb.objects_pb2 import NodeDescription, Service, Stack
+from swarmpy.store.ids import IdSource
 from swarmpy.store.store import Store
 from swarmpy.store.transaction import Transaction
 from tests.manager.manual_clock import ManualClock

@@ -11,7 +11,6 @@ from typing import Any
 import grpc
 
 from swarmpy.daemon.clock import SystemClock
-from swarmpy.ids import IdSource
 from swarmpy.interfaces import RpcServer
 from swarmpy.kubernetes.backend import Backend
 from swarmpy.manager.bootstrap import bootstrap_cluster
@@ -27,6 +26,7 @@ from swarmpy.pb.objects_pb2 import ManagerStatus, Node
 from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER, NODE_ROLE_WORKER
 from swarmpy.rpc.error_interceptor import ErrorInterceptor
 from swarmpy.rpc.peer import LOCAL, Peer, account_peer, peer_of
+from swarmpy.store.ids import IdSource
 from swarmpy.store.store import Store
 from swarmpy.testing import builders
 from swarmpy.testing.fake_neighbours import FakeGossip, FakeNeighbours

@@ -18,8 +18,8 @@ from pathlib import Path
 from typing import BinaryIO
 
 from swarmpy.core.storage.binds.sources import PROJECTS_DIRECTORY
-from swarmpy.linux import libc
 from swarmpy.runtime.docker.config import SERVICE_ID_LABEL, SERVICE_LABEL, SLOT_LABEL
+from swarmpy.system.linux import libc
 from tests.e2e import command_line, hosts
 from tests.e2e.cluster import Cluster, until
 from tests.e2e.hosts import Host

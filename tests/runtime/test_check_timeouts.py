@@ -9,12 +9,12 @@ from uuid import uuid4
 import pytest
 
 from swarmpy.agent.tasks.prober import Target, attempt
+from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.interfaces import Dependencies, Runtime
 from swarmpy.pb.objects_pb2 import Task
 from swarmpy.pb.types_pb2 import Probe
 from swarmpy.runtime.process.runtime import ProcessRuntime
-from swarmpy.task_group import TaskGroup
 from tests.conformance.conftest import IMAGE, docker_host, docker_runtime  # noqa: F401  fixtures
 
 pytestmark = pytest.mark.slow

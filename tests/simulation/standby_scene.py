@@ -3,7 +3,7 @@
 import asyncio
 import random
 
-from swarmpy.task_group import TaskGroup
+from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.testing.simulation import Swarm
 from swarmpy.testing.virtual_loop import run
 from swarmpy.testing.volume_sim.standby import StandbyWorkload

@@ -7,12 +7,12 @@ from itertools import product
 
 import pytest
 
+from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.core.model.volumes import is_moving
 from swarmpy.errors import SwarmPyError
 from swarmpy.manager.storage.standby import rounds
 from swarmpy.pb import volume_move_pb2 as pb
 from swarmpy.pb.standby_pb2 import PruneDivergedCopiesRequest, StandbyPolicy
-from swarmpy.task_group import TaskGroup
 from swarmpy.testing.fault_schedule import FaultSchedule
 from swarmpy.testing.story import Broken
 from swarmpy.testing.volume_sim.standby import INTERVAL_S

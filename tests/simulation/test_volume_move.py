@@ -6,6 +6,7 @@ import random
 import pytest
 
 from swarmpy.agent.storage.volumes.moves import VolumeMoveHandlers
+from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.core.storage.recovery.rewinds import undoing
 from swarmpy.core.storage.volumes.move import COPY_STALL_MS
 from swarmpy.core.storage.volumes.transfers import source_subject
@@ -25,7 +26,6 @@ from swarmpy.pb.specs_pb2 import (
 )
 from swarmpy.pb.types_pb2 import AVAILABILITY_ACTIVE, AVAILABILITY_DRAIN
 from swarmpy.rpc.grpc_errors import convert_grpc_errors
-from swarmpy.task_group import TaskGroup
 from swarmpy.testing.builders import service_spec, stateful_spec, task_spec
 from swarmpy.testing.simulation import Swarm
 from swarmpy.testing.story import Broken

@@ -2,7 +2,7 @@
 
 import random
 
-from swarmpy.ids import IdSource
+from swarmpy.store.ids import IdSource
 from swarmpy.store.store import Store
 
 

@@ -6,9 +6,9 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from swarmpy.ids import IdSource
 from swarmpy.pb.objects_pb2 import Event
 from swarmpy.store.apply import EVENTS_KEPT
+from swarmpy.store.ids import IdSource
 from swarmpy.store.store import Store
 from swarmpy.store.tables import SCHEMAS
 from swarmpy.testing.builders import task

@@ -4,7 +4,6 @@ from collections.abc import Callable
 
 import pytest
 
-from swarmpy.ids import IdSource
 from swarmpy.pb.objects_pb2 import Task
 from swarmpy.pb.transaction_pb2 import Transaction
 from swarmpy.pb.types_pb2 import (
@@ -16,6 +15,7 @@ from swarmpy.pb.types_pb2 import (
     TASK_STATE_SHUTDOWN,
     TaskState,
 )
+from swarmpy.store.ids import IdSource
 from swarmpy.store.store import Store
 from swarmpy.store.view import View
 from swarmpy.testing.builders import node, service, service_spec, task, task_spec

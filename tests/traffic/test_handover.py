@@ -6,7 +6,7 @@ import socket
 
 import pytest
 
-from swarmpy.listening_sockets import ListeningSockets
+from swarmpy.system.listening_sockets import ListeningSockets
 from swarmpy.traffic import handover
 from swarmpy.traffic.channel import listen
 from swarmpy.traffic.handover import Predecessor

@@ -17,10 +17,10 @@ from swarmpy.daemon.clock import SystemClock
 from swarmpy.daemon.lifecycle.processes import stop_traffic, traffic_pids
 from swarmpy.ingress.node_log import NodeLog
 from swarmpy.ingress.ports import Port
-from swarmpy.listening_sockets import ListeningSockets
 from swarmpy.observe.mesh_counts import COUNTS
 from swarmpy.pb.access_log_pb2 import NodeAccessLogRequest
 from swarmpy.pb.http_pb2 import HttpMatch, HttpRoute, PoolShare, ServerCertificate, UpstreamPool
+from swarmpy.system.listening_sockets import ListeningSockets
 from swarmpy.traffic import protocol
 from swarmpy.traffic.channel import Channel
 from swarmpy.traffic.clients import ApiRelayClient, IngressClient, ProxyClient

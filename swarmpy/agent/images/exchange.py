@@ -8,11 +8,11 @@ from contextlib import ExitStack, closing, contextmanager
 from google.protobuf.message import DecodeError, Message
 
 from swarmpy.agent.images.layers import LayerDirectory, LayerWriter
+from swarmpy.concurrency.task_group import uninterrupted
 from swarmpy.core.container.pushed_images import parse_config, split_subject
 from swarmpy.errors import InvalidInput, StorageCorrupt, StorageFull, TimedOut, Unavailable
 from swarmpy.interfaces.transfer import TransferStream
 from swarmpy.pb.images_pb2 import ImageOffer, LayerChunk, MissingLayers
-from swarmpy.task_group import uninterrupted
 
 STALL_S = 120.0
 """A transfer fails when no frame arrives for this long."""

@@ -35,7 +35,7 @@ from swarmpy.errors import (
     SwarmPyError,
     Unavailable,
 )
-from swarmpy.image_archive import ArchiveWriter, Blob, ImageArchive
+from swarmpy.images.archive import ArchiveWriter, Blob, ImageArchive
 from swarmpy.interfaces import Clock
 from swarmpy.interfaces.images import ImageStore
 from swarmpy.interfaces.transfer import MAX_FRAME_BYTES, TransferHandler, Transfers, TransferStream

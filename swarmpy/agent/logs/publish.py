@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 import structlog
 
 from swarmpy.agent.logs.source import LogSource
+from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.core.container.logs.cursor import LogCursor
 from swarmpy.core.container.logs.merge import BATCH_BYTES, size_of
 from swarmpy.core.container.state import Container
@@ -23,7 +24,6 @@ from swarmpy.pb.local_pb2 import LocalLogsRequest, LocalLogsResponse
 from swarmpy.pb.objects_pb2 import TaskStatus
 from swarmpy.pb.types_pb2 import TASK_STATE_READY, TASK_STATE_RUNNING
 from swarmpy.rpc.grpc_errors import convert_grpc_errors
-from swarmpy.task_group import TaskGroup
 
 if TYPE_CHECKING:
     from swarmpy.core.container.logs.pattern import LogPattern

@@ -20,6 +20,7 @@ from swarmpy.agent.disk_pressure import RECOVERY_FACTOR
 from swarmpy.agent.logs.containers import NoContainer, container_keys, read_batches
 from swarmpy.agent.logs.directory import LogDirectory
 from swarmpy.agent.logs.file_format import EncodedBlock, encode_block
+from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.core.cluster.free_disk import MinFreeDisk
 from swarmpy.core.container.logs.retention import origin_of
 from swarmpy.errors import SwarmPyError, TaskRefused
@@ -35,7 +36,6 @@ from swarmpy.pb.retained_logs_pb2 import (
     LogOwners,
 )
 from swarmpy.pb.types_pb2 import TASK_STATE_RUNNING
-from swarmpy.task_group import TaskGroup
 
 log = structlog.get_logger()
 

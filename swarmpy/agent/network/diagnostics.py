@@ -11,6 +11,7 @@ from dataclasses import dataclass
 
 from swarmpy.agent.network.dns import DnsSync
 from swarmpy.agent.network.routes import RouteSync
+from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.core.network.connectivity import (
     NAMES,
     VIRTUAL,
@@ -32,7 +33,6 @@ from swarmpy.pb.dispatcher_pb2 import NodeProbe, PortProbe, ProbeReport, ProbeRe
 from swarmpy.pb.gossip_pb2 import GOSSIP_STATE_LEFT
 from swarmpy.pb.objects_pb2 import Network
 from swarmpy.rpc.address import join_address, split_address
-from swarmpy.task_group import TaskGroup
 
 MAX_CONCURRENT_PROBES = 32
 

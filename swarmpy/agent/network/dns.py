@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterable, Mapping
 
 import structlog
 
+from swarmpy.concurrency.ticks import tick_delay_s
 from swarmpy.core.dns.answer import reachable_services, remaps_ports, same_engine
 from swarmpy.core.dns.zone import DOMAIN, ServiceEntry, Zone
 from swarmpy.core.model.diff import DerivedMapping
@@ -17,7 +18,6 @@ from swarmpy.interfaces import NameServer, PidLookup
 from swarmpy.pb.dispatcher_pb2 import ServiceEndpoints
 from swarmpy.pb.objects_pb2 import Network, Task
 from swarmpy.pb.types_pb2 import TASK_STATE_READY, TASK_STATE_RUNNING
-from swarmpy.ticks import tick_delay_s
 
 log = structlog.get_logger()
 

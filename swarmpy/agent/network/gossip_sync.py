@@ -10,6 +10,7 @@ from swarmpy.agent.network.overlays import OverlaySync
 from swarmpy.agent.network.routes import RouteSync
 from swarmpy.agent.offline.keeper import AssignmentKeeper
 from swarmpy.agent.tasks.worker import Worker
+from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.core.cluster.keyring import preshared_keys
 from swarmpy.core.network.gossip_endpoints import MESH, endpoint_of
 from swarmpy.interfaces import GossipMembership, GossipSnapshot
@@ -20,7 +21,6 @@ from swarmpy.pb.gossip_pb2 import (
 )
 from swarmpy.pb.objects_pb2 import Task
 from swarmpy.rpc.address import split_address
-from swarmpy.task_group import TaskGroup
 
 log = structlog.get_logger()
 

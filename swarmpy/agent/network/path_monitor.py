@@ -11,13 +11,13 @@ from typing import Final
 
 from swarmpy.agent.network.gossip_sync import DOWN_STATES
 from swarmpy.agent.network.routes import RouteSync
+from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.core.network.paths.broken import PATH_BROKEN
 from swarmpy.core.network.paths.in_use import Path, paths_in_use
 from swarmpy.core.network.ports import GOSSIP, NO_ANSWER
 from swarmpy.interfaces import Clock, GossipMembership, PathProber
 from swarmpy.pb.dispatcher_pb2 import PortProbe
 from swarmpy.pb.objects_pb2 import Network, NodeFault
-from swarmpy.task_group import TaskGroup
 
 INTERVAL_S: Final = 4.0
 PEERS_PER_ROUND: Final = 4

@@ -9,11 +9,11 @@ import structlog
 
 from swarmpy.agent.network.endpoint_merger import EndpointMerger
 from swarmpy.agent.swarm_time import SwarmTime
+from swarmpy.concurrency.pacing import pause_after_s
 from swarmpy.core.model.diff import changed_keys
 from swarmpy.core.network.lost_tasks import destinations_in_use, resets_for
 from swarmpy.interfaces import Clock
 from swarmpy.interfaces.dataplane import ConnectionResetter
-from swarmpy.pacing import pause_after_s
 from swarmpy.pb.dispatcher_pb2 import LostTask, ServiceEndpoints
 from swarmpy.pb.objects_pb2 import Network, Task
 

@@ -8,6 +8,7 @@ from typing import Final
 import structlog
 
 from swarmpy.agent.network.source_addresses import SourceAddresses
+from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.core.model.diff import DerivedMapping
 from swarmpy.core.network.task_ports import (
     UNREADY_PORTS,
@@ -29,7 +30,6 @@ from swarmpy.pb.dispatcher_pb2 import ServiceEndpoints
 from swarmpy.pb.gossip_pb2 import GOSSIP_STATE_DEAD, GOSSIP_STATE_LEFT, GossipEndpoint
 from swarmpy.pb.objects_pb2 import Network, Task
 from swarmpy.rpc.address import split_address
-from swarmpy.task_group import TaskGroup
 
 log = structlog.get_logger()
 

@@ -12,6 +12,7 @@ from typing import Final
 
 from swarmpy.agent.network.dns import DnsSync
 from swarmpy.agent.network.path_monitor import FAILING_MAX, INTERVAL_S, ProbeHistory
+from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.core.dns.zone import Zone
 from swarmpy.core.network.connectivity import (
     VIRTUAL_IP_UNREACHABLE,
@@ -24,7 +25,6 @@ from swarmpy.errors import Unavailable
 from swarmpy.interfaces import Clock, ConnectivityProber, GossipMembership, ProbeOrigin
 from swarmpy.pb.dispatcher_pb2 import Guard
 from swarmpy.pb.objects_pb2 import Network, NodeFault
-from swarmpy.task_group import TaskGroup
 
 VIPS_PER_ROUND: Final = 4
 ATTEMPTS_PER_LOCAL_TASK: Final = 4

@@ -21,6 +21,7 @@ from swarmpy.agent.offline import peers
 from swarmpy.agent.offline.files import FILE_NAME, AssignmentFiles
 from swarmpy.agent.tasks.task_runner import RunnerContext
 from swarmpy.agent.tasks.worker import Worker
+from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.core.container.restarts.offline_restart import OFFLINE_AFTER_MS
 from swarmpy.core.container.restarts.offline_start import MAX_ABSENCE_DAYS, Hold, volume_hold
 from swarmpy.core.model.task import should_run
@@ -28,7 +29,6 @@ from swarmpy.interfaces import GossipMembership, GossipSnapshot
 from swarmpy.pb.dispatcher_pb2 import Guard
 from swarmpy.pb.gossip_pb2 import GOSSIP_STATE_ALIVE, GossipEndpoint
 from swarmpy.pb.objects_pb2 import Volume
-from swarmpy.task_group import TaskGroup
 
 log = structlog.get_logger()
 

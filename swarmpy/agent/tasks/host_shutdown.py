@@ -13,13 +13,13 @@ from typing import Final, Protocol
 
 import structlog
 
+from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.core.container.messages import SHUT_DOWN
 from swarmpy.core.container.step import drain_timeout_s, stop_grace_period_s
 from swarmpy.core.findings.causes import set_message
 from swarmpy.core.model.pod import all_containers
 from swarmpy.pb.objects_pb2 import Task, TaskStatus
 from swarmpy.pb.types_pb2 import TASK_STATE_FAILED
-from swarmpy.task_group import TaskGroup
 
 log = structlog.get_logger()
 

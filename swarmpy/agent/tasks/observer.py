@@ -13,6 +13,7 @@ from typing import Any
 import structlog
 
 from swarmpy.agent.swarm_time import SwarmTime
+from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.core.container.messages import SHUT_DOWN
 from swarmpy.core.container.port_readiness import (
     LATE_POLL_S,
@@ -42,7 +43,6 @@ from swarmpy.interfaces import Clock, Runtime
 from swarmpy.pb.causes_pb2 import CAUSE_IMAGE_PULL, CAUSE_UNSPECIFIED
 from swarmpy.pb.objects_pb2 import Task, TaskStatus
 from swarmpy.pb.types_pb2 import TASK_STATE_RUNNING
-from swarmpy.task_group import TaskGroup
 
 log = structlog.get_logger()
 

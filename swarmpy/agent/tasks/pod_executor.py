@@ -12,6 +12,7 @@ from swarmpy.agent.tasks.observer import TaskObserver, format_error, watch_conta
 from swarmpy.agent.tasks.pod_status import ports_of
 from swarmpy.agent.tasks.prober import Target, attempt
 from swarmpy.agent.tasks.stopping import run_pre_stop
+from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.core.container.pod_container import HookResult
 from swarmpy.core.container.probe import probe_of
 from swarmpy.core.container.probe import timeout_s as probe_timeout_s
@@ -33,7 +34,6 @@ from swarmpy.pb.causes_pb2 import CAUSE_SUB_PATH
 from swarmpy.pb.objects_pb2 import Task
 from swarmpy.pb.specs_pb2 import ContainerSpec
 from swarmpy.pb.types_pb2 import TASK_STATE_STARTING, Hook, Probe
-from swarmpy.task_group import TaskGroup
 
 POST_START_TIMEOUT_S = 60.0
 

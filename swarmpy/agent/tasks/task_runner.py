@@ -29,6 +29,7 @@ from swarmpy.agent.tasks.pod_executor import PodExecutor
 from swarmpy.agent.tasks.prober import Target, attempt
 from swarmpy.agent.tasks.project_files import Deliveries, own_mounts
 from swarmpy.agent.tasks.task_step import next_step
+from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.core.container.restarts.offline_restart import (
     OFFLINE_AFTER_MS,
     may_restart_offline,
@@ -77,7 +78,6 @@ from swarmpy.pb.types_pb2 import (
     TASK_STATE_STARTING,
     TaskState,
 )
-from swarmpy.task_group import TaskGroup
 
 log = structlog.get_logger()
 

@@ -15,6 +15,7 @@ from swarmpy.agent.storage.volumes.inventory import VolumeSync
 from swarmpy.agent.tasks.host_shutdown import stop_in_order
 from swarmpy.agent.tasks.stopping import by_task, stop_task
 from swarmpy.agent.tasks.task_runner import RunnerContext, TaskRunner
+from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.core.container.state import Container
 from swarmpy.core.model.node import ENGINE_ERROR
 from swarmpy.errors import SwarmPyError, Unavailable
@@ -24,7 +25,6 @@ from swarmpy.pb.http_pb2 import TaskTraffic
 from swarmpy.pb.objects_pb2 import Network, NodeFault, Task, TaskStatus
 from swarmpy.pb.specs_pb2 import TaskSpec
 from swarmpy.pb.types_pb2 import TASK_STATE_ACCEPTED, TASK_STATE_READY, TASK_STATE_RUNNING
-from swarmpy.task_group import TaskGroup
 
 log = structlog.get_logger()
 

@@ -25,7 +25,7 @@ from swarmpy.daemon.settings import Settings, load
 from swarmpy.errors import InvalidInput, SwarmPyError
 from swarmpy.raft.storage.disk import LocalDisk
 from swarmpy.runtime.docker.client import engine_version
-from swarmpy.watchdog import STACKS_SIGNAL
+from swarmpy.system.watchdog import STACKS_SIGNAL
 
 STEP_TIMEOUT_S: Final = 20.0
 LOG_LINES: Final = 5000

@@ -11,6 +11,7 @@ from swarmpy.cli.output import render
 from swarmpy.cli.output.table import align_rows
 from swarmpy.client.progress import Progress
 from swarmpy.client.targets import SshAddress
+from swarmpy.concurrency.task_group import raising_first_error
 from swarmpy.core.model.node import is_ready
 from swarmpy.core.network.ports import port_runs, protocol_suffix
 from swarmpy.core.routes.browser_urls import browser_url, route_urls
@@ -20,7 +21,6 @@ from swarmpy.pb.control_pb2 import RouteSummary
 from swarmpy.pb.objects_pb2 import LoadBalancer, Node, Service, Stack
 from swarmpy.pb.types_pb2 import PROTOCOL_TCP, PUBLISH_MODE_HOST, PortConfig
 from swarmpy.rpc.address import split_address
-from swarmpy.task_group import raising_first_error
 
 ROWS_MAX = 6
 WEB_SCHEMES = {

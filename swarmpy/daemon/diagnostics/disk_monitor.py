@@ -11,11 +11,11 @@ from typing import Final
 
 import structlog
 
+from swarmpy.concurrency.ticks import next_tick
 from swarmpy.core.cluster.slow_disk import SLOW_WRITES, fault_of, is_stalled, slow_write_s
 from swarmpy.interfaces import Clock
 from swarmpy.pb.gossip_pb2 import SlowDisk
 from swarmpy.pb.objects_pb2 import NodeFault
-from swarmpy.ticks import next_tick
 
 log = structlog.get_logger()
 

@@ -13,7 +13,6 @@ from contextlib import ExitStack, closing
 from pathlib import Path
 from typing import Any, Final
 
-from swarmpy import linux
 from swarmpy.core.model.binds import PROJECTS_DIRECTORY
 from swarmpy.core.model.pod import PAUSE_IMAGE
 from swarmpy.core.network.overlay import default_gateway
@@ -33,6 +32,7 @@ from swarmpy.runtime.docker.selinux import ENGINE_OPTION, label_mounts
 from swarmpy.runtime.id_mapping import engine_mapping
 from swarmpy.runtime.storage.host_paths import opened
 from swarmpy.runtime.task_files import SHARED_MEMORY
+from swarmpy.system import linux
 
 NAME, PEER = "swarmpy_probe", "swarmpy_probe_peer"
 SUBNET: Final = "192.0.2.248/29"

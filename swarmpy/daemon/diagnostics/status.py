@@ -8,6 +8,7 @@ import structlog
 
 from swarmpy.agent.agent import Agent
 from swarmpy.agent.session import SessionState
+from swarmpy.concurrency.ticks import next_tick
 from swarmpy.core.cluster.dashboard import port_of
 from swarmpy.daemon.diagnostics.conditions import Reason, condition, from_fault
 from swarmpy.daemon.diagnostics.held_tasks import held_conditions
@@ -18,7 +19,6 @@ from swarmpy.pb.local_pb2 import (
     GetStatusResponse,
     NodeCondition,
 )
-from swarmpy.ticks import next_tick
 
 log = structlog.get_logger()
 

@@ -15,7 +15,7 @@ from swarmpy.daemon.settings import command_for, load
 from swarmpy.errors import SwarmPyError
 from swarmpy.pb.local_pb2 import NodeCondition
 from swarmpy.raft.storage.disk import LocalDisk
-from swarmpy.watchdog import read_sample
+from swarmpy.system.watchdog import read_sample
 
 
 def stopped_conditions(state_dir: Path) -> Iterator[NodeCondition]:

@@ -9,7 +9,6 @@ from swarmpy.daemon.keys.data_key_file import KeyFiles, KeyPrompt, RaftKeys, unl
 from swarmpy.daemon.restore.local_backup import LocalBackup
 from swarmpy.daemon.settings import Settings, load
 from swarmpy.errors import StorageCorrupt, WrongState, lost_managers_hint
-from swarmpy.ids import IdSource
 from swarmpy.pb.keys_pb2 import BackupContent
 from swarmpy.pb.local_pb2 import LOCK_KIND_UNLOCK_KEY
 from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER
@@ -18,6 +17,7 @@ from swarmpy.raft.storage.disk import LocalDisk
 from swarmpy.raft.storage.encryption import Encryption
 from swarmpy.raft.storage.offline import OfflineStorage
 from swarmpy.security.node_identity import StoredIdentity
+from swarmpy.store.ids import IdSource
 from swarmpy.store.store import Store
 
 

@@ -17,6 +17,8 @@ from typing import Any
 import grpc
 import structlog
 
+from swarmpy.concurrency.task_group import TaskGroup
+from swarmpy.concurrency.ticks import next_tick
 from swarmpy.daemon.diagnostics.conditions import Reason, condition
 from swarmpy.daemon.known_managers import KnownManagers
 from swarmpy.daemon.settings import Settings
@@ -33,8 +35,6 @@ from swarmpy.security.certificates import new_key_and_csr
 from swarmpy.security.node_identity import NodeIdentity, StoredIdentity
 from swarmpy.security.sealed import FileCipher
 from swarmpy.security.trust import issuer_of, root_names
-from swarmpy.task_group import TaskGroup
-from swarmpy.ticks import next_tick
 
 log = structlog.get_logger()
 

@@ -6,8 +6,8 @@ import signal
 import socket
 from collections.abc import MutableMapping
 
-from swarmpy import linux
 from swarmpy.daemon.supervise import SUPERVISOR_PID
+from swarmpy.system import linux
 
 
 class SupervisorLink:

@@ -14,6 +14,7 @@ from prometheus_client.core import Metric
 from prometheus_client.registry import Collector
 
 from swarmpy.agent.network.listeners import NodeListeners
+from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.core.model.task import is_running
 from swarmpy.daemon.diagnostics.status import NodeStatus
 from swarmpy.daemon.keys.renewal import Renewal
@@ -27,7 +28,6 @@ from swarmpy.interfaces import Clock, Ingress, Runtime, Transport
 from swarmpy.observe.metrics import registered
 from swarmpy.pb.objects_pb2 import Task
 from swarmpy.security.node_identity import NodeIdentity
-from swarmpy.task_group import TaskGroup
 
 if TYPE_CHECKING:
     from swarmpy.manager.health.exporter import ManagerExporter

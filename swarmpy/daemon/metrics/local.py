@@ -10,6 +10,7 @@ from typing import Final
 from prometheus_client.core import CounterMetricFamily, Metric
 
 from swarmpy import __version__
+from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.core.model.events import task_name
 from swarmpy.errors import SwarmPyError
 from swarmpy.interfaces import DiskSpace, Runtime, Usage
@@ -18,7 +19,6 @@ from swarmpy.pb.local_pb2 import GetStatusResponse
 from swarmpy.pb.objects_pb2 import Task
 from swarmpy.runtime.disk_space import disk_space
 from swarmpy.security.certificates import CLOCK_SKEW_S, read_certificate
-from swarmpy.task_group import TaskGroup
 
 TIMEOUT_S: Final = 5.0
 """Half of Prometheus' default scrape timeout. What is not measured by then is left out."""

@@ -13,6 +13,7 @@ from typing import Final
 import structlog
 
 from swarmpy.agent.network.listeners import NodeListeners
+from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.core.network.reserved_ports import METRICS
 from swarmpy.daemon.keys.renewal import Renewal
 from swarmpy.daemon.metrics.access import ScrapeAccess
@@ -25,7 +26,6 @@ from swarmpy.security.certificates import dns_names
 from swarmpy.security.names import ANY_NODE_NAME
 from swarmpy.security.node_identity import NodeIdentity
 from swarmpy.security.tls_context import server_context
-from swarmpy.task_group import TaskGroup
 
 log = structlog.get_logger()
 

@@ -33,7 +33,6 @@ from swarmpy.daemon.restore.recovery import forget_assignments
 from swarmpy.daemon.settings import Settings, save
 from swarmpy.daemon.state_lock import lock_state_dir
 from swarmpy.errors import WrongState
-from swarmpy.ids import IdSource
 from swarmpy.manager.controllers.apply_actions import apply_actions
 from swarmpy.manager.removal import record_node_removal, remember_node
 from swarmpy.manager.storage.stack_restore.transitions import drop_stack_restores
@@ -55,6 +54,7 @@ from swarmpy.raft.storage.offline import OfflineStorage
 from swarmpy.raft.storage.snapshot_file import Snapshot
 from swarmpy.security.certificates import Authority
 from swarmpy.security.node_identity import NodeIdentity
+from swarmpy.store.ids import IdSource
 from swarmpy.store.store import Store
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View

@@ -12,6 +12,7 @@ from typing import Final
 
 import structlog
 
+from swarmpy.concurrency.task_group import uninterrupted
 from swarmpy.core.model.events import format_utc_time
 from swarmpy.daemon.settings import command_for, local_backup_file
 from swarmpy.errors import StorageCorrupt
@@ -26,7 +27,6 @@ from swarmpy.raft.storage.snapshot_file import (
 )
 from swarmpy.store.store import Store
 from swarmpy.store.watch import Commit
-from swarmpy.task_group import uninterrupted
 
 log = structlog.get_logger()
 

@@ -13,11 +13,11 @@ from swarmpy.core.model.node import is_down
 from swarmpy.daemon.settings import Settings
 from swarmpy.daemon.superseded.peers import running_managers
 from swarmpy.daemon.superseded.record import FILE_NAME
-from swarmpy.ids import IdSource
 from swarmpy.pb.objects_pb2 import Node
 from swarmpy.pb.recovery_pb2 import Recovery, RecoveryPeer
 from swarmpy.raft.storage.disk import LocalDisk
 from swarmpy.security.recovery_proof import sign_recovery
+from swarmpy.store.ids import IdSource
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
 

@@ -42,7 +42,6 @@ from swarmpy.daemon.restore.disaster_recovery import (
     open_state,
 )
 from swarmpy.errors import InvalidInput, PermissionDenied, StorageCorrupt, SwarmPyError
-from swarmpy.ids import IdSource
 from swarmpy.interfaces.backups import BackupEngine
 from swarmpy.manager.auth.namespaces import Namespaces
 from swarmpy.pb.backups_pb2 import Repository, RepositoryAccess, VolumeRestore
@@ -53,6 +52,7 @@ from swarmpy.pb.restore_points_pb2 import RestorePoint
 from swarmpy.runtime.storage.restic.engine import Restic
 from swarmpy.security.backup_file import EncryptedBackup
 from swarmpy.security.operator_keys import RECOVERY_KEY
+from swarmpy.store.ids import IdSource
 from swarmpy.store.view import View
 
 

@@ -12,6 +12,7 @@ from functools import lru_cache, partial
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from swarmpy.agent.network.listeners import NodeListeners
+from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.core.cluster.dashboard import port_of
 from swarmpy.core.network.kubernetes_service import HOST_NAMES, pod_network, service_address
 from swarmpy.core.network.reserved_ports import DASHBOARD, DOCKER_API, KUBERNETES_API
@@ -19,7 +20,6 @@ from swarmpy.daemon.roles.docker_socket import DockerApi
 from swarmpy.daemon.roles.listeners import listen, reserve_for_dashboard, wait_for_connection
 from swarmpy.daemon.roles.threads import LoopThread
 from swarmpy.daemon.settings import Settings
-from swarmpy.ids import IdSource
 from swarmpy.interfaces import Clock
 from swarmpy.kubernetes.lazy import load_backend
 from swarmpy.manager.auth.credential_check import FOR_CREDENTIAL, authenticate_token
@@ -33,9 +33,9 @@ from swarmpy.security.certificates import Authority
 from swarmpy.security.names import NODES_DOMAIN
 from swarmpy.security.node_identity import NodeIdentity
 from swarmpy.security.tls_context import TlsCredentials, server_context
+from swarmpy.store.ids import IdSource
 from swarmpy.store.store import Store
 from swarmpy.store.view import View
-from swarmpy.task_group import TaskGroup
 
 if TYPE_CHECKING:
     from starlette.types import ASGIApp, Receive, Scope, Send

@@ -9,13 +9,13 @@ leadership                     <───────────── after th
 import asyncio
 from collections.abc import AsyncIterator, Iterable, Mapping
 
+from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.daemon.roles.threads import LoopThread
 from swarmpy.interfaces import Leadership
 from swarmpy.observe.metrics import RAFT_COMMIT_DURATION
 from swarmpy.raft.leadership import LeadershipWatch
 from swarmpy.raft.node import RaftNode
 from swarmpy.store.store import Store
-from swarmpy.task_group import TaskGroup
 
 
 class StoreProxy:

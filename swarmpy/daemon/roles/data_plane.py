@@ -14,7 +14,6 @@ from typing import Final
 
 import structlog
 
-from swarmpy import linux
 from swarmpy.daemon.roles.backends import needs_overlays, overlay_unsupported_reason
 from swarmpy.daemon.settings import Settings
 from swarmpy.dataplane.host import bridge_filter
@@ -23,6 +22,7 @@ from swarmpy.dataplane.nftables.router import KernelBackend, NftablesRouter
 from swarmpy.errors import SwarmPyError, WrongState
 from swarmpy.interfaces import Clock, DataPlane, Disk
 from swarmpy.pb.objects_pb2 import NodeFault
+from swarmpy.system import linux
 from swarmpy.traffic.protocol import ProxyKind
 
 log = structlog.get_logger()

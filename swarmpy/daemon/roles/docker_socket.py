@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 import structlog
 
 from swarmpy.agent.agent import Agent
+from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.daemon.roles.attachments import NodeAttachments
 from swarmpy.daemon.roles.listeners import wait_for_connection
 from swarmpy.daemon.roles.threads import LoopThread
@@ -23,7 +24,6 @@ from swarmpy.rpc.grpc_transport import is_listening
 from swarmpy.runtime.docker.client import Engine, engine_tls
 from swarmpy.runtime.docker.runtime import DockerRuntime
 from swarmpy.runtime.docker.socket_mounts import remount_socket
-from swarmpy.task_group import TaskGroup
 
 if TYPE_CHECKING:
     from swarmpy.dockerapi.context import LocalNode

@@ -15,6 +15,7 @@ import structlog
 from google.protobuf.message import DecodeError
 
 from swarmpy.agent.disk_writer import DiskWriter
+from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.daemon.known_managers import KnownManagers
 from swarmpy.daemon.leave_marker import LeaveMarker
 from swarmpy.daemon.settings import Settings
@@ -30,7 +31,6 @@ from swarmpy.rpc.address import join_address
 from swarmpy.rpc.child_process import detached_process
 from swarmpy.security.node_identity import NodeIdentity
 from swarmpy.security.sealed import FileCipher
-from swarmpy.task_group import TaskGroup
 from swarmpy.traffic.link import TrafficLink
 from swarmpy.traffic.protocol import KeepGossip
 

@@ -13,6 +13,8 @@ from typing import Final
 
 import structlog
 
+from swarmpy.concurrency.task_group import TaskGroup
+from swarmpy.concurrency.ticks import next_tick, tick_delay_s
 from swarmpy.core.network.paths.in_use import Traffic
 from swarmpy.core.network.ports import NO_ANSWER, TOO_LARGE, describe_wrong_sysctl
 from swarmpy.core.network.task_ports import TUNNEL_ENDS
@@ -32,8 +34,6 @@ from swarmpy.pb.objects_pb2 import NodeFault
 from swarmpy.rpc.address import split_address
 from swarmpy.rpc.path_mtu import PathMtu, search, send_probe
 from swarmpy.rpc.path_probe import SocketPathProber
-from swarmpy.task_group import TaskGroup
-from swarmpy.ticks import next_tick, tick_delay_s
 
 log = structlog.get_logger()
 

@@ -10,6 +10,8 @@ import grpc
 import structlog
 
 from swarmpy.agent.network.listeners import NodeListeners
+from swarmpy.concurrency.task_group import TaskGroup
+from swarmpy.concurrency.ticks import next_tick
 from swarmpy.core.auth.sso import SIGN_IN_PROTOCOL
 from swarmpy.core.cluster import slow_disk
 from swarmpy.core.cluster.capabilities import require_known
@@ -36,7 +38,6 @@ from swarmpy.daemon.roles.threads import LoopThread
 from swarmpy.daemon.settings import Settings, record_capabilities
 from swarmpy.dataplane.overlay.lan import read_subnets
 from swarmpy.errors import NoLeader, NotLeader, SwarmPyError, lost_managers_hint
-from swarmpy.ids import IdSource
 from swarmpy.interfaces import Clock, Disk
 from swarmpy.kubernetes.lazy import LazyBackend, preload_backend
 from swarmpy.manager.bootstrap import bootstrap_cluster
@@ -62,9 +63,8 @@ from swarmpy.rpc.streams import on_streams
 from swarmpy.runtime.docker.images.registry import DockerImageResolver
 from swarmpy.security.node_identity import NodeIdentity
 from swarmpy.security.sealed import FileCipher
+from swarmpy.store.ids import IdSource
 from swarmpy.store.store import Store
-from swarmpy.task_group import TaskGroup
-from swarmpy.ticks import next_tick
 
 log = structlog.get_logger()
 

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 import grpc
 
 from swarmpy.agent.network.listeners import NodeListeners
+from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.daemon.addresses import can_bind
 from swarmpy.daemon.diagnostics.conditions import Reason, from_fault
 from swarmpy.daemon.diagnostics.local_faults import damaged_manager, disk_faults, full_disk
@@ -33,7 +34,6 @@ from swarmpy.pb.objects_pb2 import NodeFault
 from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER
 from swarmpy.rpc.grpc_transport import GrpcTransport, serve_local
 from swarmpy.security.sealed import FileCipher
-from swarmpy.task_group import TaskGroup
 
 if TYPE_CHECKING:
     from swarmpy.daemon.roles.manager import ManagerRole

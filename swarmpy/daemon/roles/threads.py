@@ -15,7 +15,7 @@ from collections.abc import AsyncIterator, Callable, Coroutine
 from contextlib import asynccontextmanager
 from typing import Any
 
-from swarmpy.task_group import shielded
+from swarmpy.concurrency.task_group import shielded
 
 POSTS_PER_ITERATION = 256
 """Posted callbacks that run before the main loop gets to do other work."""

@@ -16,6 +16,7 @@ from typing import Final
 
 import structlog
 
+from swarmpy.concurrency.ticks import next_tick
 from swarmpy.core.cluster.recoveries import (
     Action,
     Attestation,
@@ -48,7 +49,6 @@ from swarmpy.rpc.stream_pair import streams_of
 from swarmpy.rpc.transfer_port import MAX_WIRE_BYTES, TransferPort
 from swarmpy.security.node_identity import NodeIdentity
 from swarmpy.security.recovery_proof import PROTOCOL, attest, verify_attestation, verify_query
-from swarmpy.ticks import next_tick
 
 log = structlog.get_logger()
 

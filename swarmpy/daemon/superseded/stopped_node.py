@@ -12,6 +12,7 @@ import grpc
 
 from swarmpy.agent.tasks.checkpoint import TaskCheckpoints
 from swarmpy.agent.tasks.stopping import by_task, stop_task
+from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.daemon.diagnostics.conditions import Reason, condition, from_fault
 from swarmpy.daemon.diagnostics.status import NodeStatus
 from swarmpy.daemon.lifecycle.processes import stop_traffic
@@ -24,7 +25,6 @@ from swarmpy.interfaces import Clock, Runtime
 from swarmpy.pb.local_pb2 import NodeCondition
 from swarmpy.rpc.grpc_transport import serve_local
 from swarmpy.rpc.transfer_port import TransferPort
-from swarmpy.task_group import TaskGroup
 
 STOP_INTERVAL_S: Final = 5.0
 

@@ -26,7 +26,6 @@ from swarmpy.dashboard.auth import CLOSE_UNAUTHENTICATED, Session, Unauthenticat
 from swarmpy.dashboard.auth.attempts import LoginAttempts
 from swarmpy.errors import PermissionDenied, SwarmPyError, Unavailable
 from swarmpy.httpapi.server import source_of
-from swarmpy.ids import IdSource
 from swarmpy.interfaces.clock import Clock
 from swarmpy.manager.auth.credential_check import authenticate_token
 from swarmpy.manager.auth.dashboard_tickets import ValidTicket, check_ticket, issue_ticket
@@ -37,6 +36,7 @@ from swarmpy.pb.sign_in_pb2 import BeginSignIn, FinishSignIn, SignInRequest, Sig
 from swarmpy.rpc.call_metadata import DASHBOARD_SOURCE, attached
 from swarmpy.rpc.peer import PeerCertificate
 from swarmpy.security.dashboard_tickets import LINK, SESSION
+from swarmpy.store.ids import IdSource
 from swarmpy.store.store import Store
 from swarmpy.store.view import View
 

@@ -8,6 +8,7 @@ from functools import partial
 from itertools import islice
 from typing import Any
 
+from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.core.model.events import task_name, termination_reason
 from swarmpy.core.model.task import is_running, is_terminated
 from swarmpy.dashboard.following import newest
@@ -18,7 +19,6 @@ from swarmpy.pb.control_pb2 import LogsResponse
 from swarmpy.pb.dispatcher_pb2 import LogLine
 from swarmpy.pb.objects_pb2 import Task
 from swarmpy.pb.types_pb2 import TASK_STATE_RUNNING, TASK_STATE_STARTING
-from swarmpy.task_group import TaskGroup
 
 TAIL_LINES = 1000
 """For each task. A service with many tasks gets fewer from each."""

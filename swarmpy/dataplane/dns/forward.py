@@ -21,6 +21,7 @@ import dns.message
 import dns.rcode
 import structlog
 
+from swarmpy.concurrency.task_group import shielded
 from swarmpy.core.dns.zone import bare_address
 from swarmpy.dataplane.dns.cache import Cache, Key
 from swarmpy.dataplane.dns.resolvers import SERVERS_MAX, Resolvers
@@ -28,7 +29,6 @@ from swarmpy.dataplane.dns.wire import SIZE_MAX_BYTES, Question
 from swarmpy.dataplane.overlay.namespace import inside
 from swarmpy.interfaces import Clock, PidLookup
 from swarmpy.pb.dispatcher_pb2 import ServiceMember
-from swarmpy.task_group import shielded
 
 log = structlog.get_logger()
 

@@ -5,8 +5,8 @@ import socket
 from collections.abc import Callable
 from typing import Final, Protocol, cast
 
-from swarmpy.listening_sockets import ListeningSockets
-from swarmpy.task_group import TaskGroup
+from swarmpy.concurrency.task_group import TaskGroup
+from swarmpy.system.listening_sockets import ListeningSockets
 
 CONNECTIONS_MAX: Final = 64
 IDLE_TIMEOUT_S: Final = 10.0

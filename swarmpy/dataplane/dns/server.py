@@ -12,6 +12,8 @@ import dns.exception
 import dns.rcode
 import structlog
 
+from swarmpy.concurrency.task_group import TaskGroup, uninterrupted
+from swarmpy.concurrency.ticks import next_tick
 from swarmpy.core.dns.zone import Zone
 from swarmpy.core.model.protocol import UDP
 from swarmpy.core.network.reserved_ports import DNS_SERVER_PORT
@@ -24,10 +26,8 @@ from swarmpy.dataplane.dns.wire import SIZE_TCP_BYTES, Question, encode_error, e
 from swarmpy.dataplane.host.dns_redirect import Redirect
 from swarmpy.errors import Unavailable
 from swarmpy.interfaces import Clock, PidLookup
-from swarmpy.listening_sockets import ListeningSockets
 from swarmpy.observe.port_holder import port_holder
-from swarmpy.task_group import TaskGroup, uninterrupted
-from swarmpy.ticks import next_tick
+from swarmpy.system.listening_sockets import ListeningSockets
 
 log = structlog.get_logger()
 

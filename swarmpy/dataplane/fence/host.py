@@ -23,8 +23,8 @@ from swarmpy.dataplane.overlay.namespace import CURRENT
 from swarmpy.errors import WrongState
 from swarmpy.interfaces import Clock
 from swarmpy.interfaces.fence import GuardedContainer
-from swarmpy.linux import outside_unit, pidfd_open, pidfd_send_signal
-from swarmpy.replaced_code import python_processes, replaced_files
+from swarmpy.system.linux import outside_unit, pidfd_open, pidfd_send_signal
+from swarmpy.system.replaced_code import python_processes, replaced_files
 
 log = structlog.get_logger()
 

@@ -13,7 +13,6 @@ from collections.abc import Callable, Collection
 from contextlib import closing, suppress
 from typing import Final
 
-from swarmpy import linux
 from swarmpy.core.network.reserved_ports import DNS_PORT, DNS_SERVER_PORT
 from swarmpy.dataplane.host.changes import KernelChanges
 from swarmpy.dataplane.netlink import NETFILTER, Netlink
@@ -22,6 +21,7 @@ from swarmpy.dataplane.nftables.libnftables import Libnftables
 from swarmpy.dataplane.nftables.managed_table import ManagedTable
 from swarmpy.dataplane.nftables.program import nft_program, run_nft
 from swarmpy.errors import Unavailable
+from swarmpy.system import linux
 
 TABLE_PREFIX: Final = "swarmpy-dns-"
 TABLES_MAX: Final = 256

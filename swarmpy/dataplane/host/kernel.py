@@ -5,13 +5,13 @@ from collections.abc import Collection
 from contextlib import nullcontext
 from typing import Final
 
-from swarmpy import linux
 from swarmpy.dataplane.host import dns_redirect, rules, vxlan_filter
 from swarmpy.dataplane.netlink import NETFILTER, ROUTE, Message, Netlink, attributes
 from swarmpy.dataplane.nftables import firewall
 from swarmpy.dataplane.nftables.libnftables import Libnftables
 from swarmpy.dataplane.nftables.managed_table import ManagedTable
 from swarmpy.dataplane.overlay.lan import is_swarm_bridge
+from swarmpy.system import linux
 
 _GET_ADDRESS, _LOCAL, _LABEL, _HEADER_BYTES = 22, 2, 3, 8
 _IPV4_ADDRESS_EVENTS: Final = 0x10

@@ -15,8 +15,8 @@ from swarmpy.dataplane.mesh.reactor import Reactor
 from swarmpy.dataplane.mesh.socket_factory import SocketFactory
 from swarmpy.dataplane.resolve import EndpointResolver
 from swarmpy.interfaces import Clock
-from swarmpy.listening_sockets import ListeningSockets
 from swarmpy.pb.http_pb2 import TaskTraffic
+from swarmpy.system.listening_sockets import ListeningSockets
 
 log = structlog.get_logger()
 

@@ -5,7 +5,7 @@ from typing import Final
 
 from swarmpy.core.network.routing import Listener
 from swarmpy.dataplane.mesh.ports import SOCKETS, open_port
-from swarmpy.listening_sockets import ListeningSockets
+from swarmpy.system.listening_sockets import ListeningSockets
 
 EVERY_PORT: Final = 0
 """As a listener's port: all ports of its address. As an endpoint's: the requested port."""

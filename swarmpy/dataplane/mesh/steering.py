@@ -12,7 +12,7 @@ import struct
 from contextlib import ExitStack
 from typing import Final
 
-from swarmpy.linux import syscall
+from swarmpy.system.linux import syscall
 
 SOCKETS_MAX: Final = 8192
 """Two for each VIP of a network."""

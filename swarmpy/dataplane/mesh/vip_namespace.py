@@ -23,7 +23,7 @@ from swarmpy.dataplane.mesh.steering import Steering
 from swarmpy.dataplane.overlay.lan import is_swarm_bridge
 from swarmpy.dataplane.overlay.namespace import create_anonymous, inside
 from swarmpy.dataplane.rtnetlink import Rtnetlink, link_settings, veth_options
-from swarmpy.linux import claim
+from swarmpy.system.linux import claim
 
 log = structlog.get_logger()
 

@@ -24,7 +24,7 @@ from swarmpy.dataplane.mesh.router import MeshRouter
 from swarmpy.dataplane.mesh.socket_factory import EVERY_PORT
 from swarmpy.dataplane.mesh.vip_namespace import VipNamespace
 from swarmpy.interfaces import Clock
-from swarmpy.listening_sockets import ListeningSockets
+from swarmpy.system.listening_sockets import ListeningSockets
 
 log = structlog.get_logger()
 

@@ -14,6 +14,9 @@ from typing import Final, Protocol
 
 import structlog
 
+from swarmpy.concurrency.pacing import pause_after_s
+from swarmpy.concurrency.task_group import TaskGroup
+from swarmpy.concurrency.ticks import tick_delay_s
 from swarmpy.core.model.diff import without
 from swarmpy.core.network.routing import RoutingTable
 from swarmpy.dataplane.host import bridge_filter
@@ -26,10 +29,7 @@ from swarmpy.dataplane.nftables.syn_queue import SynQueue
 from swarmpy.dataplane.resolve import EndpointResolver
 from swarmpy.errors import Unavailable
 from swarmpy.interfaces import Clock, DataPlane
-from swarmpy.pacing import pause_after_s
 from swarmpy.pb.http_pb2 import TaskTraffic
-from swarmpy.task_group import TaskGroup
-from swarmpy.ticks import tick_delay_s
 
 log = structlog.get_logger()
 

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
-from swarmpy.linux import libc
+from swarmpy.system.linux import libc
 
 CLONE_NEWNET: Final = 0x4000_0000
 MS_BIND: Final = 4096

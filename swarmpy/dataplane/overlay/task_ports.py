@@ -11,7 +11,6 @@ from typing import Final
 
 import structlog
 
-from swarmpy import linux
 from swarmpy.core.network.task_ports import TaskPorts, can_tunnel
 from swarmpy.dataplane.netlink import NETFILTER, Netlink
 from swarmpy.dataplane.nftables.fingerprint import fingerprint, generation
@@ -21,6 +20,7 @@ from swarmpy.dataplane.nftables.tunnel_routes import Device, TunnelRoutes
 from swarmpy.dataplane.overlay import task_port_rules as rules
 from swarmpy.dataplane.overlay.namespace import inside
 from swarmpy.dataplane.overlay.tunnel import OVERHEAD_BYTES
+from swarmpy.system import linux
 
 log = structlog.get_logger()
 

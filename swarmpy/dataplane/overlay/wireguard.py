@@ -23,7 +23,7 @@ from swarmpy.dataplane.overlay.namespace import inside
 from swarmpy.dataplane.overlay.probe import link_error
 from swarmpy.dataplane.rtnetlink import Rtnetlink
 from swarmpy.dataplane.wireguard.control import BIND_ADDRESS, HAS_KEEPALIVE, SOCKETS, UNPRIVILEGED
-from swarmpy.replaced_code import python_processes, replaced_files
+from swarmpy.system.replaced_code import python_processes, replaced_files
 
 PROGRAM: Final = ("-m", "swarmpy.dataplane.wireguard")
 TUNNEL_PORT: Final = WIREGUARD_PORT

@@ -13,7 +13,7 @@ from typing import Final
 
 from swarmpy.dataplane.connections import ClientSocket
 from swarmpy.dataplane.netlink import Message, Netlink
-from swarmpy.linux import libc, pidfd_getfd, pidfd_open
+from swarmpy.system.linux import libc, pidfd_getfd, pidfd_open
 
 _SOCK_DESTROY: Final = 21
 _UNSPECIFIED_ADDRESS: Final = bytes(16)

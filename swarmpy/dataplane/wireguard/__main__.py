@@ -21,7 +21,7 @@ from swarmpy.dataplane.wireguard.peer import Peer
 from swarmpy.dataplane.wireguard.tun import open_tun
 from swarmpy.dataplane.wireguard.tunnel import Tunnel
 from swarmpy.dataplane.wireguard.udp import UdpTransport
-from swarmpy.linux import drop_privileges
+from swarmpy.system.linux import drop_privileges
 
 PACKETS_PER_TURN: Final = 64
 """Packets handled in one direction before switching to the other."""

@@ -8,6 +8,7 @@ from starlette.requests import Request
 from starlette.responses import Response
 from starlette.types import Receive, Scope, Send
 
+from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.dockerapi.connection import connection_of
 from swarmpy.dockerapi.context import context_of
 from swarmpy.dockerapi.engine.client import EngineDown, Exchange, Json, error_of
@@ -20,7 +21,6 @@ from swarmpy.dockerapi.swarm.events import swarm_events
 from swarmpy.dockerapi.target import engine_target
 from swarmpy.errors import SwarmPyError
 from swarmpy.runtime.docker.network_config import PREFIX
-from swarmpy.task_group import TaskGroup
 
 
 async def events(_request: Request) -> Response:

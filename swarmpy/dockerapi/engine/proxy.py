@@ -10,6 +10,7 @@ from starlette.requests import ClientDisconnect, Request
 from starlette.responses import Response
 from starlette.types import Receive, Scope, Send
 
+from swarmpy.concurrency.task_group import TaskGroup, shielded
 from swarmpy.dockerapi.connection import connection_of
 from swarmpy.dockerapi.context import context_of
 from swarmpy.dockerapi.engine.client import (
@@ -22,7 +23,6 @@ from swarmpy.dockerapi.engine.client import (
 )
 from swarmpy.dockerapi.request_body import read_body
 from swarmpy.dockerapi.target import engine_target
-from swarmpy.task_group import TaskGroup, shielded
 
 HIJACKING = re.compile(r"/(containers/.+/attach(/ws)?|exec/.+/start|session|grpc)")
 """Only these may take over a connection: afterwards, its content is not inspected."""

@@ -23,7 +23,7 @@ from swarmpy.core.container.images import DOCKER_HUB, ImageBuild, registry_name
 from swarmpy.core.container.pushed_images import ENGINE_HOST
 from swarmpy.core.stack.builds import BuildJob
 from swarmpy.errors import SwarmPyError
-from swarmpy.image_archive import ImageArchive
+from swarmpy.images.archive import ImageArchive
 from swarmpy.pb.builds_pb2 import BuildRequest, BuildResult
 from swarmpy.runtime.docker.build import (
     SEE_OUTPUT,

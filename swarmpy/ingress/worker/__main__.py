@@ -14,7 +14,7 @@ from swarmpy.ingress.worker.access_log import AccessLog
 from swarmpy.ingress.worker.control import ControlConnection
 from swarmpy.ingress.worker.loop import IN, Loop
 from swarmpy.ingress.worker.state import RouteConfig, WorkerState
-from swarmpy.linux import drop_privileges
+from swarmpy.system.linux import drop_privileges
 
 
 def _log_crash(error: Exception) -> None:

@@ -16,11 +16,11 @@ from functools import partial
 from starlette.websockets import WebSocket, WebSocketState
 
 from swarmpy.client.client import Client
+from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.errors import SwarmPyError
 from swarmpy.kubernetes.apiserver.spdy import Frame, Spdy
 from swarmpy.kubernetes.pod_ports import PodPorts, StreamPair, pod_ports
 from swarmpy.pb.objects_pb2 import Task
-from swarmpy.task_group import TaskGroup
 
 TUNNEL_PROTOCOL, CHANNEL_PROTOCOL = "SPDY/3.1+portforward.k8s.io", "v4.channel.k8s.io"
 CHUNK_BYTES = 64 * 1024

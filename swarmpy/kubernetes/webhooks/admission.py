@@ -7,6 +7,7 @@ from typing import Any, Final
 
 import structlog
 
+from swarmpy.concurrency.task_group import raising_first_error
 from swarmpy.core.auth.audit import printable
 from swarmpy.core.model.kubernetes.kubernetes_object import (
     DEFINITION,
@@ -43,7 +44,6 @@ from swarmpy.kubernetes.webhooks.versions import Versions, response_to
 from swarmpy.manager.kubernetes.interface import AdmissionRequest, ObjectSet
 from swarmpy.pb.objects_pb2 import KubernetesObject
 from swarmpy.rpc.call_warnings import warn
-from swarmpy.task_group import raising_first_error
 
 log = structlog.get_logger()
 

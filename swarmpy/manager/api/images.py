@@ -3,6 +3,7 @@
 import asyncio
 from contextlib import suppress
 
+from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.core.container.images import digests_for, is_tagged_name
 from swarmpy.core.container.logins import logins_for
 from swarmpy.core.container.platforms import node_platforms
@@ -20,7 +21,6 @@ from swarmpy.pb.control_pb2 import ResolveImagesRequest, ResolveImagesResponse
 from swarmpy.pb.objects_pb2 import RegistryCredential
 from swarmpy.rpc import call_warnings
 from swarmpy.store.view import View
-from swarmpy.task_group import TaskGroup
 
 RESOLVE_TIMEOUT_S = 10.0
 """Limit for all lookups of one request together."""

@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Sequence
 
+from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.core.model.events import node_display_name
 from swarmpy.core.model.node import is_ready
 from swarmpy.core.storage.standby.leftovers import classify_pool, find_orphan
@@ -21,7 +22,6 @@ from swarmpy.pb.storage_pb2 import (
     StorageRequest,
     StoredPool,
 )
-from swarmpy.task_group import TaskGroup
 
 
 class Storage:

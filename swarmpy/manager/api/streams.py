@@ -9,6 +9,7 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import closing, suppress
 from typing import Final
 
+from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.core.auth.pod_security import BASELINE, check_exec_user, violations
 from swarmpy.core.auth.rbac import EVERYTHING
 from swarmpy.core.cluster.capabilities import EXEC_OPTIONS, require_capability
@@ -39,7 +40,6 @@ from swarmpy.pb.dispatcher_pb2 import ExecInput, ExecOutput, ExecRequest
 from swarmpy.pb.objects_pb2 import Stack, Task
 from swarmpy.pb.specs_pb2 import ServiceSpec
 from swarmpy.store.view import View
-from swarmpy.task_group import TaskGroup
 
 
 class Exec:

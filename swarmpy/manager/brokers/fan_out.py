@@ -4,11 +4,11 @@ import asyncio
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 
+from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.errors import Unavailable
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.dispatcher.session_registry import SessionRegistry
 from swarmpy.pb.dispatcher_pb2 import ManagerMessage
-from swarmpy.task_group import TaskGroup
 
 
 @dataclass(eq=False, slots=True)

@@ -16,6 +16,7 @@ from typing import Final
 
 import structlog
 
+from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.core.model.slots import slot_key
 from swarmpy.core.model.task import is_unschedulable
 from swarmpy.core.orchestrator.one_off import failure_of, has_exit_code, one_off_service
@@ -33,7 +34,6 @@ from swarmpy.pb.objects_pb2 import Service, Task
 from swarmpy.pb.types_pb2 import TASK_STATE_READY, TASK_STATE_RUNNING
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
-from swarmpy.task_group import TaskGroup
 
 log = structlog.get_logger()
 

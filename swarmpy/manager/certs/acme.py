@@ -33,11 +33,11 @@ from josepy.jwk import JWK, JWKEC
 from josepy.util import ComparableECKey
 
 from swarmpy.core.routes.hosts.host_certificates import OrderFailed, directory_of
-from swarmpy.linux import memory_file
 from swarmpy.pb.http_pb2 import ServerCertificate
 from swarmpy.pb.specs_pb2 import AcmeExternalAccount, AcmeSettings
 from swarmpy.security.host_certificate import challenge_certificate
 from swarmpy.security.keys import read_key
+from swarmpy.system.linux import memory_file
 
 REQUEST_TIMEOUT_S: Final = 20
 ORDER_TIMEOUT_S: Final = 90.0

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Final
 
 import structlog
 
+from swarmpy.concurrency.task_group import raising_first_error
 from swarmpy.core.routes.hosts.dns_challenge import base_name, dns_domain_of
 from swarmpy.core.routes.hosts.dns_providers import SINGLE_VALUE
 from swarmpy.core.routes.hosts.host_certificates import OrderFailed, is_order_due
@@ -36,7 +37,6 @@ from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.base import run_periodically
 from swarmpy.pb.objects_pb2 import Certificate, DnsChallengeRecord
 from swarmpy.pb.specs_pb2 import AcmeDnsSettings
-from swarmpy.task_group import raising_first_error
 
 if TYPE_CHECKING:
     from swarmpy.manager.certs.acme import Order

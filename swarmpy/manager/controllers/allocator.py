@@ -23,7 +23,6 @@ from swarmpy.core.model.volumes import may_have_data, needs_snapshots, volume_us
 from swarmpy.core.network.policy import is_selected
 from swarmpy.core.scheduler.place import is_pending
 from swarmpy.core.stack.retirement import wait_reason
-from swarmpy.ids import IdSource
 from swarmpy.interfaces import Clock
 from swarmpy.manager.controllers.base import Controller
 from swarmpy.manager.controllers.retirement import handovers
@@ -34,6 +33,7 @@ from swarmpy.manager.storage.locator import awaits_location
 from swarmpy.manager.storage.users import workloads_mounting
 from swarmpy.pb.objects_pb2 import LoadBalancer, Network, Node, NodeSubnet, Service, Task, Volume
 from swarmpy.pb.types_pb2 import TASK_STATE_NEW, TASK_STATE_PENDING
+from swarmpy.store.ids import IdSource
 from swarmpy.store.store import Store
 from swarmpy.store.table import Table
 from swarmpy.store.view import View

@@ -79,7 +79,6 @@ from swarmpy.core.stack.outcome import set_outcome
 from swarmpy.core.storage.affinity import empty_copy_warning
 from swarmpy.core.storage.recovery.rewinds import record_rewind
 from swarmpy.core.storage.volumes.hold import replacement_of
-from swarmpy.ids import IdSource
 from swarmpy.manager.controllers.task_preparation import (
     TaskCreator,
     set_file_versions,
@@ -104,6 +103,7 @@ from swarmpy.pb.types_pb2 import (
     TASK_STATE_SHUTDOWN,
     TaskState,
 )
+from swarmpy.store.ids import IdSource
 from swarmpy.store.transaction import Transaction
 
 

@@ -13,19 +13,19 @@ from typing import ClassVar
 
 import structlog
 
+from swarmpy.concurrency.task_group import TaskGroup
+from swarmpy.concurrency.ticks import next_tick
 from swarmpy.core.model.actions import MAX_ACTIONS_PER_DECISION, Action, Decision
 from swarmpy.core.storage.survey import Survey
 from swarmpy.errors import Conflict, OutcomeUnknown, StorageFull, SwarmPyError, WrongState
-from swarmpy.ids import IdSource
 from swarmpy.interfaces import Clock
 from swarmpy.manager.controllers.apply_actions import apply_actions
 from swarmpy.manager.kubernetes.interface import KubernetesBackend
+from swarmpy.store.ids import IdSource
 from swarmpy.store.store import Store
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
 from swarmpy.store.watch import RowChange, Watch
-from swarmpy.task_group import TaskGroup
-from swarmpy.ticks import next_tick
 
 log = structlog.get_logger()
 

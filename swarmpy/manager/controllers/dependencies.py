@@ -16,13 +16,13 @@ from swarmpy.core.orchestrator.depends_on import (
     record_dependencies,
 )
 from swarmpy.core.status.replicas import Replicas
-from swarmpy.ids import IdSource
 from swarmpy.interfaces import Clock
 from swarmpy.manager.controllers.base import Controller
 from swarmpy.manager.controllers.service_base import tasks_of
 from swarmpy.manager.history.service_revisions import verdict_of
 from swarmpy.manager.history.stack_revisions import revisions_of
 from swarmpy.pb.objects_pb2 import Service
+from swarmpy.store.ids import IdSource
 from swarmpy.store.store import Store
 from swarmpy.store.view import View
 from swarmpy.store.watch import RowChange

@@ -27,7 +27,6 @@ from swarmpy.core.model.task import (
 from swarmpy.core.orchestrator.replacement import is_being_rolled_back
 from swarmpy.core.stack.retirement import takes_requests
 from swarmpy.core.update.verdict import start_of
-from swarmpy.ids import IdSource
 from swarmpy.interfaces import Clock
 from swarmpy.manager.controllers.base import Controller
 from swarmpy.manager.controllers.service_base import nodes_of, tasks_of
@@ -35,6 +34,7 @@ from swarmpy.manager.history.service_revisions import current_revision
 from swarmpy.manager.queries.service_status import service_lookup
 from swarmpy.pb.health_pb2 import ReplicaHealth
 from swarmpy.pb.objects_pb2 import Service, Task
+from swarmpy.store.ids import IdSource
 from swarmpy.store.store import Store
 from swarmpy.store.view import View
 from swarmpy.store.watch import RowChange

@@ -18,11 +18,11 @@ from swarmpy.core.orchestrator.rebalance import (
     spread_displaced,
 )
 from swarmpy.core.scheduler.place import is_pending
-from swarmpy.ids import IdSource
 from swarmpy.interfaces import Clock
 from swarmpy.manager.controllers.base import Controller
 from swarmpy.manager.queries.selectors import cluster_settings, scheduling_context
 from swarmpy.pb.objects_pb2 import Task
+from swarmpy.store.ids import IdSource
 from swarmpy.store.store import Store
 from swarmpy.store.view import View
 from swarmpy.store.watch import RowChange

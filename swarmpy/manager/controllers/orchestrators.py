@@ -47,7 +47,6 @@ from swarmpy.core.update.probation import available_since_ms, awaits_recovery
 from swarmpy.core.update.rollout import ClusterLookup, is_rollout_idle, roll_out
 from swarmpy.core.update.strategies import Replacement
 from swarmpy.core.update.update import Update
-from swarmpy.ids import IdSource
 from swarmpy.interfaces import Clock
 from swarmpy.manager.auth.quotas import ScheduledRuns
 from swarmpy.manager.controllers.base import Controller
@@ -65,6 +64,7 @@ from swarmpy.manager.queries.service_status import service_lookup
 from swarmpy.manager.queries.volumes import volume_finder
 from swarmpy.manager.storage.users import volumes_of
 from swarmpy.pb.objects_pb2 import Service
+from swarmpy.store.ids import IdSource
 from swarmpy.store.store import Store
 from swarmpy.store.view import View
 from swarmpy.store.watch import RowChange

@@ -28,7 +28,6 @@ from swarmpy.core.scheduler.place import Placement, place
 from swarmpy.core.stack.retirement import Handover, handover_steps, takes_requests
 from swarmpy.core.stack.route_succession import after_success
 from swarmpy.core.storage.writers import takes_over_data
-from swarmpy.ids import IdSource
 from swarmpy.interfaces import Clock
 from swarmpy.manager.controllers.base import Controller
 from swarmpy.manager.history.route_versions import (
@@ -51,6 +50,7 @@ from swarmpy.pb.objects_pb2 import (
     Task,
 )
 from swarmpy.pb.types_pb2 import TASK_STATE_PENDING
+from swarmpy.store.ids import IdSource
 from swarmpy.store.store import Store
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View

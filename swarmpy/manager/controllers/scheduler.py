@@ -10,11 +10,11 @@ from swarmpy.core.model.task import awaits_restart, is_terminated, occupies_slot
 from swarmpy.core.scheduler.cache import SchedulerCache
 from swarmpy.core.scheduler.pending_reason import unschedulable_events
 from swarmpy.core.scheduler.place import is_pending
-from swarmpy.ids import IdSource
 from swarmpy.interfaces import Clock
 from swarmpy.manager.controllers.base import Controller
 from swarmpy.manager.queries.selectors import scheduling_context
 from swarmpy.pb.objects_pb2 import Cluster, Service, Task
+from swarmpy.store.ids import IdSource
 from swarmpy.store.store import Store
 from swarmpy.store.view import View
 from swarmpy.store.watch import RowChange

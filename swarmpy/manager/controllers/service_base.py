@@ -16,11 +16,11 @@ from swarmpy.core.model.task import (
 )
 from swarmpy.core.model.volumes import follows_tasks
 from swarmpy.core.orchestrator.standalone import reconcile_orphaned
-from swarmpy.ids import IdSource
 from swarmpy.interfaces import Clock
 from swarmpy.manager.controllers.base import Controller
 from swarmpy.manager.storage.users import services_mounting
 from swarmpy.pb.objects_pb2 import Node, Service, Task
+from swarmpy.store.ids import IdSource
 from swarmpy.store.store import Store
 from swarmpy.store.view import View
 from swarmpy.store.watch import RowChange

@@ -17,7 +17,6 @@ from swarmpy.core.stack.rollback.services import Rollback
 from swarmpy.core.stack.rollback.summary import summary
 from swarmpy.core.stack.rollback.target import RollbackTarget
 from swarmpy.core.update.verdict import Assessment
-from swarmpy.ids import IdSource
 from swarmpy.interfaces import Clock
 from swarmpy.manager.controllers.verdicts import OpenKeyController
 from swarmpy.manager.history.removed_services import is_successor
@@ -31,6 +30,7 @@ from swarmpy.pb.objects_pb2 import (
     REVISION_OUTCOME_SUPERSEDED,
     StackRevision,
 )
+from swarmpy.store.ids import IdSource
 from swarmpy.store.store import Store
 from swarmpy.store.view import View
 from swarmpy.store.watch import RowChange

@@ -20,7 +20,6 @@ from swarmpy.core.model.service import NO_STACK, is_job, is_one_off, runs_to_com
 from swarmpy.core.model.volumes import data_kind
 from swarmpy.core.routes.fallback_port import set_fallback_port
 from swarmpy.core.storage.anonymous import assign_volumes, required_volumes
-from swarmpy.ids import IdSource
 from swarmpy.manager.controllers.startup_migrations import mark_migration
 from swarmpy.manager.queries.deleted_files import deleted_file
 from swarmpy.manager.storage.data_watch import watch_data
@@ -29,6 +28,7 @@ from swarmpy.pb.objects_pb2 import Revision, Service, Task, Volume
 from swarmpy.pb.types_pb2 import (
     TASK_STATE_READY,
 )
+from swarmpy.store.ids import IdSource
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
 

@@ -13,7 +13,6 @@ from swarmpy.core.orchestrator.depends_on import dependencies_of
 from swarmpy.core.status.crashes import Neighbor
 from swarmpy.core.status.service import ServiceLookup
 from swarmpy.core.update import verdict
-from swarmpy.ids import IdSource
 from swarmpy.interfaces import Clock
 from swarmpy.manager.controllers.base import Controller
 from swarmpy.manager.history.probation import attribute_failure
@@ -28,6 +27,7 @@ from swarmpy.pb.objects_pb2 import (
     Verdict,
 )
 from swarmpy.pb.types_pb2 import TASK_STATE_RUNNING
+from swarmpy.store.ids import IdSource
 from swarmpy.store.store import Store
 from swarmpy.store.view import View
 from swarmpy.store.watch import RowChange

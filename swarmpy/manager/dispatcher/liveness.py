@@ -26,6 +26,7 @@ from contextlib import contextmanager
 
 import structlog
 
+from swarmpy.concurrency.ticks import next_tick
 from swarmpy.core.cluster.gossip_profile import DAEMON_ABSENT
 from swarmpy.core.cluster.restart import (
     RESTART_GRACE_S,
@@ -43,7 +44,6 @@ from swarmpy.pb.gossip_pb2 import GOSSIP_STATE_DEAD, GOSSIP_STATE_LEFT
 from swarmpy.pb.objects_pb2 import Node
 from swarmpy.pb.types_pb2 import NODE_STATE_DOWN, NODE_STATE_READY, NodeState
 from swarmpy.store.transaction import Transaction
-from swarmpy.ticks import next_tick
 
 log = structlog.get_logger()
 

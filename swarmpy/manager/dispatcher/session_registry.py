@@ -3,6 +3,7 @@
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 
+from swarmpy.concurrency.ticks import next_tick
 from swarmpy.core.container.restarts.reuse import reuse_from_ms
 from swarmpy.core.model.file_versions import family_of
 from swarmpy.core.model.service import engine_names
@@ -24,7 +25,6 @@ from swarmpy.pb.types_pb2 import NODE_STATE_READY
 from swarmpy.rpc.peer import Peer
 from swarmpy.store.view import View
 from swarmpy.store.watch import Commit, RowChange, Watch, changes_of
-from swarmpy.ticks import next_tick
 
 TABLES = (
     "tasks", "services", "load_balancers", "nodes", "configs", "secrets", "networks", "clusters",

@@ -8,6 +8,7 @@ from contextlib import suppress
 from itertools import product
 from typing import Final, NamedTuple
 
+from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.core.model.service import rules_of
 from swarmpy.core.model.task import is_running
 from swarmpy.core.update.canary_verdict import SAMPLE_INTERVAL_MS
@@ -29,7 +30,6 @@ from swarmpy.pb.metric_history_pb2 import HostCounters
 from swarmpy.pb.objects_pb2 import Task
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
-from swarmpy.task_group import TaskGroup
 
 INTERVAL_S: Final = SAMPLE_MS / 1000
 FIRST_INTERVALS_S: Final = (5.0, 5.0, 5.0, 5.0, 10.0, 10.0, 20.0)

@@ -3,7 +3,6 @@
 from swarmpy.core.container.images import digests_for, restored_pins, set_pins
 from swarmpy.core.findings.causes import cause_of
 from swarmpy.core.model.service import keep_unhealthy_policy, with_current_scale
-from swarmpy.ids import IdSource
 from swarmpy.manager.auth.admission import ACTOR
 from swarmpy.manager.queries.image_pins import digests_of_revision
 from swarmpy.pb.causes_pb2 import CAUSE_MANUAL_ROLLBACK
@@ -18,6 +17,7 @@ from swarmpy.pb.objects_pb2 import (
     Verdict,
 )
 from swarmpy.pb.specs_pb2 import TaskSpec
+from swarmpy.store.ids import IdSource
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
 

@@ -8,6 +8,7 @@ from weakref import WeakValueDictionary
 
 import structlog
 
+from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.core.container.platforms import has_engine
 from swarmpy.core.container.pushed_images import copy_candidates, missing_copies, subject_of
 from swarmpy.core.model.events import node_display_name
@@ -22,7 +23,6 @@ from swarmpy.pb.images_pb2 import ImageCopyReport, ImageSweep, ImageSweepReport,
 from swarmpy.pb.objects_pb2 import Node
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
-from swarmpy.task_group import TaskGroup
 
 log = structlog.get_logger()
 

@@ -10,6 +10,7 @@ from typing import Final
 
 import structlog
 
+from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.core.auth.pod_security import runs_host_processes
 from swarmpy.core.model.events import node_name
 from swarmpy.core.model.node import is_down
@@ -30,7 +31,6 @@ from swarmpy.pb.binds_pb2 import PATH_STATE_MISSING
 from swarmpy.pb.objects_pb2 import RolloutStatus, Service
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
-from swarmpy.task_group import TaskGroup
 
 log = structlog.get_logger()
 

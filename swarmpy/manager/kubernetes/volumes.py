@@ -4,12 +4,12 @@ from collections.abc import Iterator, Mapping
 
 from swarmpy.core.model.kubernetes.claims import BOUND_LABEL, has_external_files
 from swarmpy.core.model.kubernetes.kubernetes_object import encode_object, object_of
-from swarmpy.ids import IdSource
 from swarmpy.manager.api.volumes import mark_volume_removing
 from swarmpy.manager.kubernetes.derived import Part, native_rows, owners_of
 from swarmpy.manager.kubernetes.interface import ObjectSet, VolumeChanges
 from swarmpy.pb.objects_pb2 import ClaimState, KubernetesObject, Volume
 from swarmpy.rpc.call_warnings import warn
+from swarmpy.store.ids import IdSource
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
 

@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Iterable
 from typing import Final
 
+from swarmpy.concurrency.task_group import raising_first_error
 from swarmpy.core.auth.audit import ADMINISTRATOR
 from swarmpy.core.auth.rbac import SUPERUSERS, groups_of_user
 from swarmpy.core.model.kubernetes.kubernetes_object import MUTATING, VALIDATING, WEBHOOK_GROUP
@@ -11,7 +12,6 @@ from swarmpy.errors import SwarmPyError
 from swarmpy.manager.auth.service_accounts import sso_account
 from swarmpy.manager.kubernetes.authors import current_author
 from swarmpy.store.view import View
-from swarmpy.task_group import raising_first_error
 
 WEBHOOKS_TIMEOUT_S: Final = 60
 """For all calls that one request causes."""

@@ -8,6 +8,7 @@ from typing import Any, Final
 
 import structlog
 
+from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.core.cluster.capabilities import METRIC_RANGES, has_capability
 from swarmpy.errors import SwarmPyError, Unavailable
 from swarmpy.interfaces import Transport
@@ -18,7 +19,6 @@ from swarmpy.pb.metric_files_pb2 import CopyMetricFilesRequest, CopyMetricFilesR
 from swarmpy.pb.metric_files_pb2_grpc import MetricFilesStub
 from swarmpy.pb.objects_pb2 import Node
 from swarmpy.rpc.grpc_errors import convert_grpc_errors
-from swarmpy.task_group import TaskGroup
 
 log = structlog.get_logger()
 

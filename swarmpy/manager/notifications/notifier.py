@@ -12,6 +12,7 @@ from typing import Final
 
 import structlog
 
+from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.core.notifications.plan import (
     EVENT_SEVERITIES,
     Occurrence,
@@ -34,7 +35,6 @@ from swarmpy.manager.queries.git_sources import after_commit
 from swarmpy.pb.monitoring_pb2 import HealthProblem
 from swarmpy.pb.notifications_pb2 import Receiver
 from swarmpy.store.transaction import Transaction
-from swarmpy.task_group import TaskGroup
 
 log = structlog.get_logger()
 

@@ -8,6 +8,7 @@ import asyncio
 from copy import copy
 from typing import Final
 
+from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.core.model.events import node_name
 from swarmpy.core.model.node import reboot_phase
 from swarmpy.core.notifications.receivers import keeps_incidents
@@ -17,7 +18,6 @@ from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.health.slow_disks import slow_disk_error
 from swarmpy.manager.notifications.outbox import RETRIES_AT_ONCE, Outbox
 from swarmpy.pb.monitoring_pb2 import SEVERITY_CRITICAL, SEVERITY_OK, HealthProblem
-from swarmpy.task_group import TaskGroup
 
 TAKEOVER_S: Final = DELAY_S + 3 * CHECK_S
 """After this time, a manager that has left the report to another assumes that it was sent."""

@@ -28,7 +28,6 @@ from swarmpy.core.storage.survey import Survey
 from swarmpy.core.storage.volumes import binding
 from swarmpy.core.storage.volumes.identity import discarded_keys
 from swarmpy.core.storage.volumes.reattach import stop_waiting
-from swarmpy.ids import IdSource
 from swarmpy.interfaces import Clock
 from swarmpy.manager.controllers.base import Controller, wait_for_either
 from swarmpy.manager.queries.selectors import cluster_settings
@@ -42,6 +41,7 @@ from swarmpy.manager.storage.users import (
 )
 from swarmpy.manager.version_gate import gets_raft_log
 from swarmpy.pb.objects_pb2 import ROLLOUT_STATE_PAUSED, Service, Task, Volume
+from swarmpy.store.ids import IdSource
 from swarmpy.store.store import Store
 from swarmpy.store.view import View
 from swarmpy.store.watch import RowChange

@@ -12,7 +12,7 @@ import struct
 import weakref
 from typing import Final, Self
 
-from swarmpy.linux import syscall
+from swarmpy.system.linux import syscall
 
 _IOCB: Final = struct.Struct("=QIIHhIQQqQII")
 _EVENT: Final = struct.Struct("=QQqq")

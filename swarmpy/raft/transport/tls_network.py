@@ -15,6 +15,7 @@ from typing import Final, Protocol
 
 import structlog
 
+from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.core.cluster.protocol_versions import (
     RAFT,
     SUPPORTED,
@@ -27,7 +28,6 @@ from swarmpy.interfaces import Clock
 from swarmpy.raft.transport.peer_link import PeerLink
 from swarmpy.rpc.dial import ProtocolNotSupported
 from swarmpy.rpc.peer import Peer
-from swarmpy.task_group import TaskGroup
 
 log = structlog.get_logger()
 

@@ -29,11 +29,11 @@ from requests import PreparedRequest, Response
 from requests.adapters import BaseAdapter
 from requests.exceptions import RequestException, Timeout
 
+from swarmpy.concurrency.task_group import shielded, uninterrupted
 from swarmpy.errors import EngineUnavailable, SwarmPyError, TaskRefused
 from swarmpy.runtime.docker.repeated_errors import RepeatedErrors
 from swarmpy.runtime.engine_address import engine_address
 from swarmpy.runtime.id_mapping import UNMAPPED, IdMapping, engine_mapping
-from swarmpy.task_group import shielded, uninterrupted
 
 ENGINE_ERRORS = (DockerException, OSError)
 PING_TIMEOUT_S = 5

@@ -22,12 +22,12 @@ from docker.errors import DockerException
 from docker.types import CancellableStream
 from requests.exceptions import RequestException
 
+from swarmpy.concurrency.ticks import tick_delay_s
 from swarmpy.errors import EngineUnavailable
 from swarmpy.interfaces import Clock
 from swarmpy.runtime.docker.client import Engine, request_on_socket
 from swarmpy.runtime.docker.config import NANOSECONDS, NODE_LABEL, TASK_LABEL
 from swarmpy.runtime.docker.exec import kill_health_check_children
-from swarmpy.ticks import tick_delay_s
 
 log = structlog.get_logger()
 

@@ -14,6 +14,7 @@ from typing import Any
 import structlog
 from docker import APIClient
 
+from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.errors import EngineUnavailable, SwarmPyError, TaskRefused, WrongState
 from swarmpy.interfaces import Clock
 from swarmpy.interfaces.runtime import ExecOptions
@@ -22,7 +23,6 @@ from swarmpy.runtime.docker.client import CHUNK_BYTES, Engine, Stream, open_stre
 from swarmpy.runtime.docker.logs import FrameParser
 from swarmpy.runtime.docker.state import health_probe, was_started
 from swarmpy.runtime.process_tree import kill_session
-from swarmpy.task_group import TaskGroup
 
 log = structlog.get_logger()
 

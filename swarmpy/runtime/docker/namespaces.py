@@ -9,9 +9,9 @@ from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import Literal
 
-from swarmpy.linux import libc
 from swarmpy.runtime.docker.config import Json
 from swarmpy.runtime.docker.state import container_of
+from swarmpy.system.linux import libc
 
 CLONE_FS = 0x200
 

@@ -27,6 +27,7 @@ from docker import APIClient
 from docker.errors import APIError, NotFound
 
 from swarmpy import __version__
+from swarmpy.concurrency.ticks import next_tick
 from swarmpy.core.cluster.free_disk import DEFAULT_MIN_FREE
 from swarmpy.core.container.devices import plugin_name
 from swarmpy.core.container.state import Container, Exit, Listeners
@@ -99,7 +100,6 @@ from swarmpy.runtime.storage.btrfs.lazy import LazyPools
 from swarmpy.runtime.storage.survey import PathSurveyor
 from swarmpy.runtime.storage.volume_data import host_directory
 from swarmpy.runtime.storage.volume_data.local import LocalVolumeData
-from swarmpy.ticks import next_tick
 
 WATCH_INTERVAL_S = 15.0
 """Two checks for foreign containers and the node's report must fit in a minute."""

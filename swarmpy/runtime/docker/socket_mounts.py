@@ -14,9 +14,9 @@ from docker import APIClient
 from docker.errors import NotFound
 
 from swarmpy.core.container.docker_socket import ENGINE, SOCKET_LABEL, is_engine_socket
-from swarmpy.linux import attach_mount, detached_mount, unmount
 from swarmpy.runtime.docker.config import NODE_LABEL, SERVICE_LABEL, Json
 from swarmpy.runtime.docker.namespaces import run_in_namespace
+from swarmpy.system.linux import attach_mount, detached_mount, unmount
 
 log = structlog.get_logger()
 

@@ -24,7 +24,6 @@ from swarmpy.core.model.volumes import (
 from swarmpy.core.storage.volumes.identity import is_removed_with
 from swarmpy.errors import WrongState
 from swarmpy.interfaces import StoredVolume
-from swarmpy.linux import birth_time_ns
 from swarmpy.pb.binds_pb2 import PATH_STATE_EMPTY, PATH_STATE_MISSING, PATH_STATE_PRESENT
 from swarmpy.pb.objects_pb2 import Volume
 from swarmpy.pb.specs_pb2 import VolumeSpec
@@ -33,6 +32,7 @@ from swarmpy.runtime.docker.client import Engine
 from swarmpy.runtime.docker.config import NODE_LABEL, TASK_LABEL, Json
 from swarmpy.runtime.docker.listing import STOPPED, confirmed, is_running
 from swarmpy.runtime.storage.btrfs.support import POOLS_DIRECTORY
+from swarmpy.system.linux import birth_time_ns
 
 VOLUME_LABEL = "swarmpy.volume"
 IDENTITY_LABEL = "swarmpy.identity"

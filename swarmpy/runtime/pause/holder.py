@@ -13,11 +13,11 @@ from pathlib import Path
 
 import structlog
 
+from swarmpy.concurrency.task_group import uninterrupted
 from swarmpy.errors import EngineUnavailable, WrongState
-from swarmpy.linux import outside_unit
 from swarmpy.runtime.pause import holder_main
 from swarmpy.runtime.pause.pauses import limit_passed
-from swarmpy.task_group import uninterrupted
+from swarmpy.system.linux import outside_unit
 
 log = structlog.get_logger()
 

@@ -7,12 +7,12 @@ import termios
 from asyncio.subprocess import DEVNULL, PIPE, Process
 from collections.abc import AsyncGenerator, AsyncIterator, Sequence
 
+from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.core.health.check import Schedule
 from swarmpy.errors import TaskRefused
 from swarmpy.pb.dispatcher_pb2 import ExecInput, ExecOutput, TerminalSize
 from swarmpy.runtime.process.task_directory import Launch
 from swarmpy.runtime.process_tree import kill_session
-from swarmpy.task_group import TaskGroup
 
 CHUNK_BYTES = 32 << 10
 OUTPUT_QUEUE_SIZE = 64

@@ -14,9 +14,7 @@ from swarmpy.core.container.unsupported import PROCESS
 from swarmpy.core.health.check import Health, schedule_of
 from swarmpy.core.model.requests import limits_of
 from swarmpy.interfaces import Usage
-from swarmpy.linux import pidfd_open
 from swarmpy.pb.specs_pb2 import ContainerSpec, TaskSpec
-from swarmpy.replaced_code import replaced_files
 from swarmpy.runtime.process import cgroup
 from swarmpy.runtime.process.task_directory import (
     Started,
@@ -25,6 +23,8 @@ from swarmpy.runtime.process.task_directory import (
     task_directories,
 )
 from swarmpy.runtime.process.task_supervisor import RELOAD_SIGNAL
+from swarmpy.system.linux import pidfd_open
+from swarmpy.system.replaced_code import replaced_files
 
 _TICKS_PER_S = os.sysconf("SC_CLK_TCK")
 _PAGE_BYTES = os.sysconf("SC_PAGE_SIZE")

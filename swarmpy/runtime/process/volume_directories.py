@@ -9,9 +9,9 @@ from swarmpy.core.model.standby import is_subvolume
 from swarmpy.core.model.volumes import engine_name
 from swarmpy.interfaces import StoredVolume
 from swarmpy.interfaces.volume_data import Staging
-from swarmpy.linux import birth_time_ns
 from swarmpy.pb.objects_pb2 import Volume
 from swarmpy.runtime.storage.btrfs.unsupported import PROCESS_RUNTIME, unsupported
+from swarmpy.system.linux import birth_time_ns
 
 
 class PlainVolumeDirectories:

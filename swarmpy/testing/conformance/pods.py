@@ -2,12 +2,12 @@
 
 from contextlib import aclosing
 
+from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.core.model.pod import SANDBOX
 from swarmpy.errors import WrongState
 from swarmpy.pb.objects_pb2 import Task
 from swarmpy.pb.specs_pb2 import TaskSpec
 from swarmpy.pb.types_pb2 import MOUNT_TYPE_EPHEMERAL, Mount, PortConfig
-from swarmpy.task_group import TaskGroup
 from swarmpy.testing.conformance.behaviour import UP, Behaviour
 from swarmpy.testing.conformance.runtime import (
     GRACE_S,

@@ -6,6 +6,7 @@ from contextlib import aclosing
 from dataclasses import dataclass, field
 from itertools import count
 
+from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.core.container.state import Container
 from swarmpy.core.network.loopback import loopback_targets
 from swarmpy.errors import EngineUnavailable, SwarmPyError, TaskRefused, WrongState
@@ -15,7 +16,6 @@ from swarmpy.pb.objects_pb2 import Task
 from swarmpy.pb.specs_pb2 import ContainerSpec, TaskSpec
 from swarmpy.pb.standby_pb2 import VOLUME_STORAGE_DIRECTORY, VolumeStorage
 from swarmpy.pb.types_pb2 import PUBLISH_MODE_HOST, PortConfig
-from swarmpy.task_group import TaskGroup
 from swarmpy.testing.conformance.behaviour import UP, Behaviour
 
 NOTHING = Dependencies({}, {}, {})

@@ -7,6 +7,7 @@ import tarfile
 from collections.abc import Mapping
 from pathlib import Path
 
+from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.errors import (
     AlreadyExists,
     InUse,
@@ -21,7 +22,6 @@ from swarmpy.interfaces.transfer import MAX_FRAME_BYTES
 from swarmpy.interfaces.volume_data import CopyResult, Staging, VolumeData
 from swarmpy.pb.objects_pb2 import Volume
 from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_PINNED, VolumeSpec
-from swarmpy.task_group import TaskGroup
 from swarmpy.testing.conformance.behaviour import Behaviour
 from swarmpy.testing.conformance.runtime import Bench, Promise, refuses
 from swarmpy.testing.conformance.runtime_volumes import bound_plain_volume, stored

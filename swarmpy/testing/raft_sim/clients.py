@@ -4,9 +4,9 @@ import asyncio
 import itertools
 from dataclasses import replace
 
+from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.errors import NotLeader, StorageFull
 from swarmpy.raft.node import RaftNode
-from swarmpy.task_group import TaskGroup
 from swarmpy.testing.linearizability import Operation, Value
 from swarmpy.testing.raft_sim.member import SimulatedMember, Unreachable
 from swarmpy.testing.raft_sim.quorum import Quorum

@@ -7,8 +7,8 @@ leaderless most of the time, so a subset tests each one more deeply.
 import asyncio
 from collections.abc import Awaitable, Callable
 
+from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.errors import StorageCorrupt
-from swarmpy.task_group import TaskGroup
 from swarmpy.testing.raft_sim.damage import damage
 from swarmpy.testing.raft_sim.member import SYNC_S, SimulatedMember
 from swarmpy.testing.raft_sim.quorum import Quorum

@@ -3,9 +3,9 @@
 import asyncio
 import random
 
+from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.errors import StorageCorrupt
 from swarmpy.raft.node import RaftNode
-from swarmpy.task_group import TaskGroup
 from swarmpy.testing.raft_sim.anatomy import core_of
 from swarmpy.testing.raft_sim.judge import Judge
 from swarmpy.testing.raft_sim.member import SYNC_S, SimulatedMember

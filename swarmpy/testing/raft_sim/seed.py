@@ -4,7 +4,7 @@ import asyncio
 import random
 import time
 
-from swarmpy.task_group import TaskGroup
+from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.testing.linearizability import why_not_linearizable
 from swarmpy.testing.raft_sim.clients import Clients
 from swarmpy.testing.raft_sim.faults import Faults

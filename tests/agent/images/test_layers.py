@@ -16,7 +16,7 @@ from swarmpy.agent.images.service import NodeImages
 from swarmpy.core.container.pushed_images import GRACE_S, engine_reference
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.errors import InvalidInput, StorageCorrupt, Unavailable
-from swarmpy.image_archive import ImageArchive
+from swarmpy.images.archive import ImageArchive
 from swarmpy.pb.images_pb2 import ImageOffer, ImageSweep, ImageSweepReport, MissingLayers
 from swarmpy.pb.transaction_pb2 import Changes
 from tests.agent.images.make_golden import GOLDEN, IMAGE, ROW, SUBJECT

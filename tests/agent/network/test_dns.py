@@ -7,6 +7,7 @@ import pytest
 
 from swarmpy.agent.network import dns as module
 from swarmpy.agent.network.dns import DnsSync
+from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.core.dns.answer import answer
 from swarmpy.core.dns.records import AddressRecord
 from swarmpy.pb.dispatcher_pb2 import ServiceEndpoints, ServiceMember, ServiceNetwork
@@ -18,7 +19,6 @@ from swarmpy.pb.types_pb2 import (
     TASK_STATE_RUNNING,
     TaskState,
 )
-from swarmpy.task_group import TaskGroup
 from swarmpy.testing.fake_name_server import FakeNameServer
 
 HOSTS = {"n1": "10.0.0.1", "n2": "10.0.0.2"}

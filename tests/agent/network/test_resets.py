@@ -7,11 +7,11 @@ import pytest
 from swarmpy.agent.network.endpoint_merger import EndpointMerger
 from swarmpy.agent.network.resets import ATTEMPTS, GRACE_S, LostTaskResets
 from swarmpy.agent.swarm_time import SwarmTime
+from swarmpy.concurrency.task_group import cancel_and_wait
 from swarmpy.core.network.lost_tasks import Destination
 from swarmpy.pb.dispatcher_pb2 import LostTask, ServiceEndpoints
 from swarmpy.pb.gossip_pb2 import GossipEndpoint
 from swarmpy.pb.objects_pb2 import Network, Task
-from swarmpy.task_group import cancel_and_wait
 from tests.manager.stopped_clock import EPOCH_S, StoppedClock
 
 NETWORKS = {"n": Network(id="n", subnet="10.5.0.0/24", ipv6_subnet="fd00::/64")}

@@ -9,11 +9,11 @@ from swarmpy.daemon.keys.data_key_file import KeyFiles, RaftKeys, unlocker
 from swarmpy.daemon.keys.key_source import NewNodeKey, PassphraseSource
 from swarmpy.daemon.keys.rewrap import KeyRewrapper
 from swarmpy.errors import InvalidInput, PermissionDenied, StorageCorrupt
-from swarmpy.ids import IdSource
 from swarmpy.pb.objects_pb2 import Cluster
 from swarmpy.raft.storage.disk import LocalDisk
 from swarmpy.raft.storage.encryption import Encryption
 from swarmpy.security.operator_keys import UNLOCK_KEY
+from swarmpy.store.ids import IdSource
 from swarmpy.store.store import Store
 from swarmpy.store.view import View
 

@@ -7,8 +7,8 @@ import pytest
 from swarmpy.daemon.keys.key_choice import KeyOptions, key_source_from_name, select_key_source
 from swarmpy.daemon.keys.key_source import FileSource, KeyringSource, PassphraseSource
 from swarmpy.errors import InvalidInput, PermissionDenied, SwarmPyError, WrongState
-from swarmpy.ids import IdSource
 from swarmpy.security import kernel_keyring
+from swarmpy.store.ids import IdSource
 
 RNG = random.Random(1)
 

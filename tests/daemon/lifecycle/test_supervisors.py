@@ -114,7 +114,7 @@ def test_the_reason_for_an_exit_is_found_in_the_log(lines, reason):
 HELPER_COMMAND = """
 import os
 from swarmpy.daemon.lifecycle.supervisor_link import SupervisorLink
-from swarmpy.linux import outside_unit
+from swarmpy.system.linux import outside_unit
 SupervisorLink(os.environ)
 print(outside_unit(["watchdog"])[0])
 """

@@ -2,9 +2,9 @@
 
 import asyncio
 
+from swarmpy.concurrency.task_group import cancel_and_wait
 from swarmpy.daemon.roles.attachments import NodeAttachments
 from swarmpy.pb.objects_pb2 import Task
-from swarmpy.task_group import cancel_and_wait
 from swarmpy.testing import virtual_loop
 from swarmpy.testing.clock import VirtualClock
 

@@ -13,7 +13,6 @@ from swarmpy.daemon.clock import SystemClock
 from swarmpy.daemon.roles.consensus_thread import ConsensusThread, StoreProxy
 from swarmpy.daemon.roles.threads import LoopThread
 from swarmpy.errors import NotLeader, Unavailable
-from swarmpy.ids import IdSource
 from swarmpy.pb.objects_pb2 import Config
 from swarmpy.raft.node import RaftNode
 from swarmpy.raft.settings import RaftSettings
@@ -21,6 +20,7 @@ from swarmpy.raft.storage.disk import LocalDisk
 from swarmpy.raft.storage.encryption import Encryption
 from swarmpy.raft.transport.tls_network import TlsPeerNetwork
 from swarmpy.security.data_keys import DataKeys
+from swarmpy.store.ids import IdSource
 from swarmpy.store.store import Store
 from tests.raft.ports import free_addresses
 from tests.raft.transport.loopback import LoopbackPort

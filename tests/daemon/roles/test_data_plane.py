@@ -24,8 +24,8 @@ from swarmpy.daemon.settings import Settings
 from swarmpy.dataplane.mesh import MeshRouter
 from swarmpy.dataplane.nftables.router import NftablesRouter
 from swarmpy.errors import InvalidInput, Unavailable, WrongState
-from swarmpy.listening_sockets import ListeningSockets
 from swarmpy.raft.storage.disk import LocalDisk
+from swarmpy.system.listening_sockets import ListeningSockets
 from swarmpy.traffic.servers import create_proxy
 from tests.dataplane.namespaces import NetnsHost, require_namespaces
 

@@ -8,8 +8,8 @@ from collections.abc import AsyncIterator
 
 import pytest
 
+from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.daemon.roles.threads import POSTS_PER_ITERATION, LoopThread
-from swarmpy.task_group import TaskGroup
 
 
 @pytest.fixture

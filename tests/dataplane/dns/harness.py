@@ -15,12 +15,12 @@ import dns.message
 import dns.rcode
 import dns.rrset
 
+from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.core.dns.zone import Zone
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.dataplane.dns import DnsServer
 from swarmpy.pb.dispatcher_pb2 import ServiceEndpoints, ServiceMember, ServiceNetwork
 from swarmpy.pb.objects_pb2 import NetworkAddress, Task
-from swarmpy.task_group import TaskGroup
 
 GATEWAY = "127.9.255.254"
 CLIENT = "127.9.0.11"

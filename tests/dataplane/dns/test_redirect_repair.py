@@ -5,10 +5,10 @@ import random
 
 import pytest
 
+from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.dataplane.dns.server import DnsServer
 from swarmpy.dataplane.host.dns_redirect import TABLE_PREFIX, Redirect
-from swarmpy.task_group import TaskGroup
 from tests.dataplane.namespaces import NetnsHost, require_namespaces
 
 pytestmark = pytest.mark.slow

@@ -4,9 +4,9 @@ import asyncio
 import random
 from pathlib import Path
 
+from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.dataplane.dns import DnsServer
-from swarmpy.task_group import TaskGroup
 from tests.dataplane.dns.harness import GATEWAY, NETWORK, free_port
 
 

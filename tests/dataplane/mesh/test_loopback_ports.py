@@ -9,7 +9,7 @@ import pytest
 from swarmpy.core.network.routing import Endpoint, Listener, RoutingTable
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.dataplane.mesh.ports import SOCKETS, family_of
-from swarmpy.listening_sockets import ListeningSockets
+from swarmpy.system.listening_sockets import ListeningSockets
 from swarmpy.traffic.servers import create_proxy
 
 

@@ -2,8 +2,8 @@
 
 import asyncio
 
+from swarmpy.concurrency.task_group import cancel_and_wait
 from swarmpy.dataplane.nftables.reachability import Reachability
-from swarmpy.task_group import cancel_and_wait
 from swarmpy.testing import virtual_loop
 from swarmpy.testing.clock import VirtualClock
 

@@ -10,7 +10,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from swarmpy.linux import libc
+from swarmpy.system.linux import libc
 from tests.e2e.cluster import until
 from tests.e2e.hosts import FABRIC, Host
 

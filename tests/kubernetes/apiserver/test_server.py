@@ -13,8 +13,8 @@ import pytest
 import uvicorn
 
 from swarmpy.client.client import Client
+from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.kubernetes.apiserver.server import ApiServer
-from swarmpy.task_group import TaskGroup
 from tests.cli.kubectl.sample import NOON_MS, sample_swarm
 
 pytestmark = pytest.mark.slow

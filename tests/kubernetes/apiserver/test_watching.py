@@ -7,11 +7,11 @@ from contextlib import asynccontextmanager
 
 import pytest
 
+from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.kubernetes.apiserver.reading import feeds, history, watching
 from swarmpy.kubernetes.apiserver.reading.feeds import Feeds
 from swarmpy.kubernetes.encode.kinds import KINDS
 from swarmpy.store import recent
-from swarmpy.task_group import TaskGroup
 from swarmpy.testing import builders
 from swarmpy.testing.simulation import PEOPLE, Swarm
 from swarmpy.testing.virtual_loop import run

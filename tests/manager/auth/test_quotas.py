@@ -10,7 +10,6 @@ from swarmpy.core.orchestrator.task_factory import is_current, new_task
 from swarmpy.core.status.cron_job import cron_job_status
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.errors import PermissionDenied
-from swarmpy.ids import IdSource
 from swarmpy.kubernetes.controllers.native_limits import pool_limits
 from swarmpy.kubernetes.lazy import LazyBackend
 from swarmpy.manager.controllers.apply_actions import apply_actions
@@ -19,6 +18,7 @@ from swarmpy.manifest.load import load_stack_text
 from swarmpy.pb.specs_pb2 import ServiceSpec, VolumeSpec
 from swarmpy.pb.standby_pb2 import StandbyPolicy
 from swarmpy.rpc.call_warnings import handled_by
+from swarmpy.store.ids import IdSource
 from swarmpy.testing import builders
 from tests.manager.kubernetes.swarm import config_map, deployment, new, row, upgraded, write
 from tests.manager.tenants import stack

@@ -24,7 +24,6 @@ from swarmpy.core.model.actions import (
 )
 from swarmpy.core.model.events import RecordEvent
 from swarmpy.errors import NotFound
-from swarmpy.ids import IdSource
 from swarmpy.manager.controllers.apply_actions import apply_actions
 from swarmpy.pb.objects_pb2 import (
     ROLLOUT_STATE_ROLLING_BACK,
@@ -49,6 +48,7 @@ from swarmpy.pb.types_pb2 import (
     PortConfig,
 )
 from swarmpy.store.apply import prepare_changes
+from swarmpy.store.ids import IdSource
 from swarmpy.store.store import Store
 from swarmpy.store.transaction import Transaction
 from swarmpy.testing.builders import service, service_spec, task, task_spec

@@ -9,7 +9,6 @@ import pytest
 
 from swarmpy.core.model.actions import CreateTask, Decision, SetDesiredState
 from swarmpy.errors import Conflict, NotLeader, OutcomeUnknown, SwarmPyError, WrongState
-from swarmpy.ids import IdSource
 from swarmpy.manager.controllers.base import (
     MAX_KEYS_PER_PASS,
     MAX_PASS_INTERVAL_S,
@@ -21,6 +20,7 @@ from swarmpy.manager.controllers.base import (
     rerun_if_refused,
 )
 from swarmpy.pb.types_pb2 import TASK_STATE_REMOVE
+from swarmpy.store.ids import IdSource
 from swarmpy.store.store import Store
 from swarmpy.store.view import View
 from swarmpy.store.watch import RowChange

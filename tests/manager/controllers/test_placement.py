@@ -7,7 +7,6 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from swarmpy.ids import IdSource
 from swarmpy.manager.controllers.registry import PLACEMENT_CONTROLLERS
 from swarmpy.pb.objects_pb2 import Cluster, NetworkPolicy, Service, Task
 from swarmpy.pb.types_pb2 import (
@@ -19,6 +18,7 @@ from swarmpy.pb.types_pb2 import (
     TASK_STATE_RUNNING,
     TASK_STATE_SHUTDOWN,
 )
+from swarmpy.store.ids import IdSource
 from swarmpy.store.store import Store
 from swarmpy.store.transaction import Transaction
 from tests.core.scheduler.placement_builders import mesh, network, node, service, task

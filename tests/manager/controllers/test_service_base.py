@@ -8,7 +8,6 @@ import pytest
 
 from swarmpy.core.model.actions import Decision
 from swarmpy.core.model.task import occupies_slot
-from swarmpy.ids import IdSource
 from swarmpy.manager.controllers.dependencies import DependencyController
 from swarmpy.manager.controllers.orchestrators import ReplicatedController
 from swarmpy.pb.objects_pb2 import Service
@@ -20,6 +19,7 @@ from swarmpy.pb.types_pb2 import (
     TASK_STATE_ASSIGNED,
     TASK_STATE_RUNNING,
 )
+from swarmpy.store.ids import IdSource
 from swarmpy.store.store import Store
 from swarmpy.store.view import View
 from swarmpy.testing.builders import node, service, service_spec, task

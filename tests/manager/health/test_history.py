@@ -5,6 +5,7 @@ import math
 
 import pytest
 
+from swarmpy.concurrency.task_group import cancel_and_wait
 from swarmpy.manager.health import history as limits
 from swarmpy.manager.health.history import RequestCounts, TaskHistory, quantile
 from swarmpy.manager.health.sampler import MetricSampler
@@ -15,7 +16,6 @@ from swarmpy.pb.http_pb2 import ServedReport
 from swarmpy.pb.metric_history_pb2 import GetMetricHistoryRequest, HostCounters, MetricSeries
 from swarmpy.pb.objects_pb2 import LoadBalancer, Route
 from swarmpy.pb.types_pb2 import TASK_STATE_RUNNING
-from swarmpy.task_group import cancel_and_wait
 from swarmpy.testing import builders
 from tests.manager.one_manager import leader_context, put
 

@@ -4,6 +4,7 @@ import asyncio
 
 import pytest
 
+from swarmpy.concurrency.task_group import cancel_and_wait
 from swarmpy.core.status.backup import state_backup_problems, volume_backup_problems
 from swarmpy.core.storage.backups.schedule import due_at_ms, planned_status
 from swarmpy.manager.controllers.orchestrators import CronController
@@ -13,7 +14,6 @@ from swarmpy.manager.health.summary import health_of
 from swarmpy.pb import objects_pb2 as o
 from swarmpy.pb.backups_pb2 import Repository
 from swarmpy.pb.specs_pb2 import CONCURRENCY_POLICY_FORBID
-from swarmpy.task_group import cancel_and_wait
 from swarmpy.testing import builders as b
 from tests.manager.health.states import MINUTE, NOW, changed, cron_job, run, snapshot
 from tests.manager.one_manager import leader_context, put

@@ -8,6 +8,7 @@ from dataclasses import replace
 
 import pytest
 
+from swarmpy.concurrency.task_group import cancel_and_wait
 from swarmpy.core.model.kubernetes.kubernetes_object import VALIDATING, WEBHOOK_GROUP
 from swarmpy.kubernetes.backend import Backend
 from swarmpy.manager.health.servers import CHECK_S, FAILURES, watch_servers
@@ -15,7 +16,6 @@ from swarmpy.manager.health.snapshot import take_snapshot
 from swarmpy.manager.health.summary import health_of
 from swarmpy.pb.objects_pb2 import KubernetesObject
 from swarmpy.pb.sso_pb2 import SsoSettings
-from swarmpy.task_group import cancel_and_wait
 from tests.manager.one_manager import leader_context, put
 from tests.manager.stopped_clock import StoppedClock
 from tests.oidc_provider import oidc_provider

@@ -31,7 +31,7 @@ from swarmpy.errors import (
     Unavailable,
     WrongState,
 )
-from swarmpy.image_archive import ZSTD_MAGIC
+from swarmpy.images.archive import ZSTD_MAGIC
 from swarmpy.manager.dispatcher.assignments import assignments_for
 from swarmpy.manager.dispatcher.balancers import Balancers
 from swarmpy.manager.images import keeper

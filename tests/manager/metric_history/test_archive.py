@@ -6,13 +6,13 @@ from contextlib import closing
 
 import pytest
 
+from swarmpy.concurrency.task_group import cancel_and_wait
 from swarmpy.manager.metric_history import archive as limits
 from swarmpy.manager.metric_history.archive import MetricArchive
 from swarmpy.manager.metric_history.files import HistoryFiles
 from swarmpy.manager.metric_history.periods import sample_values
 from swarmpy.manager.metric_history.query import query_of
 from swarmpy.pb.metric_history_pb2 import GetMetricHistoryRequest, MetricSeries
-from swarmpy.task_group import cancel_and_wait
 from tests.manager.stopped_clock import EPOCH_S, StoppedClock, settle
 
 NOW_MS = int(EPOCH_S * 1000)

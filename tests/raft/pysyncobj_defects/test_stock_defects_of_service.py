@@ -15,10 +15,10 @@ import pysyncobj.pickle
 import pytest
 from pysyncobj.tcp_connection import TcpConnection
 
+from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.errors import InvalidInput, NotLeader, OutcomeUnknown
 from swarmpy.raft.settings import RaftSettings
 from swarmpy.raft.transport.peer_link import PeerLink
-from swarmpy.task_group import TaskGroup
 from swarmpy.testing.memory_network import MemoryNetwork
 from swarmpy.testing.memory_peers import MemoryPeerNetwork
 from swarmpy.testing.raft_sim.quorum import Quorum

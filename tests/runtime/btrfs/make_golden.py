@@ -7,10 +7,10 @@ import tarfile
 import tempfile
 from pathlib import Path
 
-from swarmpy import linux
 from swarmpy.runtime.storage.btrfs import subvolumes
 from swarmpy.runtime.storage.btrfs.pool import DATA, VERSION
 from swarmpy.runtime.storage.btrfs.pools import Pools
+from swarmpy.system import linux
 
 GOLDEN = Path(__file__).with_name("golden")
 

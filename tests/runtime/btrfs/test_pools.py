@@ -9,7 +9,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from swarmpy import linux
+from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.core.model.volumes import engine_name
 from swarmpy.core.storage.standby.sizing import MIB
 from swarmpy.errors import InUse, StorageFull, TaskRefused, WrongState
@@ -18,7 +18,7 @@ from swarmpy.runtime.storage.btrfs import streams, subvolumes
 from swarmpy.runtime.storage.btrfs.pool import DATA, Marker
 from swarmpy.runtime.storage.btrfs.pools import GROWTH_CHECK_S, Pools
 from swarmpy.runtime.storage.volume_data.staging import opened
-from swarmpy.task_group import TaskGroup
+from swarmpy.system import linux
 from swarmpy.testing.conformance.behaviour import Behaviour, as_shell
 from swarmpy.testing.conformance.runtime import Bench
 from swarmpy.testing.conformance.volume_data import BufferStream, plain_tar, restore

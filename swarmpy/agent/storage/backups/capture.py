@@ -9,6 +9,7 @@ from contextlib import asynccontextmanager
 from typing import Final, NoReturn
 
 from swarmpy.agent.storage.backups.job import Captured, VolumeReader, is_repository_untested
+from swarmpy.concurrency.task_group import raising_first_error
 from swarmpy.core.model.standby import is_subvolume
 from swarmpy.errors import Unavailable
 from swarmpy.interfaces import Clock, Runtime
@@ -24,7 +25,6 @@ from swarmpy.pb.volume_archive_pb2 import (
     CaptureProgress,
     CaptureStep,
 )
-from swarmpy.task_group import raising_first_error
 
 READY_WAIT_S: Final = 75.0
 """How long starts and stops of the tasks may wait for the other nodes to become ready. A node can

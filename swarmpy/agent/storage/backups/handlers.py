@@ -9,6 +9,7 @@ from weakref import WeakValueDictionary
 import structlog
 
 from swarmpy.agent.tasks.dependencies import DependencyCache
+from swarmpy.concurrency.task_group import raising_first_error
 from swarmpy.core.model.standby import is_subvolume
 from swarmpy.core.model.volumes import data_kind
 from swarmpy.core.storage.backups import transfers as kinds
@@ -21,7 +22,6 @@ from swarmpy.interfaces.volume_data import Staging
 from swarmpy.pb.backups_pb2 import RepositoryAccess
 from swarmpy.pb.objects_pb2 import Volume
 from swarmpy.pb.volume_archive_pb2 import BackupJob, CaptureJob
-from swarmpy.task_group import raising_first_error
 
 if TYPE_CHECKING:
     from swarmpy.agent.storage.backups.job import Captured

@@ -14,12 +14,12 @@ from google.protobuf.message import DecodeError
 from swarmpy.agent.storage.leases.parts import FILE_NAME, LeaseParts
 from swarmpy.agent.storage.leases.source import CALL_TIMEOUT_S, Source
 from swarmpy.agent.storage.leases.witness import Witness
+from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.core.storage.leases.terms import renewal_interval_s
 from swarmpy.errors import StorageCorrupt, SwarmPyError
 from swarmpy.pb.dispatcher_pb2_grpc import DispatcherStub
 from swarmpy.pb.leases_pb2 import PlannedStop, StoredLeases, SyncLeasesRequest, SyncLeasesResponse
 from swarmpy.rpc.grpc_errors import convert_grpc_errors
-from swarmpy.task_group import TaskGroup
 
 log = structlog.get_logger()
 

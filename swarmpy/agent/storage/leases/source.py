@@ -13,11 +13,11 @@ import structlog
 
 from swarmpy.agent.storage.leases.guards import Guards, Lease
 from swarmpy.agent.storage.leases.parts import LeaseParts
+from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.core.storage.leases.terms import Obstacle, duration_s, renewal_interval_s
 from swarmpy.errors import SwarmPyError
 from swarmpy.pb.leases_pb2 import HeldLease, LeaseGrant, LeaseRenewal, SyncLeasesResponse
 from swarmpy.pb.types_pb2 import TASK_STATE_RUNNING
-from swarmpy.task_group import TaskGroup
 
 log = structlog.get_logger()
 

@@ -9,6 +9,7 @@ from weakref import WeakValueDictionary
 import structlog
 
 from swarmpy.agent.storage.leases.lazy import Leases
+from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.core.model.node import ENGINE_REMEDY
 from swarmpy.core.model.volumes import engine_name
 from swarmpy.core.storage.standby.transfers import SEND, parse_steps_subject, send_subject
@@ -27,7 +28,6 @@ from swarmpy.interfaces.transfer import Transfers, TransferStream
 from swarmpy.pb import standby_steps_pb2 as pb
 from swarmpy.pb.objects_pb2 import Volume
 from swarmpy.pb.standby_steps_pb2 import StandbyStep, StandbyStepResult
-from swarmpy.task_group import TaskGroup
 
 log = structlog.get_logger()
 

@@ -19,6 +19,7 @@ from functools import partial
 
 import structlog
 
+from swarmpy.concurrency.task_group import raising_first_error
 from swarmpy.core.model.volumes import data_kind, engine_name
 from swarmpy.core.storage.backups.snapshots import Snapshot
 from swarmpy.core.storage.volumes.archive import DOWNLOAD, EXPORT, IMPORT, RESTORE_PREFIX
@@ -29,7 +30,6 @@ from swarmpy.interfaces.transfer import Transfers, TransferStream
 from swarmpy.interfaces.volume_data import CopyResult, Staging
 from swarmpy.pb.objects_pb2 import Volume
 from swarmpy.pb.volume_archive_pb2 import VolumeArchiveStart, VolumeArchiveSummary
-from swarmpy.task_group import raising_first_error
 
 log = structlog.get_logger()
 

@@ -10,6 +10,7 @@ import structlog
 
 from swarmpy.agent.images.lazy import PushedImages
 from swarmpy.agent.tasks.dependencies import DependencyCache
+from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.core.model.standby import is_subvolume
 from swarmpy.core.model.volumes import ANY_IDENTITY, data_kind, engine_name
 from swarmpy.core.storage.volumes import transfers as kinds
@@ -23,7 +24,6 @@ from swarmpy.pb.dispatcher_pb2 import AssignmentSet
 from swarmpy.pb.objects_pb2 import Volume
 from swarmpy.pb.volume_move_pb2 import SyncProgress
 from swarmpy.rpc.transfer_stream import in_background
-from swarmpy.task_group import TaskGroup
 
 log = structlog.get_logger()
 

@@ -17,12 +17,12 @@ from swarmpy.cli.output import render, time
 from swarmpy.cli.output.log_order import LogOutcome
 from swarmpy.cli.output.logs import ALL, LogFlags, print_local_logs, print_logs
 from swarmpy.cli.task_lookup import find_native
+from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.errors import InvalidInput, NoLeader, NotFound, WrongState
 from swarmpy.kubernetes.encode.cluster import Object
 from swarmpy.kubernetes.encode.selectors import Selection
 from swarmpy.kubernetes.pod_logs import find_run, read_run
 from swarmpy.pb.dispatcher_pb2 import LogLine
-from swarmpy.task_group import TaskGroup
 
 app = verb()
 

@@ -13,10 +13,10 @@ from swarmpy.cli.kubectl.objects import find_task_id
 from swarmpy.cli.kubectl.verb import Verb, verb
 from swarmpy.cli.output import render
 from swarmpy.cli.output.table import write_lines
+from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.errors import InvalidInput, SwarmPyError
 from swarmpy.kubernetes.encode.selectors import Selection
 from swarmpy.kubernetes.pod_ports import PodPorts, pod_ports
-from swarmpy.task_group import TaskGroup
 
 app = verb()
 

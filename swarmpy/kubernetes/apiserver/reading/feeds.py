@@ -13,6 +13,7 @@ from dataclasses import dataclass
 
 from swarmpy.client.client import Client
 from swarmpy.client.streams import Changes
+from swarmpy.concurrency.task_group import cancel_and_wait
 from swarmpy.errors import SwarmPyError, TimedOut, Unavailable
 from swarmpy.kubernetes.apiserver.reading.history import History
 from swarmpy.kubernetes.encode.cluster import DEFAULT_NAMESPACE
@@ -21,7 +22,6 @@ from swarmpy.kubernetes.update.resource import ResourcePath, stored_filter
 from swarmpy.manager.cancel_scope import run_until_first_done
 from swarmpy.pb.access_pb2 import AccessQuestion
 from swarmpy.rpc import call_metadata
-from swarmpy.task_group import cancel_and_wait
 
 IDLE_S = 300.0
 """A history is released when no request has used it for this long."""

@@ -3,6 +3,7 @@
 import asyncio
 from typing import Any, Final
 
+from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.core.auth.audit import limit_of, merge
 from swarmpy.core.model.events import node_display_name
 from swarmpy.errors import SwarmPyError
@@ -12,7 +13,6 @@ from swarmpy.pb.audit_pb2 import AuditEntries, AuditQuery
 from swarmpy.pb.audit_pb2_grpc import AuditStub
 from swarmpy.pb.objects_pb2 import Node
 from swarmpy.rpc.grpc_errors import convert_grpc_errors
-from swarmpy.task_group import TaskGroup
 
 READ_TIMEOUT_S: Final = 20.0
 """Long enough to search full log files on a slow host, and shorter than the SDK's deadline."""

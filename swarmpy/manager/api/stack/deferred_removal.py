@@ -22,7 +22,6 @@ from swarmpy.core.stack.retirement import claims_of, needed_claim, renamed_to
 from swarmpy.core.stack.route_succession import match_set, previous_backends, remainder
 from swarmpy.core.storage.model import written_keys
 from swarmpy.core.storage.writers import shared_source, written_by
-from swarmpy.ids import IdSource
 from swarmpy.manager.controllers.retirement import handovers
 from swarmpy.manager.history.route_versions import recorded_routes
 from swarmpy.manager.queries.volumes import volume_finder
@@ -32,6 +31,7 @@ from swarmpy.pb.objects_pb2 import Retirement, Route, Service
 from swarmpy.pb.specs_pb2 import StackSpec
 from swarmpy.pb.types_pb2 import FAILURE_ACTION_ROLLBACK, PortConfig
 from swarmpy.rpc.call_warnings import warn
+from swarmpy.store.ids import IdSource
 from swarmpy.store.transaction import Transaction
 
 

@@ -11,6 +11,7 @@ from contextlib import closing, suppress
 
 import h11
 
+from swarmpy.concurrency.task_group import raising_first_error
 from swarmpy.core.model.kubernetes.pod_identity import pod_identity, template_hash
 from swarmpy.core.model.task import is_running, is_serving, reachable_tasks
 from swarmpy.core.network.balancer import receives_traffic, target_of
@@ -24,7 +25,6 @@ from swarmpy.pb.objects_pb2 import LoadBalancer, Service, Task
 from swarmpy.pb.specs_pb2 import BalancedPort
 from swarmpy.pb.types_pb2 import PROTOCOL_TCP
 from swarmpy.store.view import View
-from swarmpy.task_group import raising_first_error
 
 PortForward = Callable[[AsyncIterator[PortForwardFrame], Send], Awaitable[None]]
 CHUNK_BYTES = 64 * 1024

@@ -10,6 +10,7 @@ from weakref import WeakValueDictionary
 
 import structlog
 
+from swarmpy.concurrency.task_group import raising_first_error
 from swarmpy.core.model.events import node_display_name, volume_event
 from swarmpy.core.model.volumes import engine_name
 from swarmpy.core.storage.backups import transfers as kinds
@@ -36,7 +37,6 @@ from swarmpy.pb.objects_pb2 import Node, Volume
 from swarmpy.pb.volume_archive_pb2 import BackupJob
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
-from swarmpy.task_group import raising_first_error
 
 log = structlog.get_logger()
 

@@ -13,6 +13,7 @@ from contextvars import Context
 from functools import cached_property, partial
 from typing import TYPE_CHECKING, Any, Final
 
+from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.core.model.clock_steps import CLOCK_STEPPED, SCHEDULE_CONTINUES
 from swarmpy.core.model.events import volume_event
 from swarmpy.core.storage.backups.repositories import repository_for
@@ -36,7 +37,6 @@ from swarmpy.pb.backups_pb2 import BackupStatus
 from swarmpy.pb.objects_pb2 import Stack, Volume
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
-from swarmpy.task_group import TaskGroup
 
 if TYPE_CHECKING:
     from swarmpy.manager.storage.restore_points.points import RestorePoints

@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterator
 from contextlib import aclosing, contextmanager
 from typing import Final
 
+from swarmpy.concurrency.task_group import cancel_and_wait, raising_first_error
 from swarmpy.core.findings.catalogue.protection import RESTORED_TO_DEFAULT_NAMESPACE
 from swarmpy.core.model.service import NO_STACK
 from swarmpy.core.storage.backups.files import normalized_path
@@ -38,7 +39,6 @@ from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_PINNED, VolumeSpec
 from swarmpy.rpc.call_warnings import warn
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
-from swarmpy.task_group import cancel_and_wait, raising_first_error
 
 MAX_TIME_MS: Final = 253_402_300_799_000
 """The end of the year 9999."""

@@ -7,7 +7,7 @@ from typing import Final
 
 from swarmpy.core.container.pushed_images import parse_config, subject_of
 from swarmpy.errors import StorageCorrupt, SwarmPyError, TimedOut, Unavailable
-from swarmpy.image_archive import ARCHIVE_END, archive_start, member_header, member_padding
+from swarmpy.images.archive import ARCHIVE_END, archive_start, member_header, member_padding
 from swarmpy.interfaces.transfer import TransferStream
 from swarmpy.manager.brokers.transfer import TransferBroker
 from swarmpy.manager.images.keeper import next_frame

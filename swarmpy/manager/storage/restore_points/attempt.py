@@ -5,6 +5,7 @@ from collections.abc import Callable, Mapping
 from contextlib import AsyncExitStack
 from typing import Final
 
+from swarmpy.concurrency.task_group import raising_first_error
 from swarmpy.core.stack.rollback.release import current_release
 from swarmpy.core.storage.backups.repositories import find_repository
 from swarmpy.core.storage.backups.snapshots import sequence_tags
@@ -27,7 +28,6 @@ from swarmpy.pb.restore_points_pb2 import (
 )
 from swarmpy.pb.volume_archive_pb2 import CaptureJob
 from swarmpy.store.transaction import Transaction
-from swarmpy.task_group import raising_first_error
 
 SCHEDULED_WAIT_S: Final = 30.0
 """The members wait for a scheduled set, so it waits only this long for the backup of one."""

@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import Iterator, Mapping
 from contextlib import AsyncExitStack, contextmanager
 
+from swarmpy.concurrency.task_group import raising_first_error
 from swarmpy.core.model.events import node_name
 from swarmpy.core.storage.backups import transfers as kinds
 from swarmpy.core.storage.restore_points.decisions import pause_too_long
@@ -20,7 +21,6 @@ from swarmpy.pb.volume_archive_pb2 import (
     CaptureProgress,
     CaptureStep,
 )
-from swarmpy.task_group import raising_first_error
 
 
 class Capture:

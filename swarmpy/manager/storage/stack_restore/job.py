@@ -10,6 +10,7 @@ from typing import Final
 
 import structlog
 
+from swarmpy.concurrency.task_group import cancel_and_wait, raising_first_error
 from swarmpy.core.model.standby import wanted_storage
 from swarmpy.core.storage.backups.repositories import find_repository
 from swarmpy.core.storage.backups.snapshots import Snapshot
@@ -42,7 +43,6 @@ from swarmpy.pb.restore_points_pb2 import RESTORE_POINT_TRIGGER_RESTORE
 from swarmpy.rpc.call_warnings import reported_to
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
-from swarmpy.task_group import cancel_and_wait, raising_first_error
 
 log = structlog.get_logger()
 

@@ -14,9 +14,9 @@ from swarmpy.core.model.volumes import (
     volume_uses,
 )
 from swarmpy.core.storage.anonymous import give_to, is_needed_again
-from swarmpy.ids import IdSource
 from swarmpy.manager.queries.volumes import volume_finder
 from swarmpy.pb.objects_pb2 import Task, Volume
+from swarmpy.store.ids import IdSource
 from swarmpy.store.transaction import Transaction
 
 

@@ -9,13 +9,13 @@ from swarmpy.core.model.node import is_down, is_drained
 from swarmpy.core.model.volumes import is_bound, is_moving
 from swarmpy.core.storage.volumes import conversion, copies, hold, move
 from swarmpy.core.storage.volumes.move_plan import ClusterState
-from swarmpy.ids import IdSource
 from swarmpy.interfaces import Clock
 from swarmpy.manager.controllers.base import Controller
 from swarmpy.manager.queries.selectors import scheduling_context
 from swarmpy.manager.queries.volumes import volume_finder
 from swarmpy.pb.objects_pb2 import Node, Volume
 from swarmpy.pb.volume_move_pb2 import VolumeMove
+from swarmpy.store.ids import IdSource
 from swarmpy.store.store import Store
 from swarmpy.store.view import View
 from swarmpy.store.watch import RowChange

@@ -14,6 +14,7 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from functools import partial
 
+from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.core.model.events import node_display_name, start_hint, task_name
 from swarmpy.core.model.node import is_down
 from swarmpy.core.storage.volumes.hold import check_available, writers
@@ -23,7 +24,6 @@ from swarmpy.pb.objects_pb2 import Volume
 from swarmpy.pb.volume_move_pb2 import VolumeHold
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
-from swarmpy.task_group import TaskGroup
 
 LEASE_S = 20.0
 """How long tasks stay stopped after the owner of a hold has disappeared."""

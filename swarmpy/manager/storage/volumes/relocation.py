@@ -7,12 +7,12 @@ from swarmpy.core.model.actions import NO_ACTION, Action, Decision, SetVolumeErr
 from swarmpy.core.model.events import service_event
 from swarmpy.core.model.volumes import follows_tasks, is_moving
 from swarmpy.core.storage.volumes.relocation import relocate
-from swarmpy.ids import IdSource
 from swarmpy.interfaces import Clock
 from swarmpy.manager.controllers.base import Controller
 from swarmpy.manager.storage.users import services_mounting, volumes_of
 from swarmpy.manager.storage.volumes.controllers import cluster_state
 from swarmpy.pb.objects_pb2 import Service
+from swarmpy.store.ids import IdSource
 from swarmpy.store.store import Store
 from swarmpy.store.view import View
 from swarmpy.store.watch import RowChange

@@ -18,6 +18,7 @@ from math import ceil
 import structlog
 from docker import APIClient
 
+from swarmpy.concurrency.task_group import shielded
 from swarmpy.core.container.images import (
     canonical_repository,
     is_latest,
@@ -42,7 +43,6 @@ from swarmpy.runtime.docker.images.logins import LoginRefused, is_refusal
 from swarmpy.runtime.docker.images.pull import Puller, PullProgress, RateLimited, pull_error
 from swarmpy.runtime.docker.images.records import PullRecords
 from swarmpy.runtime.docker.images.registry import LOGIN_ADVICE, is_at_registry, look_up
-from swarmpy.task_group import shielded
 
 log = structlog.get_logger()
 

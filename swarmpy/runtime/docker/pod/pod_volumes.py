@@ -20,7 +20,6 @@ from pathlib import Path
 import psutil
 import structlog
 
-from swarmpy import linux
 from swarmpy.core.findings.causes import coded
 from swarmpy.core.model.pod import all_containers, follows_kubernetes_rules, has_sub_paths
 from swarmpy.errors import TaskRefused
@@ -35,6 +34,7 @@ from swarmpy.runtime.storage.volume_tree import (
     open_sub_path,
     set_group,
 )
+from swarmpy.system import linux
 
 log = structlog.get_logger()
 

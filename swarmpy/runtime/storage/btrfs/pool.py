@@ -12,7 +12,6 @@ from typing import Final
 
 import structlog
 
-from swarmpy import linux
 from swarmpy.core.storage.standby.sizing import (
     can_grow,
     host_room_bytes,
@@ -25,6 +24,7 @@ from swarmpy.runtime.disk_space import disk_space
 from swarmpy.runtime.storage.btrfs import pool_file, subvolumes
 from swarmpy.runtime.storage.btrfs.support import is_btrfs
 from swarmpy.runtime.storage.volume_data.staging import opened, remove_tree, sync_directory
+from swarmpy.system import linux
 
 log = structlog.get_logger()
 

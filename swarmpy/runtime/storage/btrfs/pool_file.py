@@ -16,10 +16,10 @@ from io import FileIO
 from pathlib import Path
 from typing import Final
 
-from swarmpy import linux
 from swarmpy.runtime.storage.btrfs import subvolumes
 from swarmpy.runtime.storage.btrfs.support import program
 from swarmpy.runtime.storage.volume_data.staging import sync_directory
+from swarmpy.system import linux
 
 _SET_FD, _CLEAR_FD, _SET_STATUS, _GET_STATUS = 0x4C00, 0x4C01, 0x4C04, 0x4C05
 _SET_CAPACITY, _SET_DIRECT_IO, _SET_BLOCK_SIZE, _GET_FREE = 0x4C07, 0x4C08, 0x4C09, 0x4C82

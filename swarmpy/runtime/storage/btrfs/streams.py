@@ -17,7 +17,6 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Final
 
-from swarmpy import linux
 from swarmpy.errors import StorageCorrupt
 from swarmpy.interfaces.transfer import MAX_FRAME_BYTES, TransferStream
 from swarmpy.runtime.storage.btrfs import subvolumes
@@ -27,6 +26,7 @@ from swarmpy.runtime.storage.btrfs.support import program
 from swarmpy.runtime.storage.volume_data.pipe import Pipe, run_blocking
 from swarmpy.runtime.storage.volume_data.staging import opened
 from swarmpy.runtime.storage.volume_data.syscalls import sync_file_system
+from swarmpy.system import linux
 
 VERSION: Final = 1
 HEADER: Final = struct.Struct(">B16s16s")

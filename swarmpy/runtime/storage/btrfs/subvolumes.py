@@ -14,8 +14,8 @@ from pathlib import Path
 from typing import Final
 from uuid import UUID
 
-from swarmpy.linux import libc
 from swarmpy.runtime.storage.volume_data.staging import opened
+from swarmpy.system.linux import libc
 
 _RESIZE, _SYNC, _CREATE, _DESTROY = 0x50009403, 0x9408, 0x5000940E, 0x5000940F
 _SNAPSHOT, _SET_FLAGS, _FS_INFO = 0x50009417, 0x4008941A, 0x8400941F

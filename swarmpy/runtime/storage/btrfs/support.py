@@ -9,7 +9,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from swarmpy.linux import BTRFS_MAGIC, file_system_type
+from swarmpy.system.linux import BTRFS_MAGIC, file_system_type
 
 POOLS_DIRECTORY: Final = "swarmpy-pools"
 """In the engine's data directory, so that pools are on the disk that has the other volumes."""

@@ -26,7 +26,6 @@ from swarmpy.errors import (
 )
 from swarmpy.interfaces import Clock
 from swarmpy.interfaces.backups import Content, Saved
-from swarmpy.linux import memory_file
 from swarmpy.pb.backup_files_pb2 import VolumeFile
 from swarmpy.pb.backups_pb2 import RepositoryAccess
 from swarmpy.runtime.disk_space import disk_space
@@ -41,6 +40,7 @@ from swarmpy.runtime.storage.restic.listing import lines_of, listed_files
 from swarmpy.runtime.storage.restic.process import READ_BYTES, Command, running
 from swarmpy.runtime.storage.restic.spool import spooled
 from swarmpy.runtime.storage.volume_data.tree_writer import reserve_bytes
+from swarmpy.system.linux import memory_file
 
 OPEN_S: Final = 25.0
 LIST_S: Final = 600.0

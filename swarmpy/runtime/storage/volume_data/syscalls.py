@@ -8,7 +8,7 @@ import struct
 from collections.abc import Iterator
 from pathlib import Path
 
-from swarmpy.linux import BTRFS_MAGIC, file_system_type, libc, syscall
+from swarmpy.system.linux import BTRFS_MAGIC, file_system_type, libc, syscall
 
 _AT_FDCWD, _RENAME_NOREPLACE, _RENAME_EXCHANGE = -100, 1, 2
 _PUNCH_HOLE_KEEP_SIZE = 3

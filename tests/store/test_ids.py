@@ -4,7 +4,7 @@ import random
 import re
 from collections import Counter
 
-from swarmpy.ids import ALPHABET, LENGTH, IdSource
+from swarmpy.store.ids import ALPHABET, LENGTH, IdSource
 
 SHAPE = re.compile(r"[a-z][0-9a-z]{15}")
 

@@ -17,7 +17,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final, Literal, NamedTuple
 
-from swarmpy.linux import pidfd_open, pidfd_send_signal
+from swarmpy.system.linux import pidfd_open, pidfd_send_signal
 
 INTERVAL_S: Final = 1.0
 BLOCKED_LIMIT_S: Final = 6.0

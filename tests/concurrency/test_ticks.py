@@ -5,9 +5,9 @@ from itertools import pairwise
 
 import pytest
 
+from swarmpy.concurrency.ticks import next_tick, tick_delay_s
 from swarmpy.testing import virtual_loop
 from swarmpy.testing.clock import VirtualClock
-from swarmpy.ticks import next_tick, tick_delay_s
 
 
 @pytest.mark.parametrize(

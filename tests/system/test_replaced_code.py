@@ -6,8 +6,8 @@ import shutil
 import subprocess
 from pathlib import Path
 
-from swarmpy.linux import memory_file
-from swarmpy.replaced_code import replaced_files, replaced_files_in_tree
+from swarmpy.system.linux import memory_file
+from swarmpy.system.replaced_code import replaced_files, replaced_files_in_tree
 
 
 def test_the_replaced_program_of_a_child_is_found(tmp_path):

@@ -3,7 +3,7 @@ import gc
 
 import pytest
 
-from swarmpy.task_group import TaskGroup, shielded, uninterrupted
+from swarmpy.concurrency.task_group import TaskGroup, shielded, uninterrupted
 
 
 async def fail(at: asyncio.Event) -> None:

@@ -1,6 +1,6 @@
 import pytest
 
-from swarmpy.pacing import pause_after_s
+from swarmpy.concurrency.pacing import pause_after_s
 
 
 @pytest.mark.parametrize(("pass_s", "pause_s"), [(0, 0.2), (0.005, 0.2), (0.05, 1), (60, 3)])

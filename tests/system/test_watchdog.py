@@ -8,11 +8,11 @@ import sys
 
 import pytest
 
-from swarmpy import watchdog
 from swarmpy.core.model.standby import DEFAULT_FAILOVER_AFTER_S, MIN_FAILOVER_AFTER_S
 from swarmpy.core.storage.leases.terms import duration_s
 from swarmpy.pb.standby_pb2 import LeaseTerms
-from swarmpy.watchdog import Sample, Stall, Watchdog, after_sample, freeze_cause
+from swarmpy.system import watchdog
+from swarmpy.system.watchdog import Sample, Stall, Watchdog, after_sample, freeze_cause
 
 
 def first_kill(states, cpu_s=0.0, growth_mb=0, *, is_starting=False, kills=0):
@@ -59,7 +59,7 @@ def test_the_limits_leave_half_of_a_lease_for_the_restart():
 
 DAEMON = """
 import asyncio, os, re, signal, threading
-from swarmpy import watchdog
+from swarmpy.system import watchdog
 
 def frozen_here():
     os.write(1, b".")

@@ -1,0 +1,1 @@
+"""Cancellation and the timing of periodic work, for asyncio code."""

@@ -1,0 +1,1 @@
+"""The formats of container images, for the SDK and the nodes."""
