@@ -16,7 +16,7 @@ from bench.process_usage import Cost, cpu_s, rss_mb
 from bench.raft.swarm import Manager
 from bench.report import row, title
 from swarmpy import Client
-from swarmpy.client.local import LocalClient
+from swarmpy.client.transport.local import LocalClient
 from swarmpy.errors import AlreadyExists, SwarmPyError
 from swarmpy.pb.types_pb2 import NODE_STATE_DOWN
 

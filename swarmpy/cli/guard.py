@@ -13,7 +13,7 @@ from swarmpy import SyncClient
 from swarmpy.cli.output import render
 from swarmpy.cli.questions import Questions
 from swarmpy.cli.stack_context import check_context
-from swarmpy.client._preview import effects_of
+from swarmpy.client.transport.preview import effects_of
 from swarmpy.core.findings.finding import identities
 from swarmpy.errors import StateConflict, SwarmPyError, WrongState
 from swarmpy.pb.effects_pb2 import (
@@ -28,7 +28,7 @@ from swarmpy.rpc.call_warnings import reported_to
 from swarmpy.rpc.grpc_errors import UNSUPPORTED_CALL
 
 if TYPE_CHECKING:
-    from swarmpy.client._deployment import Deployment
+    from swarmpy.client.deploy.deployment import Deployment
 
 type Estimate = Callable[[], Iterable[Effect]]
 """Returns the effects of a command as far as the client can tell, for a manager of release 0.6."""

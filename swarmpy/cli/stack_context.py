@@ -4,7 +4,7 @@ import os
 
 from swarmpy.cli.default_file import default_file
 from swarmpy.cli.output import render
-from swarmpy.client.address import DEFAULT_CONTEXT, contexts_file, selected_context
+from swarmpy.client.transport.address import DEFAULT_CONTEXT, contexts_file, selected_context
 from swarmpy.errors import InvalidInput
 
 
@@ -27,7 +27,7 @@ def check_context(*stacks: str) -> None:
     context = show_context()
     if not stacks or not (paths := default_file()):
         return
-    from swarmpy.client._deployment import require_context  # noqa: PLC0415
+    from swarmpy.client.deploy.deployment import require_context  # noqa: PLC0415
     from swarmpy.manifest.load import _declared_contexts, stack_name  # noqa: PLC0415
 
     try:

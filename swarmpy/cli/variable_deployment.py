@@ -6,7 +6,7 @@ from swarmpy.cli.guard import Guard
 from swarmpy.cli.output.changes import show_deployed
 from swarmpy.cli.output.findings import FindingPrinter
 from swarmpy.cli.output.progress import undo_command, wait
-from swarmpy.client._variable_deployments import plan_variables, read_running_stack
+from swarmpy.client.deploy.variable_deployments import plan_variables, read_running_stack
 from swarmpy.manifest.load import load_running_stack
 from swarmpy.pb.control_pb2 import DeployStackRequest
 from swarmpy.rpc import call_warnings

@@ -7,34 +7,34 @@ from pathlib import Path
 from types import TracebackType
 from typing import TYPE_CHECKING, Self
 
-from swarmpy.client._stack_commands import StackCommandCalls
-from swarmpy.client._stack_restores import StackRestoreCalls
-from swarmpy.client.accounts import AccountCalls
-from swarmpy.client.address import selected_context
-from swarmpy.client.backups import BackupCalls
-from swarmpy.client.cluster import ClusterCalls
-from swarmpy.client.connection import Connection
-from swarmpy.client.dialing import dial_local
-from swarmpy.client.docker_semantics import DockerSemanticsCalls
-from swarmpy.client.load_balancers import LoadBalancerCalls
-from swarmpy.client.nodes import NodeCalls
-from swarmpy.client.notifications import NotificationCalls
-from swarmpy.client.objects import ObjectCalls
-from swarmpy.client.registries import RegistryCalls
-from swarmpy.client.routes import RouteCalls
-from swarmpy.client.storage import StorageCalls
-from swarmpy.client.targets import LocalSocket, Managers, SshManagers, resolve
-from swarmpy.client.tasks import TaskCalls
-from swarmpy.client.volume_archives import VolumeArchiveCalls
-from swarmpy.client.volume_moves import VolumeMoveCalls
-from swarmpy.client.volume_restores import VolumeRestoreCalls
-from swarmpy.client.volumes import VolumeCalls
+from swarmpy.client.api.accounts import AccountCalls
+from swarmpy.client.api.cluster import ClusterCalls
+from swarmpy.client.api.docker_semantics import DockerSemanticsCalls
+from swarmpy.client.api.load_balancers import LoadBalancerCalls
+from swarmpy.client.api.nodes import NodeCalls
+from swarmpy.client.api.notifications import NotificationCalls
+from swarmpy.client.api.objects import ObjectCalls
+from swarmpy.client.api.registries import RegistryCalls
+from swarmpy.client.api.routes import RouteCalls
+from swarmpy.client.api.storage import StorageCalls
+from swarmpy.client.api.tasks import TaskCalls
+from swarmpy.client.data.backups import BackupCalls
+from swarmpy.client.data.stack_restores import StackRestoreCalls
+from swarmpy.client.data.volume_archives import VolumeArchiveCalls
+from swarmpy.client.data.volume_moves import VolumeMoveCalls
+from swarmpy.client.data.volume_restores import VolumeRestoreCalls
+from swarmpy.client.data.volumes import VolumeCalls
+from swarmpy.client.deploy.stack_commands import StackCommandCalls
+from swarmpy.client.transport.address import selected_context
+from swarmpy.client.transport.connection import Connection
+from swarmpy.client.transport.dialing import dial_local
+from swarmpy.client.transport.targets import LocalSocket, Managers, SshManagers, resolve
 from swarmpy.core.auth.credentials import INVITATION_PREFIX
 from swarmpy.errors import InvalidInput, PermissionDenied
 from swarmpy.rpc.grpc_channel import channel_to
 
 if TYPE_CHECKING:
-    from swarmpy.client.contexts import Context
+    from swarmpy.client.transport.contexts import Context
     from swarmpy.security.node_identity import NodeIdentity
 
 
@@ -132,7 +132,7 @@ async def _connection_to(
     if isinstance(target, LocalSocket):
         return Connection([target.target], dial_local)
     if isinstance(target, SshManagers):
-        from swarmpy.client.ssh import SshConnection  # noqa: PLC0415  only needed for remote use
+        from swarmpy.client.transport.ssh import SshConnection  # noqa: PLC0415  only needed for remote use
 
         return SshConnection(target.targets, context)
     credentials = await asyncio.to_thread(_identity, identity)
@@ -158,7 +158,7 @@ def _require_unexpired(context: Context, identity: NodeIdentity) -> None:
 def _identity(given: NodeIdentity | Path | None) -> NodeIdentity:
     if given is not None and not isinstance(given, Path):
         return given
-    from swarmpy.client.identity import read_identity  # noqa: PLC0415  only needed for remote use
+    from swarmpy.client.transport.identity import read_identity  # noqa: PLC0415  only needed for remote use
 
     return read_identity(given or _identity_path())
 

@@ -1,6 +1,6 @@
-"""The released names of `swarmpy.client.cache`."""
+"""The released names of `swarmpy.client.watch.cache`."""
 
-from swarmpy.client.cache import TABLE_OF, ObjectCache
+from swarmpy.client.watch.cache import TABLE_OF, ObjectCache
 
 __all__ = ["TABLE_OF", "Picture"]
 

@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from swarmpy.client.progress import failure_since
+from swarmpy.client.watch.progress import failure_since
 from swarmpy.core.model.service import is_current_version
 from swarmpy.core.model.slots import SlotKey, oldest_first, slot_key
 from swarmpy.core.model.task import (

@@ -11,7 +11,7 @@ from dataclasses import asdict, dataclass, field, fields, replace
 from pathlib import Path
 from typing import Any
 
-from swarmpy.client.targets import API_PORT, default_socket
+from swarmpy.client.transport.targets import API_PORT, default_socket
 from swarmpy.core.cluster.capabilities import RELEASE_0_2, require_known
 from swarmpy.core.cluster.free_disk import DEFAULT_MIN_FREE, MinFreeDisk
 from swarmpy.core.cluster.memory import MIB

@@ -6,9 +6,9 @@ from collections.abc import Callable, Collection, Hashable
 from contextlib import aclosing
 from typing import Any
 
-from swarmpy.client.cache import TABLE_OF
 from swarmpy.client.client import Client
 from swarmpy.client.streams import Changes
+from swarmpy.client.watch.cache import TABLE_OF
 from swarmpy.core.model.node import is_schedulable
 from swarmpy.errors import NotFound, PermissionDenied, SwarmPyError
 from swarmpy.pb.objects_pb2 import Node, Service, Stack, Task, Verdict

@@ -4,8 +4,8 @@ import socket
 from pathlib import Path
 
 from swarmpy.client.client import Client
-from swarmpy.client.connection import Connection
-from swarmpy.client.dialing import dial_local
+from swarmpy.client.transport.connection import Connection
+from swarmpy.client.transport.dialing import dial_local
 from swarmpy.dockerapi.app import DockerApp
 from swarmpy.dockerapi.connection import SERVER_OPTIONS, DockerConnection
 from swarmpy.dockerapi.context import Context, FullAccess, LocalNode

@@ -8,7 +8,8 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
-from swarmpy.client.streams import Changes, _to_changes
+from swarmpy.client.api.streams import _to_changes
+from swarmpy.client.streams import Changes
 from swarmpy.core.findings.catalogue.git import EMPTY_SECRET_KEY, UNREPLACED_VARIABLE
 from swarmpy.core.model.kubernetes.kubernetes_object import TABLE as KUBERNETES_TABLE
 from swarmpy.core.stack.git_source import content_hash, is_named_in, title

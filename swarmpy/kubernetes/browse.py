@@ -6,8 +6,8 @@ No watch here names the permission to read Secrets, so the managers never send t
 from collections.abc import AsyncGenerator, Iterable, Sequence
 from contextlib import aclosing
 
-from swarmpy.client.cache import ObjectCache
 from swarmpy.client.client import Client
+from swarmpy.client.watch.cache import ObjectCache
 from swarmpy.errors import NotFound
 from swarmpy.kubernetes.apiserver.reading.live_objects import LiveObjects
 from swarmpy.kubernetes.encode.cluster import ClusterView, Object

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from datetime import UTC, datetime
 from typing import Any, Final
 
-from swarmpy.client.cache import ObjectCache
+from swarmpy.client.watch.cache import ObjectCache
 from swarmpy.core.model.kubernetes.kubernetes_object import LAST_APPLIED, Object
 from swarmpy.core.model.service import is_bare, kind_of
 from swarmpy.core.model.volumes import data_kind

@@ -3885,7 +3885,7 @@ class ChangeSample(_message.Message):
     LINE_HASHES_FIELD_NUMBER: _builtins.int
     base: _builtins.str
     line_hashes: _builtins.bytes
-    """a big-endian CRC-32 for each; client/_git.py defines them"""
+    """a big-endian CRC-32 for each; client/deploy/git.py defines them"""
     def __init__(
         self,
         *,

@@ -11,7 +11,7 @@ from urllib.parse import urlencode
 import grpc
 
 from swarmpy.client.client import Client
-from swarmpy.client.connection import Connection
+from swarmpy.client.transport.connection import Connection
 from swarmpy.core.auth.rbac import USER_PREFIX
 from swarmpy.core.cluster.capabilities import CAPABILITIES, KUBERNETES_OBJECTS
 from swarmpy.errors import Conflict

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 import pytest
 
 from swarmpy.agent.session import SessionState
-from swarmpy.client.dialing import dial_local
+from swarmpy.client.transport.dialing import dial_local
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.daemon.diagnostics.status import NodeStatus
 from swarmpy.daemon.roles.locked import NotLocked, serve_lock

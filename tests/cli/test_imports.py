@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from swarmpy.cli.main import COMMANDS
-from swarmpy.client.cache import TABLE_OF
+from swarmpy.client.watch.cache import TABLE_OF
 from swarmpy.store.tables import SCHEMAS
 from tests.cli.conftest import Run
 

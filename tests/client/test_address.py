@@ -5,8 +5,8 @@ from pathlib import Path
 import pytest
 
 from swarmpy.client.client import Client
-from swarmpy.client.identity import read_identity
-from swarmpy.client.targets import LocalSocket, Managers, default_socket, resolve
+from swarmpy.client.transport.identity import read_identity
+from swarmpy.client.transport.targets import LocalSocket, Managers, default_socket, resolve
 from swarmpy.errors import InvalidInput
 
 

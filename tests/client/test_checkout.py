@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from swarmpy.client._checkout import read_checkout
+from swarmpy.client.deploy.checkout import read_checkout
 from swarmpy.pb.objects_pb2 import StackRevision
 from tests.checkouts import clone, commit, git, repository
 

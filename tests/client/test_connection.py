@@ -8,8 +8,8 @@ import grpc
 import pytest
 
 from swarmpy.client.client import Client
-from swarmpy.client.connection import Connection
-from swarmpy.client.dialing import dial_local
+from swarmpy.client.transport.connection import Connection
+from swarmpy.client.transport.dialing import dial_local
 from swarmpy.errors import (
     DaemonUnreachable,
     EngineUnavailable,

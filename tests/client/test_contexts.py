@@ -8,11 +8,11 @@ from pathlib import Path
 
 import pytest
 
-from swarmpy.client import contexts
-from swarmpy.client.address import selected_context
 from swarmpy.client.client import Client
-from swarmpy.client.contexts import Context
-from swarmpy.client.targets import SshManagers, contexts_file
+from swarmpy.client.transport import contexts
+from swarmpy.client.transport.address import selected_context
+from swarmpy.client.transport.contexts import Context
+from swarmpy.client.transport.targets import SshManagers, contexts_file
 from swarmpy.errors import InvalidInput, NotFound
 from tests.client.test_remote import advertise, install_authority, issue
 

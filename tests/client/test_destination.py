@@ -8,7 +8,7 @@ from contextlib import closing
 
 import pytest
 
-from swarmpy.client._destination import Destination, free_path, local_name
+from swarmpy.client.data.destination import Destination, free_path, local_name
 from swarmpy.errors import AlreadyExists, StorageCorrupt
 from swarmpy.pb.backup_files_pb2 import (
     VOLUME_FILE_TYPE_DIRECTORY,

@@ -6,10 +6,10 @@ import time
 
 import pytest
 
-from swarmpy.client import connection
 from swarmpy.client.client import Client
-from swarmpy.client.connection import Connection
-from swarmpy.client.dialing import dial_local
+from swarmpy.client.transport import connection
+from swarmpy.client.transport.connection import Connection
+from swarmpy.client.transport.dialing import dial_local
 from swarmpy.errors import NoLeader, NotLeader, OutcomeUnknown, TimedOut
 from swarmpy.pb.dispatcher_pb2 import LogLine
 from tests.client.served import served

@@ -4,7 +4,7 @@ import os
 
 import pytest
 
-from swarmpy.client import offer_cache
+from swarmpy.client.push import offer_cache
 from swarmpy.pb.images_pb2 import ImageOffer
 
 OFFER = ImageOffer(config=b"{}", layer_sizes=[1, 2])

@@ -4,9 +4,10 @@ from dataclasses import dataclass, field
 
 import pytest
 
-from swarmpy.client.cache import ObjectCache
-from swarmpy.client.progress import Progress, ServiceProgress, service_progress
+from swarmpy.client.progress import Progress, ServiceProgress
 from swarmpy.client.streams import Changes
+from swarmpy.client.watch.cache import ObjectCache
+from swarmpy.client.watch.progress import service_progress
 from swarmpy.pb.control_pb2 import RemovedRow
 from swarmpy.pb.objects_pb2 import (
     ROLLOUT_STATE_COMPLETED,

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from swarmpy.client.client import Client
-from swarmpy.client.identity import read_identity
+from swarmpy.client.transport.identity import read_identity
 from swarmpy.errors import DaemonUnreachable
 from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER
 from swarmpy.security.certificates import Authority, new_key_and_csr

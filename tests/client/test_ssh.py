@@ -12,11 +12,11 @@ from contextlib import ExitStack, suppress
 import psutil
 import pytest
 
-from swarmpy.client import contexts
 from swarmpy.client.client import Client
-from swarmpy.client.contexts import Context
-from swarmpy.client.ssh import Ssh
-from swarmpy.client.targets import SshAddress, resolve
+from swarmpy.client.transport import contexts
+from swarmpy.client.transport.contexts import Context
+from swarmpy.client.transport.ssh import Ssh
+from swarmpy.client.transport.targets import SshAddress, resolve
 from swarmpy.errors import DaemonUnreachable, InvalidInput, WrongState
 from swarmpy.pb.objects_pb2 import Cluster
 from tests.client.test_remote import advertise

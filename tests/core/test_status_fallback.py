@@ -2,7 +2,7 @@
 
 import pytest
 
-from swarmpy.client.progress import progress_of
+from swarmpy.client.watch.progress import progress_of
 from swarmpy.core.status.fallback import assess, assess_tasks
 from swarmpy.core.status.replicas import Replicas
 from swarmpy.pb import objects_pb2 as o

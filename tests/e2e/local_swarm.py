@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from swarmpy import SyncClient
-from swarmpy.client.identity import read_stored_identity
+from swarmpy.client.transport.identity import read_stored_identity
 from tests.e2e import command_line
 from tests.e2e.cluster import until
 from tests.e2e.command_line import CommandResult

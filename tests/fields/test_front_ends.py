@@ -16,7 +16,7 @@ import typer
 from swarmpy.cli.flags.base import drop, with_flags
 from swarmpy.cli.flags.service import ChangeFlags
 from swarmpy.cli.flags.service_spec import apply_change
-from swarmpy.client.cache import ObjectCache
+from swarmpy.client.watch.cache import ObjectCache
 from swarmpy.core.model.requests import limits_of
 from swarmpy.dockerapi.swarm.from_native import from_native
 from swarmpy.dockerapi.swarm.schema import decode_service_spec

@@ -1,6 +1,6 @@
 """Endpoints and EndpointSlices follow the pods that a Service selects."""
 
-from swarmpy.client.cache import ObjectCache
+from swarmpy.client.watch.cache import ObjectCache
 from swarmpy.kubernetes.encode.cluster import ClusterView
 from swarmpy.kubernetes.encode.endpoints import endpoint_slices, endpoints
 from swarmpy.pb.objects_pb2 import LoadBalancer, Stack

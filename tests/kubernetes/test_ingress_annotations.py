@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from swarmpy.client.cache import ObjectCache
 from swarmpy.client.streams import Changes
+from swarmpy.client.watch.cache import ObjectCache
 from swarmpy.core.routes.filters import CorsFilter
 from swarmpy.errors import InvalidManifest
 from swarmpy.kubernetes.decode.ingress_annotations import NGINX

@@ -4,8 +4,8 @@ from typing import Any
 
 import pytest
 
-from swarmpy.client.cache import ObjectCache
 from swarmpy.client.streams import Changes
+from swarmpy.client.watch.cache import ObjectCache
 from swarmpy.kubernetes.encode.cluster import ClusterView, Object
 from swarmpy.kubernetes.encode.columns import POD_COLUMNS
 from swarmpy.kubernetes.encode.pods.pod import pods

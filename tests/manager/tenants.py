@@ -6,7 +6,7 @@ import grpc
 import yaml
 
 from swarmpy.client.client import Client
-from swarmpy.client.connection import Connection
+from swarmpy.client.transport.connection import Connection
 from swarmpy.core.cluster.capabilities import CAPABILITIES, KUBERNETES_OBJECTS
 from swarmpy.kubernetes.decode.load import load_objects
 from swarmpy.manager.kubernetes.derived import KIND_OF_TABLE

@@ -6,7 +6,7 @@ import grpc
 import pytest
 
 from swarmpy.client.client import Client
-from swarmpy.client.connection import Connection
+from swarmpy.client.transport.connection import Connection
 from swarmpy.core.cluster.capabilities import CAPABILITIES, RELEASE_0_3, RELEASE_0_7, Capability
 from swarmpy.core.cluster.protocol_versions import SUPPORTED, to_wire
 from swarmpy.core.model.field_search import can_have

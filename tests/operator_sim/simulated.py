@@ -7,7 +7,7 @@ import tempfile
 import traceback
 from pathlib import Path
 
-from swarmpy.client.connection import Connection
+from swarmpy.client.transport.connection import Connection
 from swarmpy.core.network.ports import NO_ANSWER
 from swarmpy.core.network.routing import Listener
 from swarmpy.core.routes.headers import Forwarded, cached_headers

@@ -23,7 +23,7 @@ import typer.main
 
 from swarmpy import Client, SyncClient
 from swarmpy.cli.main import app
-from swarmpy.client.connection import Connection
+from swarmpy.client.transport.connection import Connection
 from swarmpy.testing.clock import VirtualClock
 from tests.fake_dns import use_records
 from tests.operator_sim.observations import Command, Line

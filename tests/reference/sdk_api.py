@@ -23,13 +23,13 @@ These are the methods of `swarmpy.Client`, which you `await` or iterate with `as
 Start with the [guide](sdk.md)."""
 SECTIONS = {
     "Connections": "client sync",
-    "Stacks": "_stack_commands stacks loaded_stacks git_sources _stack_variables",
+    "Stacks": "stack_commands stacks loaded_stacks git_sources stack_variables",
     "Waits and streams": "wait streams",
     "Services and tasks": "services cron_jobs tasks",
     "Configs, secrets and networks": "dependencies routes load_balancers",
     "Images and registries": "images registries",
     "Volumes and backups": "volumes volume_moves volume_archives volume_restores backups "
-    "_stack_restores storage",
+    "stack_restores storage",
     "The swarm and its nodes": "cluster nodes notifications",
     "Users and access": "accounts",
     "Kubernetes and Docker objects": "objects docker_semantics",

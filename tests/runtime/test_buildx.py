@@ -2,9 +2,9 @@
 
 import pytest
 
-from swarmpy.client import _image_export
-from swarmpy.client._image_export import LocalImage, skippable_layers
-from swarmpy.client.image_upload import exported
+from swarmpy.client.push import image_export as _image_export
+from swarmpy.client.push.image_export import LocalImage, skippable_layers
+from swarmpy.client.push.image_upload import exported
 from swarmpy.core.container.images import ImageBuild
 from swarmpy.errors import ImageMissing
 from swarmpy.pb.objects_pb2 import Node

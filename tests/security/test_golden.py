@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from swarmpy.client.identity import read_identity, read_stored_identity
+from swarmpy.client.transport.identity import read_identity, read_stored_identity
 from swarmpy.daemon.keys.data_key_file import KeyFiles
 from swarmpy.errors import InvalidInput, StorageCorrupt
 from swarmpy.pb.keys_pb2 import BackupFile, BackupHeader, KeyFile, KeyRing

@@ -9,7 +9,7 @@ import pytest
 import yaml
 
 from swarmpy.client.client import Client
-from swarmpy.client.connection import Connection
+from swarmpy.client.transport.connection import Connection
 from swarmpy.errors import RolledBack, Unhealthy
 from swarmpy.manager.queries.service_status import service_statuses
 from swarmpy.manifest.load import load_stack_text

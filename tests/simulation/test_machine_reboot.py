@@ -9,8 +9,8 @@ import pytest
 from swarmpy import SyncClient
 from swarmpy.cli.machine import inventory, reboot, reboot_required, rolling
 from swarmpy.cli.machine.host import report
-from swarmpy.client.connection import Connection
-from swarmpy.client.targets import SshAddress
+from swarmpy.client.transport.connection import Connection
+from swarmpy.client.transport.targets import SshAddress
 from swarmpy.core.model.task import is_serving
 from swarmpy.errors import DaemonUnreachable
 from swarmpy.manager.dispatcher.balancers import compute_endpoints

@@ -43,7 +43,7 @@ from swarmpy.cli.output.progress import undo_command, wait
 from swarmpy.cli.output.volumes import (
     stacks_with_same_volumes,
 )
-from swarmpy.client._deployment import Deployment
+from swarmpy.client.deploy.deployment import Deployment
 from swarmpy.core.findings.catalogue import accepted_codes
 from swarmpy.core.findings.catalogue.origin import PROJECT_CHANGED
 from swarmpy.core.findings.catalogue.storage import STACK_MAY_BE_RENAMED
@@ -115,7 +115,7 @@ def deploy(
             render.note("making a restore point first")
         _execute(command, deployment)
         if command.builder is not None:
-            from swarmpy.client._builds import remove_old_tags  # noqa: PLC0415  slow to import
+            from swarmpy.client.deploy.builds import remove_old_tags  # noqa: PLC0415  slow to import
 
             command.client.run(remove_old_tags(command.client.client, command.loaded))
 
@@ -190,7 +190,7 @@ def _load(
         except InvalidManifest:
             check_target_of_invalid_files(swarm.client, name, paths, printer)
             raise
-        from swarmpy.client._builds import with_builds_of  # noqa: PLC0415  slow to import
+        from swarmpy.client.deploy.builds import with_builds_of  # noqa: PLC0415  slow to import
 
         loaded = with_builds_of(loaded, flags.services or ())
         if flags.no_build or not loaded.builds:
@@ -265,7 +265,7 @@ def _resolve(command: Command) -> Deployment:
     """Build the images and look up the tags. Return a deployment with the complete request."""
     from swarmpy.cli.output.build_progress import BuildProgress  # noqa: PLC0415
     from swarmpy.cli.output.push_progress import push_with_progress  # noqa: PLC0415
-    from swarmpy.client._builds import prepare_images  # noqa: PLC0415  slow to import
+    from swarmpy.client.deploy.builds import prepare_images  # noqa: PLC0415  slow to import
 
     client, flags, loaded = command.client, command.flags, command.loaded
     sdk = client.client

@@ -31,7 +31,7 @@ from swarmpy.cli.output.progress import explain_interrupt, wait
 from swarmpy.cli.output.render import ProgressMode
 from swarmpy.cli.output.serialize import plain
 from swarmpy.cli.output.table import Columns
-from swarmpy.client._commits import awaited_commit, until_decided, until_ready
+from swarmpy.client.deploy.commits import awaited_commit, until_decided, until_ready
 from swarmpy.core.findings.finding import uncoded
 from swarmpy.core.stack.git_source import (
     INTERVAL_MAX_S,

@@ -2,10 +2,10 @@
 
 import asyncio
 
-from swarmpy.client.address import selected_target
-from swarmpy.client.local import CALL_TIMEOUT_S
-from swarmpy.client.ssh import Ssh, Tunnel
-from swarmpy.client.targets import SshAddress, SshManagers
+from swarmpy.client.transport.address import selected_target
+from swarmpy.client.transport.local import CALL_TIMEOUT_S
+from swarmpy.client.transport.ssh import Ssh, Tunnel
+from swarmpy.client.transport.targets import SshAddress, SshManagers
 from swarmpy.errors import DaemonUnreachable, SwarmPyError
 from swarmpy.pb.local_pb2 import GetStatusRequest, GetStatusResponse
 from swarmpy.pb.local_pb2_grpc import LocalStub

@@ -12,7 +12,7 @@ import typer
 
 from swarmpy.cli.flags.parse import counts, duration_s
 from swarmpy.cli.output.prompts import prompt_new_passphrase
-from swarmpy.client.targets import API_PORT
+from swarmpy.client.transport.targets import API_PORT
 from swarmpy.core.dns.zone import DOMAIN
 from swarmpy.daemon.keys.key_choice import KeyOptions
 from swarmpy.daemon.settings import (

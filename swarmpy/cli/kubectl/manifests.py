@@ -16,7 +16,7 @@ from swarmpy.cli.kubectl.objects import fetch_all_kinds, wait_until
 from swarmpy.cli.output import render, time
 from swarmpy.cli.output.findings import FindingPrinter
 from swarmpy.cli.output.progress import explain_interrupt, wait
-from swarmpy.client.cache import ObjectCache
+from swarmpy.client.watch.cache import ObjectCache
 from swarmpy.core.model.kubernetes.kubernetes_object import TABLE, display_name
 from swarmpy.errors import InvalidInput, NotFound
 from swarmpy.kubernetes.decode.load import MISSING, read_sources

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 
 from swarmpy import Client, SyncClient
 from swarmpy.cli.task_lookup import find_native, pick_task
-from swarmpy.client.cache import ObjectCache
+from swarmpy.client.watch.cache import ObjectCache
 from swarmpy.core.model.kubernetes.kubernetes_object import TABLE
 from swarmpy.core.model.service import NO_STACK, kind_of
 from swarmpy.errors import InvalidInput, NotFound, TimedOut

@@ -15,8 +15,8 @@ from swarmpy.cli.local.locate import local_state_dir
 from swarmpy.cli.local.unlock import prompt_for_key
 from swarmpy.cli.output import render
 from swarmpy.cli.output.prompts import prompt_new_passphrase
-from swarmpy.client.address import selected_context
-from swarmpy.client.targets import LocalSocket, resolve
+from swarmpy.client.transport.address import selected_context
+from swarmpy.client.transport.targets import LocalSocket, resolve
 from swarmpy.daemon.settings import default_state_dir, is_member, load
 from swarmpy.errors import AlreadyExists, DaemonUnreachable, InvalidInput, Locked
 from swarmpy.pb.keys_pb2 import BackupContent

@@ -16,8 +16,8 @@ from swarmpy.cli.lazy import group_app
 from swarmpy.cli.local.locate import local_state_dir
 from swarmpy.cli.output import render, time
 from swarmpy.cli.output.table import Columns
-from swarmpy.client.address import selected_context
-from swarmpy.client.targets import LocalSocket
+from swarmpy.client.transport.address import selected_context
+from swarmpy.client.transport.targets import LocalSocket
 from swarmpy.daemon import config_keys, systemd
 from swarmpy.daemon.log_file import LogReader, since
 from swarmpy.daemon.settings import Settings, default_state_dir, is_member, load

@@ -16,8 +16,8 @@ from swarmpy.cli.local import unlock_key
 from swarmpy.cli.local.unlock import prompt_for_key
 from swarmpy.cli.output import render
 from swarmpy.cli.output.volumes import warn_about_old_managers
-from swarmpy.client.identity import read_stored_identity
-from swarmpy.client.local import LocalClient
+from swarmpy.client.transport.identity import read_stored_identity
+from swarmpy.client.transport.local import LocalClient
 from swarmpy.daemon.settings import Settings
 from swarmpy.errors import InvalidInput, NoLeader, SwarmPyError
 from swarmpy.pb.local_pb2 import LOCK_KIND_NONE, LOCK_KIND_UNLOCK_KEY

@@ -7,7 +7,7 @@ import typer
 from swarmpy.cli.flags.node import StateDirOption, settings_of
 from swarmpy.cli.lazy import command_app
 from swarmpy.cli.output import render
-from swarmpy.client.identity import read_stored_identity
+from swarmpy.client.transport.identity import read_stored_identity
 from swarmpy.daemon.settings import Settings
 from swarmpy.errors import InvalidInput, WrongState
 from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER

@@ -6,8 +6,8 @@ Listings import this module, so the daemon's modules are imported only where the
 from pathlib import Path
 
 from swarmpy import SyncClient
-from swarmpy.client.address import selected_target
-from swarmpy.client.targets import LocalSocket, resolve
+from swarmpy.client.transport.address import selected_target
+from swarmpy.client.transport.targets import LocalSocket, resolve
 from swarmpy.errors import InvalidInput
 
 
@@ -39,7 +39,7 @@ def resolve_self(client: SyncClient, node: str) -> str:
 
 
 def _node_id(directory: Path) -> str:
-    from swarmpy.client.identity import read_stored_identity  # noqa: PLC0415
+    from swarmpy.client.transport.identity import read_stored_identity  # noqa: PLC0415
 
     try:
         return read_stored_identity(directory).node_id

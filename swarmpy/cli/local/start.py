@@ -15,9 +15,9 @@ from swarmpy.cli.flags.base import StringList, empty_list, repeatable, with_flag
 from swarmpy.cli.flags.node import ReadyTimeoutOption, StateDirOption, settings_of
 from swarmpy.cli.lazy import command_app
 from swarmpy.cli.output import render
-from swarmpy.client.address import selected_context
-from swarmpy.client.local import LocalClient
-from swarmpy.client.targets import DEFAULT_CONTEXT, UNIX, default_socket
+from swarmpy.client.transport.address import selected_context
+from swarmpy.client.transport.local import LocalClient
+from swarmpy.client.transport.targets import DEFAULT_CONTEXT, UNIX, default_socket
 from swarmpy.daemon import bootstrap
 from swarmpy.daemon.keys.key_choice import KeyOptions
 from swarmpy.daemon.settings import Settings

@@ -19,9 +19,9 @@ from swarmpy.cli.local.locate import local_socket_path, local_state_dir
 from swarmpy.cli.output import render, time
 from swarmpy.cli.output.messages import escaped_lines
 from swarmpy.cli.output.serialize import enum_value_name, plain
-from swarmpy.client.address import selected_context
-from swarmpy.client.local import LocalClient
-from swarmpy.client.targets import LocalSocket, resolve
+from swarmpy.client.transport.address import selected_context
+from swarmpy.client.transport.local import LocalClient
+from swarmpy.client.transport.targets import LocalSocket, resolve
 from swarmpy.daemon.diagnostics.conditions import Reason, condition
 from swarmpy.daemon.settings import command_for, default_state_dir, is_member, load
 from swarmpy.errors import (

@@ -6,7 +6,7 @@ from pathlib import Path
 from swarmpy.cli.flags.node import StateDirOption
 from swarmpy.cli.lazy import command_app
 from swarmpy.cli.output import render
-from swarmpy.client.targets import LocalSocket, resolve
+from swarmpy.client.transport.targets import LocalSocket, resolve
 from swarmpy.daemon.install import layout
 from swarmpy.daemon.settings import default_state_dir, is_member
 from swarmpy.errors import WrongState

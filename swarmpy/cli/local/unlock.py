@@ -5,7 +5,7 @@ from swarmpy.cli.lazy import command_app
 from swarmpy.cli.local.locate import local_socket_path, local_state_dir
 from swarmpy.cli.output import render
 from swarmpy.cli.output.prompts import prompt_secret
-from swarmpy.client.local import LocalClient
+from swarmpy.client.transport.local import LocalClient
 from swarmpy.errors import WrongState
 from swarmpy.pb.local_pb2 import (
     LOCK_KIND_NODE_KEY,

@@ -20,7 +20,7 @@ from swarmpy.cli.machine.upgrade import Upgrade
 from swarmpy.cli.output import render, time
 from swarmpy.cli.output.serialize import enum_value_name
 from swarmpy.cli.output.table import Columns
-from swarmpy.client import contexts
+from swarmpy.client.transport import contexts
 from swarmpy.errors import InvalidInput
 from swarmpy.pb.types_pb2 import NodeState
 

@@ -5,7 +5,7 @@ from contextlib import suppress
 
 from swarmpy import SyncClient
 from swarmpy.cli.machine.inventory import node_name, wait_until
-from swarmpy.client.identity import read_stored_identity
+from swarmpy.client.transport.identity import read_stored_identity
 from swarmpy.core.findings.catalogue.nodes import NODE_NEEDED_FOR_QUORUM
 from swarmpy.daemon.bootstrap import stored_settings
 from swarmpy.daemon.diagnostics.conditions import Reason

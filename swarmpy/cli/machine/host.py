@@ -15,8 +15,8 @@ from typing import IO
 
 from swarmpy.cli.output import render
 from swarmpy.cli.output.messages import escape_controls, escaped_lines
-from swarmpy.client.ssh import SEARCH_PATH, SSH_FAILED, Ssh, SshProcess, private_directory
-from swarmpy.client.targets import SshAddress
+from swarmpy.client.transport.ssh import SEARCH_PATH, SSH_FAILED, Ssh, SshProcess, private_directory
+from swarmpy.client.transport.targets import SshAddress
 from swarmpy.errors import (
     DaemonUnreachable,
     InvalidInput,

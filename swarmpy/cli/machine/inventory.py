@@ -5,10 +5,10 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 
 from swarmpy.cli.machine.host import Host
-from swarmpy.client import contexts
-from swarmpy.client.address import selected_context, selected_target
-from swarmpy.client.ssh import Ssh
-from swarmpy.client.targets import SshAddress, SshManagers
+from swarmpy.client.transport import contexts
+from swarmpy.client.transport.address import selected_context, selected_target
+from swarmpy.client.transport.ssh import Ssh
+from swarmpy.client.transport.targets import SshAddress, SshManagers
 from swarmpy.errors import InvalidInput, Locked, SwarmPyError, TimedOut, Unavailable, WrongState
 from swarmpy.pb.objects_pb2 import Node
 from swarmpy.security.certificates import Subject

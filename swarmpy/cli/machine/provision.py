@@ -14,9 +14,9 @@ from swarmpy.cli.machine.host import STATE_DIR, Host, HostFacts, log_in, report,
 from swarmpy.cli.machine.package import Package
 from swarmpy.cli.machine.replacement import Replacement, warn_if_lost_node_matches
 from swarmpy.cli.output import render
-from swarmpy.client import contexts
-from swarmpy.client.contexts import Context
-from swarmpy.client.targets import SshAddress
+from swarmpy.client.transport import contexts
+from swarmpy.client.transport.contexts import Context
+from swarmpy.client.transport.targets import SshAddress
 from swarmpy.core.findings.catalogue.nodes import TWO_MANAGERS
 from swarmpy.daemon.install.version_skew import skew_problem
 from swarmpy.errors import AlreadyExists, SwarmPyError, TimedOut, WrongState

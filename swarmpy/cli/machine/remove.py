@@ -11,9 +11,9 @@ from swarmpy.cli.machine.route_names import warn_about_route_names
 from swarmpy.cli.machine.volumes import check_moved, check_volumes
 from swarmpy.cli.output import render
 from swarmpy.cli.output.volumes import warn_about_old_hosts
-from swarmpy.client import contexts
-from swarmpy.client.address import selected_context, selected_target
-from swarmpy.client.targets import ADDRESSES_LIMIT, SshAddress, SshManagers
+from swarmpy.client.transport import contexts
+from swarmpy.client.transport.address import selected_context, selected_target
+from swarmpy.client.transport.targets import ADDRESSES_LIMIT, SshAddress, SshManagers
 from swarmpy.core.model.node import is_ready
 from swarmpy.errors import DaemonUnreachable, TimedOut, WrongState
 from swarmpy.pb.objects_pb2 import Node

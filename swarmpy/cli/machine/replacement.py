@@ -17,7 +17,7 @@ from swarmpy.cli.machine import inventory
 from swarmpy.cli.machine.host import Host
 from swarmpy.cli.output import render
 from swarmpy.cli.output.volumes import warn_about_old_hosts
-from swarmpy.client.targets import SshAddress
+from swarmpy.client.transport.targets import SshAddress
 from swarmpy.core.findings.catalogue.nodes import HOST_MATCHES_LOST_NODE
 from swarmpy.core.model.events import format_utc_time
 from swarmpy.core.model.node import is_down, role_when_lost

@@ -7,7 +7,7 @@ from swarmpy import SyncClient
 from swarmpy.cli.machine import inventory
 from swarmpy.cli.machine.host import Host, log_in, report
 from swarmpy.cli.output import render
-from swarmpy.client.targets import SshAddress
+from swarmpy.client.transport.targets import SshAddress
 from swarmpy.errors import SwarmPyError
 from swarmpy.pb.control_pb2 import ListNodesResponse
 from swarmpy.pb.objects_pb2 import Node

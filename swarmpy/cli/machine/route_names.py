@@ -12,7 +12,7 @@ from typing import Final
 
 from swarmpy import SyncClient
 from swarmpy.cli.machine import inventory
-from swarmpy.client.targets import SshAddress
+from swarmpy.client.transport.targets import SshAddress
 from swarmpy.core.findings.catalogue.nodes import NAME_RESOLVES_TO_ONE_NODE
 from swarmpy.pb.objects_pb2 import Node
 from swarmpy.rpc.call_warnings import warn

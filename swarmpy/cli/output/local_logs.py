@@ -4,9 +4,9 @@ from collections.abc import AsyncIterator, Iterator
 
 from swarmpy import SyncClient
 from swarmpy.cli.output import render
-from swarmpy.client.address import selected_target
-from swarmpy.client.dialing import dial_local
-from swarmpy.client.targets import LocalSocket
+from swarmpy.client.transport.address import selected_target
+from swarmpy.client.transport.dialing import dial_local
+from swarmpy.client.transport.targets import LocalSocket
 from swarmpy.errors import InvalidInput, NotFound, SwarmPyError
 from swarmpy.pb.control_pb2 import LogsResponse
 from swarmpy.pb.dispatcher_pb2 import LogOptions

@@ -10,7 +10,7 @@ from swarmpy.cli.output.findings import show_finding
 from swarmpy.cli.output.messages import escape_controls
 from swarmpy.cli.output.serialize import enum_value_name
 from swarmpy.client.progress import BEFORE, Progress, ServiceProgress, TaskProgress
-from swarmpy.client.wait import Asked
+from swarmpy.client.watch.wait import Asked
 from swarmpy.core.findings.catalogue.traffic import NOT_LISTENING
 from swarmpy.core.findings.causes import cause_in, warnings_of
 from swarmpy.core.model.events import node_display_name, task_name

@@ -10,7 +10,7 @@ from swarmpy import Client, SyncClient
 from swarmpy.cli.output import render
 from swarmpy.cli.output.table import align_rows
 from swarmpy.client.progress import Progress
-from swarmpy.client.targets import SshAddress
+from swarmpy.client.transport.targets import SshAddress
 from swarmpy.concurrency.task_group import raising_first_error
 from swarmpy.core.model.node import is_ready
 from swarmpy.core.network.ports import port_runs, protocol_suffix
@@ -99,7 +99,7 @@ def connected_host(address: str) -> str:
     if address.startswith("unix:"):
         return ""
     if address.startswith("ssh:"):
-        from swarmpy.client.ssh import Ssh  # noqa: PLC0415  other connections do not load it
+        from swarmpy.client.transport.ssh import Ssh  # noqa: PLC0415  other connections do not load it
 
         ssh = Ssh.for_host(SshAddress.parse(address))
         host = "" if ssh.has_proxy else ssh.config.get("hostname", ssh.address.host)

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 
 from swarmpy import SyncClient
 from swarmpy.cli.output import render, time
-from swarmpy.client.identity import read_stored_identity
+from swarmpy.client.transport.identity import read_stored_identity
 from swarmpy.core.findings.catalogue import nodes
 from swarmpy.core.storage.protection import data_on
 from swarmpy.errors import SwarmPyError

@@ -6,7 +6,7 @@ such call. They are checked
 
 - by the leader before it stores them (manager/version_gate.py),
 - by a follower before it forwards a request that has them (manager/forwarding.py), and
-- by the SDK before it sends such a request (client/connection.py).
+- by the SDK before it sends such a request (client/transport/connection.py).
 
 Names are sent and stored, so a released one never changes. Neither do its tables and fields, which
 older nodes that advertise the name would not know: an extension is a new capability. An entry stays

@@ -5,8 +5,8 @@ import shutil
 from contextlib import aclosing
 from pathlib import Path
 
-from swarmpy.client.cache import ObjectCache
 from swarmpy.client.client import Client
+from swarmpy.client.watch.cache import ObjectCache
 from swarmpy.core.auth import sso
 from swarmpy.core.auth.pod_security import ENFORCE_LABEL
 from swarmpy.core.auth.rbac import EVERYTHING

@@ -9,7 +9,7 @@ import time
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from swarmpy.client.local import LocalClient
+from swarmpy.client.transport.local import LocalClient
 from swarmpy.core.cluster.protocol_versions import UPGRADE_REMEDY
 from swarmpy.core.model.protocol import TCP, UDP
 from swarmpy.core.network.port_remedies import RESOLVED_REMEDY

@@ -3,7 +3,7 @@
 import time
 from collections.abc import Callable
 
-from swarmpy.client.local import LocalClient
+from swarmpy.client.transport.local import LocalClient
 from swarmpy.daemon.diagnostics.conditions import Reason, condition
 from swarmpy.daemon.lifecycle.startup_log import log_location
 from swarmpy.daemon.settings import Settings

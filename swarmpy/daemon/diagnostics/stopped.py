@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 
-from swarmpy.client.local import CALL_TIMEOUT_S
+from swarmpy.client.transport.local import CALL_TIMEOUT_S
 from swarmpy.core.cluster.slow_disk import REMEDY
 from swarmpy.daemon import config
 from swarmpy.daemon.diagnostics.conditions import Reason, condition, from_fault

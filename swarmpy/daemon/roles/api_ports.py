@@ -164,8 +164,8 @@ class ApiPorts:
 
     def _local_client(self, *metadata: tuple[str, str]) -> Client:
         from swarmpy.client.client import Client  # noqa: PLC0415
-        from swarmpy.client.connection import Connection  # noqa: PLC0415
-        from swarmpy.client.dialing import dial_local  # noqa: PLC0415
+        from swarmpy.client.transport.connection import Connection  # noqa: PLC0415
+        from swarmpy.client.transport.dialing import dial_local  # noqa: PLC0415
 
         address = f"unix:{self._settings.socket_path}"
         return Client(Connection([address], dial_local, metadata=metadata))

@@ -7,8 +7,8 @@ from contextlib import aclosing
 from functools import partial
 from typing import Any
 
-from swarmpy.client.cache import ObjectCache
 from swarmpy.client.client import Client
+from swarmpy.client.watch.cache import ObjectCache
 from swarmpy.core.auth.rbac import EVERYTHING
 from swarmpy.core.model.file_versions import (
     REFERENCES,

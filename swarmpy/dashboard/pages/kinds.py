@@ -6,8 +6,8 @@ from typing import Any, Protocol
 
 import yaml
 
-from swarmpy.client.cache import ObjectCache
 from swarmpy.client.client import Client
+from swarmpy.client.watch.cache import ObjectCache
 from swarmpy.core.auth.rbac import describe_request
 from swarmpy.core.model.pod import all_containers
 from swarmpy.dashboard.following import rendered

@@ -11,9 +11,9 @@ from contextlib import aclosing
 from dataclasses import dataclass
 from typing import Any
 
-from swarmpy.client.cache import TABLE_OF
 from swarmpy.client.client import Client
 from swarmpy.client.streams import Changes
+from swarmpy.client.watch.cache import TABLE_OF
 from swarmpy.core.model.file_versions import family_of
 from swarmpy.core.model.service import desired_replicas
 from swarmpy.dockerapi.swarm.exchange import Filters, parse_time_ns

@@ -9,8 +9,8 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Any
 
-from swarmpy.client.cache import ObjectCache
 from swarmpy.client.client import Client
+from swarmpy.client.watch.cache import ObjectCache
 from swarmpy.core.validation.errors import NAME
 from swarmpy.dockerapi.swarm.exchange import not_found
 from swarmpy.dockerapi.swarm.to_native import STACK_LABEL

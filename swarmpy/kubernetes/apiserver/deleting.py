@@ -3,8 +3,8 @@
 import asyncio
 from contextlib import aclosing
 
-from swarmpy.client.cache import ObjectCache
 from swarmpy.client.client import Client
+from swarmpy.client.watch.cache import ObjectCache
 from swarmpy.errors import InvalidInput, TimedOut
 from swarmpy.kubernetes.apiserver import reviews
 from swarmpy.kubernetes.apiserver.options import DeleteOptions

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Collection, Hashable, Iterable, Mapping
 from typing import Any
 
-from swarmpy.client.cache import ObjectCache
+from swarmpy.client.watch.cache import ObjectCache
 from swarmpy.core.model.events import node_name
 from swarmpy.core.model.file_versions import family_of
 from swarmpy.core.model.kubernetes.kubernetes_object import (

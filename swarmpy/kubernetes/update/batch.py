@@ -5,8 +5,8 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import Any
 
-from swarmpy.client.cache import ObjectCache
 from swarmpy.client.client import Client
+from swarmpy.client.watch.cache import ObjectCache
 from swarmpy.core.model.kubernetes.kubernetes_object import LAST_APPLIED, is_secret
 from swarmpy.errors import AlreadyExists, InvalidInput, NotFound, PermissionDenied
 from swarmpy.kubernetes.decode.load import MISSING, OUTCOMES, apply_outcomes

@@ -3,8 +3,8 @@
 from collections.abc import Awaitable, Callable, Iterable
 from contextlib import suppress
 
-from swarmpy.client.cache import ObjectCache
 from swarmpy.client.client import Client
+from swarmpy.client.watch.cache import ObjectCache
 from swarmpy.core.container.step import should_stop
 from swarmpy.core.model.file_versions import REFERENCES, family_of, refers_to
 from swarmpy.core.model.kubernetes.kubernetes_object import TABLE, display_name

@@ -9,8 +9,8 @@ import re
 from collections.abc import Awaitable, Callable
 from typing import Any
 
-from swarmpy.client.cache import ObjectCache
 from swarmpy.client.client import Client
+from swarmpy.client.watch.cache import ObjectCache
 from swarmpy.core.model.file_versions import family_of
 from swarmpy.core.model.kubernetes.kubernetes_object import LAST_APPLIED, resource_version
 from swarmpy.core.model.service import can_be_scaled

@@ -2,8 +2,8 @@
 
 from collections.abc import Iterator
 
-from swarmpy.client.cache import ObjectCache
 from swarmpy.client.client import Client
+from swarmpy.client.watch.cache import ObjectCache
 from swarmpy.core.model.labels import changes_between
 from swarmpy.errors import Conflict, StateConflict
 from swarmpy.kubernetes.encode.cluster import ClusterView, Object

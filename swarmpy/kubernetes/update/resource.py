@@ -5,9 +5,9 @@ from contextlib import aclosing
 from dataclasses import dataclass
 from typing import Any, Protocol
 
-from swarmpy.client.cache import ObjectCache
 from swarmpy.client.client import Client
 from swarmpy.client.streams import Changes
+from swarmpy.client.watch.cache import ObjectCache
 from swarmpy.core.model.kubernetes.kubernetes_events import EVENT
 from swarmpy.core.model.kubernetes.kubernetes_object import TABLE, commit_of
 from swarmpy.errors import Conflict, PermissionDenied

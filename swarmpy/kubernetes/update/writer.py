@@ -12,8 +12,8 @@ from contextlib import aclosing, suppress
 from dataclasses import replace
 from typing import Any
 
-from swarmpy.client.cache import ObjectCache
 from swarmpy.client.client import Client
+from swarmpy.client.watch.cache import ObjectCache
 from swarmpy.core.model.kubernetes.kubernetes_object import TABLE, object_of, with_field
 from swarmpy.errors import (
     AlreadyExists,

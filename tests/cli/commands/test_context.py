@@ -10,7 +10,7 @@ import pytest
 from swarmpy.cli.context_flag import HOST_COMMANDS
 from swarmpy.cli.local import locate, status
 from swarmpy.cli.main import COMMANDS
-from swarmpy.client.targets import resolve
+from swarmpy.client.transport.targets import resolve
 from swarmpy.errors import Locked
 
 
@@ -20,7 +20,9 @@ def swarm_address(run, tmp_path, monkeypatch):
     address = os.environ["SWARMPY_HOST"]
     monkeypatch.delenv("SWARMPY_HOST")
     monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path / "config"))
-    monkeypatch.setattr("swarmpy.client.targets.default_socket", lambda *_, **__: tmp_path / "none")
+    monkeypatch.setattr(
+        "swarmpy.client.transport.targets.default_socket", lambda *_, **__: tmp_path / "none"
+    )
     monkeypatch.setattr(status, "default_state_dir", lambda: tmp_path / "state")
     return address
 
@@ -118,4 +120,4 @@ def test_a_user_without_contexts_loads_no_code_for_them():
         "assert address.selected_context() is None; print(*sys.modules)"
     )
     modules = subprocess.check_output([sys.executable, "-c", program], text=True).split()
-    assert {"swarmpy.client.contexts", "swarmpy.client.ssh"}.isdisjoint(modules)
+    assert {"swarmpy.client.transport.contexts", "swarmpy.client.transport.ssh"}.isdisjoint(modules)

@@ -6,7 +6,7 @@ import pytest
 
 from swarmpy import SyncClient
 from swarmpy.cli.commands.networking import ingress_requests
-from swarmpy.client import routes
+from swarmpy.client.api import routes
 from swarmpy.core.cluster.capabilities import ACCESS_LOG
 from swarmpy.pb.access_log_pb2 import NodeAccessLog
 from swarmpy.pb.ingress_local_pb2 import IngressRequest

@@ -8,8 +8,8 @@ from contextlib import closing
 import pytest
 
 from swarmpy.cli.commands.access.login_redirect import receiving
-from swarmpy.client import contexts
-from swarmpy.client.contexts import Context
+from swarmpy.client.transport import contexts
+from swarmpy.client.transport.contexts import Context
 from swarmpy.errors import WrongState
 from swarmpy.pb.types_pb2 import NODE_ROLE_UNSPECIFIED
 from swarmpy.security.certificates import Authority, new_key_and_csr

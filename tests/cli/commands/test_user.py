@@ -12,10 +12,10 @@ from typer.testing import CliRunner
 
 from swarmpy.cli.commands.access.public_addresses import public_host
 from swarmpy.cli.main import app
-from swarmpy.client import contexts
-from swarmpy.client.identity import read_identity
-from swarmpy.client.ssh import Ssh
-from swarmpy.client.targets import SshAddress
+from swarmpy.client.transport import contexts
+from swarmpy.client.transport.identity import read_identity
+from swarmpy.client.transport.ssh import Ssh
+from swarmpy.client.transport.targets import SshAddress
 from swarmpy.errors import InvalidInput
 from swarmpy.security.invitations import Invitation
 from tests.manager.team import team

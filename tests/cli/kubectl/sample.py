@@ -6,8 +6,8 @@ from contextlib import contextmanager
 from functools import partial
 from typing import Any
 
-from swarmpy.client.cache import ObjectCache
 from swarmpy.client.streams import Changes
+from swarmpy.client.watch.cache import ObjectCache
 from swarmpy.interfaces import Usage
 from swarmpy.pb.access_pb2 import AccountSpec, RoleBindingSpec, RoleSpec
 from swarmpy.pb.causes_pb2 import CAUSE_IMAGE_PULL

@@ -9,7 +9,7 @@ from grpc.aio import insecure_channel
 
 from swarmpy.cli.kubectl.debug.port_forward import _forward
 from swarmpy.client.client import Client
-from swarmpy.client.connection import Connection
+from swarmpy.client.transport.connection import Connection
 from swarmpy.errors import PermissionDenied, SwarmPyError, Unavailable
 from swarmpy.kubernetes.pod_ports import pod_ports
 from swarmpy.pb.types_pb2 import TASK_STATE_RUNNING, PortBinding

@@ -8,7 +8,7 @@ import pytest
 from typer.testing import CliRunner
 
 from swarmpy.cli.main import app
-from swarmpy.client.local import LocalClient
+from swarmpy.client.transport.local import LocalClient
 from swarmpy.core.scheduler.taint import format_taint
 from swarmpy.daemon import bootstrap, dev
 from swarmpy.daemon.diagnostics.doctor import Finding

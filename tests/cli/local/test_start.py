@@ -5,7 +5,7 @@ from typer.testing import CliRunner
 
 from swarmpy.cli.local import readiness
 from swarmpy.cli.main import app
-from swarmpy.client.local import LocalClient
+from swarmpy.client.transport.local import LocalClient
 from swarmpy.core.network.paths.problems import GOSSIP_REMEDY, Causes, path_problems
 from swarmpy.daemon import bootstrap
 from swarmpy.daemon.diagnostics.conditions import Reason, condition

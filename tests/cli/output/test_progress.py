@@ -5,7 +5,8 @@ from dataclasses import replace
 import pytest
 
 from swarmpy.cli.output.progress import _print_lines, _report_canaries, _warn_of_task
-from swarmpy.client.progress import BEFORE, Progress, ServiceProgress, TaskProgress, progress_of
+from swarmpy.client.progress import BEFORE, Progress, ServiceProgress, TaskProgress
+from swarmpy.client.watch.progress import progress_of
 from swarmpy.core.model.canary import describe_canary
 from swarmpy.core.status.replicas import Replicas
 from swarmpy.pb.objects_pb2 import (

@@ -7,9 +7,9 @@ import pytest
 
 from swarmpy.cli.flags.base import ListFlags
 from swarmpy.cli.output.services import show_services
-from swarmpy.client.cache import ObjectCache
-from swarmpy.client.progress import progress_of, service_progress
 from swarmpy.client.streams import Changes
+from swarmpy.client.watch.cache import ObjectCache
+from swarmpy.client.watch.progress import progress_of, service_progress
 from swarmpy.core.model.service import is_job
 from swarmpy.core.scheduler.explain import ExplainInput, explain_service
 from swarmpy.core.stack.outcome import evaluate_outcome

@@ -11,7 +11,7 @@ from contextlib import suppress
 
 import pytest
 
-from swarmpy.client.local import LocalClient
+from swarmpy.client.transport.local import LocalClient
 from swarmpy.errors import SwarmPyError
 from tests.damage import DAMAGES
 from tests.e2e.cluster import until

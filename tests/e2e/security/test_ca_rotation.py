@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from swarmpy import SyncClient
-from swarmpy.client.identity import read_identity
+from swarmpy.client.transport.identity import read_identity
 from swarmpy.errors import PermissionDenied, SwarmPyError
 from tests.e2e.account_access import (
     create_admin,

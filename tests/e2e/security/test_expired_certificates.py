@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from swarmpy.client.identity import read_identity
-from swarmpy.client.local import LocalClient
+from swarmpy.client.transport.identity import read_identity
+from swarmpy.client.transport.local import LocalClient
 from tests.e2e.cluster import until
 from tests.e2e.loopback import LoopbackSwarm
 

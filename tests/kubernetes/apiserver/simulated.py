@@ -11,7 +11,7 @@ from typing import Any
 import yaml
 
 from swarmpy.client.client import Client
-from swarmpy.client.connection import Connection
+from swarmpy.client.transport.connection import Connection
 from swarmpy.kubernetes.apiserver.server import ApiServer
 from swarmpy.kubernetes.decode.load import load_objects
 from swarmpy.kubernetes.update.batch import apply_documents

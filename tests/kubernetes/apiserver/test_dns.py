@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from swarmpy.client.cache import ObjectCache
+from swarmpy.client.watch.cache import ObjectCache
 from swarmpy.core.dns.answer import answer
 from swarmpy.core.dns.query import dashed
 from swarmpy.core.dns.records import ClientScope

@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from swarmpy.client.cache import TABLE_OF, ObjectCache
 from swarmpy.client.streams import Changes
+from swarmpy.client.watch.cache import TABLE_OF, ObjectCache
 from swarmpy.core.model.kubernetes.kubernetes_object import TEMPLATE_ANNOTATION
 from swarmpy.kubernetes.apiserver.reading.history import History
 from swarmpy.kubernetes.apiserver.reading.live_objects import LiveObjects

@@ -12,7 +12,7 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
 from swarmpy.client.client import Client
-from swarmpy.client.connection import Connection
+from swarmpy.client.transport.connection import Connection
 from swarmpy.kubernetes.apiserver.proxy import path_on_host
 from swarmpy.kubernetes.apiserver.server import ApiServer
 from swarmpy.pb.objects_pb2 import LoadBalancer, Role

@@ -12,7 +12,7 @@ import grpc
 import pytest
 
 from swarmpy.client.client import Client
-from swarmpy.client.connection import Connection
+from swarmpy.client.transport.connection import Connection
 from swarmpy.core.auth.rbac import EVERYTHING
 from swarmpy.core.auth.sso import ATTEMPT_TTL_S, login_redirect_uri
 from swarmpy.core.cluster.capabilities import CAPABILITIES

@@ -13,8 +13,8 @@ import pytest
 from swarmpy.agent.images import service
 from swarmpy.agent.images.lazy import PushedImages
 from swarmpy.client.client import Client
-from swarmpy.client.connection import Connection
-from swarmpy.client.image_upload import push_without_layers
+from swarmpy.client.push.image_upload import push_without_layers
+from swarmpy.client.transport.connection import Connection
 from swarmpy.core.cluster.capabilities import CAPABILITIES, RELEASE_0_1, RELEASE_0_6
 from swarmpy.core.cluster.protocol_versions import SUPPORTED, to_wire
 from swarmpy.core.container.images import bind_pushed_images

@@ -6,9 +6,9 @@ from pathlib import Path
 from swarmpy.cli.commands.access import docker_context, kubeconfig
 from swarmpy.cli.commands.access.context import warn_if_overridden
 from swarmpy.cli.output import render
-from swarmpy.client import contexts
-from swarmpy.client.contexts import Context, Contexts
-from swarmpy.client.targets import ADDRESSES_LIMIT
+from swarmpy.client.transport import contexts
+from swarmpy.client.transport.contexts import Context, Contexts
+from swarmpy.client.transport.targets import ADDRESSES_LIMIT
 from swarmpy.errors import AlreadyExists, InvalidInput
 from swarmpy.kubernetes import kubeconfig as document
 from swarmpy.pb.objects_pb2 import ManagerStatus

@@ -11,9 +11,9 @@ from swarmpy.cli.flags.base import InspectFlags, ListFlags, with_flags
 from swarmpy.cli.lazy import group_app
 from swarmpy.cli.output import render
 from swarmpy.cli.output.table import Columns
-from swarmpy.client import contexts
-from swarmpy.client.contexts import Context, Contexts
-from swarmpy.client.targets import DEFAULT_CONTEXT, UNIX, LocalSocket, Managers, resolve
+from swarmpy.client.transport import contexts
+from swarmpy.client.transport.contexts import Context, Contexts
+from swarmpy.client.transport.targets import DEFAULT_CONTEXT, UNIX, LocalSocket, Managers, resolve
 from swarmpy.errors import AlreadyExists, InUse, InvalidInput
 
 app = group_app(
@@ -87,7 +87,7 @@ def _identity_path(host: str, identity: Path | None) -> str:
             f"the managers at {host} require a client certificate",
             remedy="add --identity FILE, or connect with --host ssh://USER@HOST",
         )
-    from swarmpy.client.identity import read_stored_identity  # noqa: PLC0415  slow to import
+    from swarmpy.client.transport.identity import read_stored_identity  # noqa: PLC0415  slow to import
 
     read_stored_identity(identity)
     return str(identity.absolute())

@@ -26,8 +26,8 @@ from swarmpy.cli.commands.access.public_addresses import preferred_endpoints
 from swarmpy.cli.lazy import command_app
 from swarmpy.cli.output import render
 from swarmpy.cli.output.messages import warn
-from swarmpy.client.address import selected_target
-from swarmpy.client.targets import LocalSocket, is_root
+from swarmpy.client.transport.address import selected_target
+from swarmpy.client.transport.targets import LocalSocket, is_root
 from swarmpy.errors import AlreadyExists, DaemonUnreachable, InvalidInput, WrongState
 from swarmpy.pb.objects_pb2 import ManagerStatus
 from swarmpy.security.node_identity import NodeIdentity

@@ -19,7 +19,7 @@ from swarmpy.cli.commands.access.public_addresses import preferred_endpoints
 from swarmpy.cli.lazy import command_app
 from swarmpy.cli.output import render
 from swarmpy.cli.output.yaml_text import as_yaml
-from swarmpy.client.targets import is_root
+from swarmpy.client.transport.targets import is_root
 from swarmpy.errors import InvalidInput
 from swarmpy.kubernetes.encode.cluster import DEFAULT_NAMESPACE, Object
 from swarmpy.kubernetes.kubeconfig import api_address, is_kubeconfig, kubeconfig, merged

@@ -16,8 +16,8 @@ from swarmpy.cli.commands.access import client_setup
 from swarmpy.cli.commands.access.login_redirect import receiving
 from swarmpy.cli.lazy import command_app
 from swarmpy.cli.output import render, time
-from swarmpy.client.address import selected_context
-from swarmpy.client.identity import read_identity
+from swarmpy.client.transport.address import selected_context
+from swarmpy.client.transport.identity import read_identity
 from swarmpy.core.auth import sso
 from swarmpy.errors import InvalidInput, TimedOut
 from swarmpy.pb.sign_in_pb2 import BeginSignIn, FinishSignIn, SignInRequest, SignInResponse

@@ -7,9 +7,9 @@ from contextlib import suppress
 
 from swarmpy import SyncClient
 from swarmpy.cli.output import render
-from swarmpy.client.connection import Connection
-from swarmpy.client.ssh import Ssh
-from swarmpy.client.targets import SshAddress
+from swarmpy.client.transport.connection import Connection
+from swarmpy.client.transport.ssh import Ssh
+from swarmpy.client.transport.targets import SshAddress
 from swarmpy.core.cluster.client_endpoints import client_endpoints
 from swarmpy.core.model.events import node_display_name
 from swarmpy.errors import InvalidInput, WrongState

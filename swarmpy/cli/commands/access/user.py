@@ -13,7 +13,7 @@ from swarmpy.cli.lazy import group_app
 from swarmpy.cli.output import render, time
 from swarmpy.cli.output.table import Columns
 from swarmpy.client.accounts import Membership
-from swarmpy.client.targets import Managers, resolve
+from swarmpy.client.transport.targets import Managers, resolve
 from swarmpy.core.auth.pod_security import PRIVILEGED
 from swarmpy.errors import Ambiguous, DaemonUnreachable, InvalidInput, NotFound, TokenRefused
 from swarmpy.pb.users_pb2 import AddUserResponse, User, UserState

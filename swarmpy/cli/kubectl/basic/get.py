@@ -33,7 +33,7 @@ from swarmpy.cli.kubectl.output import (
 )
 from swarmpy.cli.kubectl.verb import Verb, verb
 from swarmpy.cli.output import time
-from swarmpy.client.cache import ObjectCache
+from swarmpy.client.watch.cache import ObjectCache
 from swarmpy.errors import NotFound
 from swarmpy.kubernetes.encode.selectors import Selection
 from swarmpy.kubernetes.update.resource import stored_filter

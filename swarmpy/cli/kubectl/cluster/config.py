@@ -8,7 +8,7 @@ import typer
 from swarmpy.cli.kubectl.flags import DEFAULT_NAMESPACE, NAMESPACE_VARIABLE
 from swarmpy.cli.kubectl.verb import Verb, verb
 from swarmpy.cli.output.table import align_rows, write_lines
-from swarmpy.client.address import selected_context
+from swarmpy.client.transport.address import selected_context
 from swarmpy.errors import InvalidInput
 
 LOCAL_CONTEXT = "this machine's daemon"

@@ -13,7 +13,7 @@ from swarmpy.cli.kubectl.nodes import NodesArgument, for_each_node
 from swarmpy.cli.kubectl.objects import fetch_tables, wait_until
 from swarmpy.cli.kubectl.verb import Verb, verb
 from swarmpy.cli.output.prompts import confirm_drain
-from swarmpy.client.cache import ObjectCache
+from swarmpy.client.watch.cache import ObjectCache
 from swarmpy.core.model.service import kind_of
 from swarmpy.core.model.task import is_live, should_run
 from swarmpy.errors import NotFound

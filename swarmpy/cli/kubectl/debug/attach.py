@@ -11,7 +11,7 @@ from swarmpy.cli.kubectl.objects import find_pods, wait_until
 from swarmpy.cli.kubectl.verb import Verb, verb
 from swarmpy.cli.output import render
 from swarmpy.cli.output.terminal import exec_in_task
-from swarmpy.client.cache import ObjectCache
+from swarmpy.client.watch.cache import ObjectCache
 from swarmpy.core.model.task import is_terminated
 from swarmpy.errors import TaskRefused, TimedOut, Unhealthy, WrongState
 from swarmpy.kubernetes.encode.cluster import ClusterView, Object

@@ -14,7 +14,7 @@ from swarmpy.cli.kubectl.manifests import ApplyFlags, apply_manifests, dry_run_s
 from swarmpy.cli.kubectl.objects import Target, fetch_snapshot, select_objects
 from swarmpy.cli.kubectl.verb import Verb, verb
 from swarmpy.cli.output.table import write_lines
-from swarmpy.client.cache import ObjectCache
+from swarmpy.client.watch.cache import ObjectCache
 from swarmpy.errors import InvalidInput
 from swarmpy.kubernetes.encode.cluster import Object
 from swarmpy.kubernetes.encode.kind import ResourceType

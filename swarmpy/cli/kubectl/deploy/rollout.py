@@ -28,8 +28,8 @@ from swarmpy.cli.kubectl.verb import Verb
 from swarmpy.cli.lazy import group_app
 from swarmpy.cli.output.progress import explain_interrupt
 from swarmpy.cli.output.table import align_rows, write_lines
-from swarmpy.client.cache import ObjectCache
 from swarmpy.client.progress import ServiceProgress
+from swarmpy.client.watch.cache import ObjectCache
 from swarmpy.errors import InvalidInput, NotFound, WrongState
 from swarmpy.kubernetes.encode.cluster import ClusterView
 from swarmpy.kubernetes.encode.kind import Entry, ResourceType

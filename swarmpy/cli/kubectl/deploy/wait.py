@@ -22,7 +22,7 @@ from swarmpy.cli.kubectl.objects import (
 )
 from swarmpy.cli.kubectl.verb import Verb, verb
 from swarmpy.cli.output.table import write_lines
-from swarmpy.client.cache import ObjectCache
+from swarmpy.client.watch.cache import ObjectCache
 from swarmpy.errors import InvalidInput, NotFound
 from swarmpy.kubernetes import jsonpath
 from swarmpy.kubernetes.encode.cluster import ClusterView, Object

@@ -11,8 +11,8 @@ from collections import defaultdict
 from collections.abc import Collection, Hashable, Iterable, Iterator
 from typing import Any
 
-from swarmpy.client.cache import TABLE_OF, ObjectCache
 from swarmpy.client.streams import Changes
+from swarmpy.client.watch.cache import TABLE_OF, ObjectCache
 from swarmpy.core.model.kubernetes.kubernetes_object import TABLE
 from swarmpy.kubernetes.encode.cluster import INDEXES, ClusterView, Object
 from swarmpy.kubernetes.encode.kind import Name, ResourceType, name_of_view

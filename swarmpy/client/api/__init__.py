@@ -1,0 +1,1 @@
+"""The methods of `Client`, in one module for each kind of object."""

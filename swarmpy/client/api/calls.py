@@ -1,0 +1,10 @@
+"""Base class of the mixins that make up `Client`."""
+
+from swarmpy.client.transport.connection import Connection
+
+
+class Calls:
+    """A group of client methods that share one connection. `Client` combines all groups."""
+
+    def __init__(self, connection: Connection) -> None:
+        self._connection = connection

@@ -1,0 +1,78 @@
+"""Client methods for the variables that a stack stores."""
+
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+
+from swarmpy.client.api.git_sources import GitSourceCalls
+from swarmpy.errors import InvalidInput, NotFound, PermissionDenied, WrongState
+from swarmpy.pb.stack_variables_pb2 import (
+    ListStackVariablesRequest,
+    ReadStackVariablesRequest,
+    StackVariable,
+    UpdateStackVariablesRequest,
+    UpdateStackVariablesResponse,
+)
+
+
+class StackVariableCalls(GitSourceCalls):
+    async def stack_variables(self, stack: str) -> list[StackVariable]:
+        """List the variables that a stack stores, without their values. Raises NotFound."""
+        request = ListStackVariablesRequest(stack=stack)
+        response = await self._connection.read(lambda c: c.ListStackVariables, request)
+        return list(response.variables)
+
+    async def read_stack_variables(self, stack: str) -> dict[str, str]:
+        """Return a stack's stored values, except those that `follow_stack` has stored.
+
+        Raises:
+            NotFound: there is no such stack.
+            PermissionDenied: the caller may not read the stack's secrets.
+        """
+        request = ReadStackVariablesRequest(stack=stack)
+        response = await self._connection.read(lambda c: c.ReadStackVariables, request)
+        return dict(response.values)
+
+    async def update_stack_variables(
+        self, stack: str, values: Mapping[str, str] | None = None, *, remove: Sequence[str] = ()
+    ) -> UpdateStackVariablesResponse:
+        """Store and remove variables for a stack's next deployments, and keep its other ones.
+
+        The values are literal. A stack that does not exist is created, without services.
+
+        Raises:
+            InvalidInput: a name or a value is invalid, or the values are too large.
+            NotFound: a variable to remove is not stored.
+            PermissionDenied: the stack follows Git, and its owner has more rights than the caller.
+            WrongState: a manager runs a version before 0.6.
+        """
+        from swarmpy.core.stack import stored_inputs  # noqa: PLC0415
+
+        if isinstance(remove, str):
+            raise InvalidInput("remove must be a list", remedy='remove=["NAME"]')
+        stored_inputs.validate_variables(values or {})
+        for name in remove:
+            stored_inputs.validate_variable_name(name)
+        request = UpdateStackVariablesRequest(stack=stack, values=values, remove=remove)
+        return await self._connection.write(lambda c: c.UpdateStackVariables, request)
+
+    async def _listed_variables(self, stack: str) -> list[StackVariable]:
+        """Like `stack_variables`, but also for a new stack and for an older leader."""
+        try:
+            return await self.stack_variables(stack)
+        except NotFound, PermissionDenied:  # any deployer of a stack may list its variables
+            return []
+        except WrongState:  # a manager before 0.6 lacks the call
+            names: list[str] = []
+            with suppress(WrongState):  # one before 0.4 lacks this one too
+                sources = (one for one in await self.git_sources() if one.name == stack)
+                names = [name for source in sources for name in source.stored_variables]
+            return [StackVariable(name=name) for name in names]
+
+    async def _stored_values(self, stack: str) -> dict[str, str | None]:
+        """Return the stored variables for `load_stack`, with None for each unreadable value."""
+        variables = await self._listed_variables(stack)
+        values: dict[str, str | None] = {one.name: None for one in variables}
+        if any(one.readable for one in variables):  # each read is in the audit log
+            with suppress(PermissionDenied):
+                values.update(await self.read_stack_variables(stack))
+        return values

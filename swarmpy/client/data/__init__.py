@@ -1,0 +1,1 @@
+"""The methods of `Client` for volumes and their backups."""

@@ -1,0 +1,1 @@
+"""Deploys a Compose project: load, build, plan and commit."""

@@ -1,0 +1,76 @@
+"""Prepares the deployment that applies a stack's stored variables without a checkout."""
+
+from collections.abc import Callable, Sequence
+
+from swarmpy.client.deploy.deployment import Deployment
+from swarmpy.client.deploy.loaded_stacks import LoadedStackCalls, _LoadedStack
+from swarmpy.core.stack.builds import BuiltImages
+from swarmpy.core.stack.running_stack import RunningStack
+from swarmpy.errors import StateConflict, WrongState
+from swarmpy.pb.control_pb2 import DeployStackRequest
+from swarmpy.pb.findings_pb2 import Finding
+from swarmpy.pb.objects_pb2 import StackRevision
+
+
+async def read_running_stack(
+    client: LoadedStackCalls, stack: str, labels: Sequence[dict[str, str]]
+) -> RunningStack:
+    """Raises NotFound, PermissionDenied, and WrongState if the stack needs its checkout."""
+    stored = await client.read_stack_variables(stack)
+    revisions = await client.stack_revisions(stack)
+    running = await _running_revision(client, stack, revisions)
+    workloads = {row.spec.name: row.spec for row in (await client.services(stack=stack)).services}
+    if running.spec.cron_jobs:
+        jobs = await client.cron_jobs(stack=stack)
+        workloads |= {one.cron_job.spec.name: one.cron_job.spec.job for one in jobs}
+    return RunningStack(running, revisions[-1].number, workloads, stored, labels)
+
+
+async def plan_variables(
+    client: LoadedStackCalls,
+    running: RunningStack,
+    loaded: _LoadedStack,
+    request: DeployStackRequest,
+    *,
+    fail_on: str | None,
+    on_finding: Callable[[Finding], None] | None,
+) -> Deployment:
+    """Complete a request that has the caller's options, and plan it. Raises as a deployment."""
+    request.reason = request.reason or "applied the stored variables"
+    request.refuse_emptied_secrets = request.backup_first = request.rollback_on_failure = True
+    request.applies_variables = True
+    if running.revision.HasField("origin"):
+        request.origin.CopyFrom(running.revision.origin)
+        request.origin.user = ""
+    deployment = await client._prepare(loaded, request, fail_on, on_finding)  # noqa: SLF001
+    deployment.report(loaded.findings)
+    await client._resolve_images(deployment, loaded, BuiltImages(), "changed")  # noqa: SLF001
+    planned = await deployment.plan()
+    if planned.base_revision != running.latest_number:
+        raise StateConflict(
+            f"stack {loaded.spec.name!r} has just been deployed", remedy="try again"
+        )
+    request.check_index = planned.index  # or it could undo a deployment that comes between
+    return deployment
+
+
+async def _running_revision(
+    client: LoadedStackCalls, stack: str, revisions: Sequence[StackRevision]
+) -> StackRevision:
+    """Return the newest revision that no automatic rollback has undone. Raises WrongState."""
+    running = next((row for row in reversed(revisions) if not row.rollback.restored), None)
+    remedy = "deploy the whole stack from its checkout, with swarmpy stack deploy"
+    if await client.git_sources(stack):
+        reason, remedy = "it follows Git", f"swarmpy stack follow {stack} --now"
+    elif running is None:
+        reason = "it has not been deployed from a Compose file"
+    elif not running.spec.source:
+        reason = "the text of its Compose file is not stored, as after a secret with inline content"
+    elif not running.HasField("inputs"):
+        reason = (
+            f"revision {running.number} does not record what it took from its checkout, as after "
+            "--service or a deployment with SwarmPy 0.6"
+        )
+    else:
+        return running
+    raise WrongState(f"cannot apply the variables of {stack}: {reason}", remedy=remedy)

@@ -1,0 +1,1 @@
+"""Exports local images, and uploads the layers that the swarm lacks."""

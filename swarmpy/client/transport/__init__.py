@@ -1,0 +1,1 @@
+"""Selects a swarm, and connects to its managers."""

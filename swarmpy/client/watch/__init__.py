@@ -1,0 +1,1 @@
+"""Follows the watched objects, and waits for services."""
