@@ -22,7 +22,6 @@ from statistics import median
 from bench.node import timeline
 from bench.process_usage import pss_mb
 from bench.report import row, title
-from tests.buildx import buildx_config
 from tests.e2e import hosts
 from tests.journeys import events
 from tests.journeys.client import ERRORS, Client
@@ -30,6 +29,7 @@ from tests.journeys.images import build_engine_data
 from tests.journeys.journey import Edit, Journey, Promise, create_sites
 from tests.journeys.sites import STACK, WAIT_S, ComposeSite, Site, SwarmSite
 from tests.journeys.table import RECOVERS
+from tests.support.buildx import buildx_config
 from tests.tiers.stage import ROOT, TOOLS
 
 POLL_S = 0.05

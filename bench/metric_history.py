@@ -32,9 +32,9 @@ from swarmpy.pb.objects_pb2 import Task
 from swarmpy.pb.types_pb2 import TASK_STATE_RUNNING
 from swarmpy.runtime.disk_space import tree_bytes
 from swarmpy.runtime.docker.runtime import DockerRuntime
-from swarmpy.testing import builders
 from tests.manager.metric_history.month import write_month
 from tests.manager.one_manager import leader_context, put
+from tests.support import builders
 
 CONTAINERS, ROUNDS = 20, 10
 NODES, SERVICES, TASKS = 100, 1000, 10_000

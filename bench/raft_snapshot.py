@@ -25,7 +25,7 @@ from swarmpy.raft.storage.snapshots import SnapshotStore
 from swarmpy.security.data_keys import DataKeys
 from swarmpy.store.ids import IdSource
 from swarmpy.store.store import Store
-from swarmpy.testing.builders import task
+from tests.support.builders import task
 
 TARGET_MS = 20.0
 ROUNDS = 5

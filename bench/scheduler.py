@@ -23,7 +23,7 @@ from swarmpy.pb.objects_pb2 import Node, Service, Task
 from swarmpy.pb.types_pb2 import TASK_STATE_ASSIGNED, TASK_STATE_PENDING, Platform
 from swarmpy.store.ids import IdSource
 from swarmpy.store.store import Store
-from swarmpy.testing import builders
+from tests.support import builders
 
 SERVICES = 100
 TARGET_US = 25.0

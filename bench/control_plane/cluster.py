@@ -13,7 +13,7 @@ from bench.raft.swarm import Manager, managers
 from swarmpy import Client
 from swarmpy.pb.specs_pb2 import ServiceSpec
 from swarmpy.pb.types_pb2 import NODE_ROLE_WORKER
-from swarmpy.testing import builders
+from tests.support import builders
 
 TIMEOUT_S = 600.0
 FILL_REPLICAS = 100

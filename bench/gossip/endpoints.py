@@ -4,8 +4,8 @@ import math
 
 from bench.gossip.observe import Observer, quantile, total_bytes_sent
 from bench.report import row
-from swarmpy.testing.gossip_sim.swarm import GossipSwarm
-from swarmpy.testing.gossip_sim.tasks import endpoint
+from tests.support.simulator.gossip.swarm import GossipSwarm
+from tests.support.simulator.gossip.tasks import endpoint
 
 WAIT_S = 2.0
 """Between two single updates."""

@@ -2,10 +2,10 @@
 
 from bench.gossip.observe import quantile
 from bench.report import row
-from swarmpy.testing.gossip_sim.judge import untrue
-from swarmpy.testing.gossip_sim.seed import healed_after_s, run_gossip_seed
-from swarmpy.testing.gossip_sim.swarm import GossipSwarm
-from swarmpy.testing.gossip_sim.tasks import Tasks
+from tests.support.simulator.gossip.judge import untrue
+from tests.support.simulator.gossip.seed import healed_after_s, run_gossip_seed
+from tests.support.simulator.gossip.swarm import GossipSwarm
+from tests.support.simulator.gossip.tasks import Tasks
 
 CUT_S = 30.0
 

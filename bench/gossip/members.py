@@ -7,7 +7,7 @@ from statistics import median
 from bench.gossip.observe import Observer, total_bytes_sent
 from bench.report import row
 from swarmpy.core.cluster.gossip_profile import DEFAULT, Profile
-from swarmpy.testing.gossip_sim.swarm import GossipSwarm
+from tests.support.simulator.gossip.swarm import GossipSwarm
 
 APART_S = 1.0
 """Pause between a detected failure and the next one."""

@@ -4,8 +4,8 @@ import math
 from collections.abc import Sequence
 
 from swarmpy.gossip.swim.events import EndpointChanged, Event, MemberDead, MemberSuspected
-from swarmpy.testing.gossip_sim.machine import Machine
-from swarmpy.testing.gossip_sim.swarm import GossipSwarm
+from tests.support.simulator.gossip.machine import Machine
+from tests.support.simulator.gossip.swarm import GossipSwarm
 
 
 class Observer:

@@ -29,8 +29,8 @@ from swarmpy.pb.gossip_pb2 import GOSSIP_STATE_ALIVE
 from swarmpy.pb.objects_pb2 import Network, NetworkAddress, Task
 from swarmpy.pb.specs_pb2 import NetworkSpec
 from swarmpy.pb.types_pb2 import TASK_STATE_RUNNING
-from swarmpy.testing.fake_name_server import FakeNameServer
 from tests.dataplane.namespaces import NetnsHost
+from tests.support.fakes.name_server import FakeNameServer
 
 SIZES = (10, 1000)
 ENDPOINTS = 10

@@ -1,1 +1,1 @@
-"""Fakes, conformance suites and deterministic cluster simulation. Part of the public API."""
+"""The demo server that the example for the process runtime starts."""

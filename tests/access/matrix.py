@@ -21,9 +21,9 @@ from swarmpy.pb.images_pb2 import PushedImage
 from swarmpy.pb.objects_pb2 import Event
 from swarmpy.pb.specs_pb2 import StackSpec
 from swarmpy.store.tables import SCHEMAS
-from swarmpy.testing import builders
 from tests.manager.one_manager import put
 from tests.manager.two_managers import two_managers
+from tests.support import builders
 
 OWN, FOREIGN = "own", "foreign"
 ROLES = ("none", "view", "edit", "admin")

@@ -14,8 +14,8 @@ from swarmpy.manager.api.workloads import tasks
 from swarmpy.manager.auth.visibility import RESPONSE_FILTERS
 from swarmpy.pb.control_pb2 import KubernetesWrite
 from swarmpy.rpc.grpc_errors import convert_grpc_errors
-from swarmpy.testing import builders
 from tests.access.matrix import ANYONE, CLUSTER, DENIED, compose, matrix
+from tests.support import builders
 
 pytestmark = pytest.mark.slow
 

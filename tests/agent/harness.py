@@ -23,18 +23,18 @@ from swarmpy.pb.types_pb2 import (
     TaskState,
 )
 from swarmpy.rpc.peer import Peer
-from swarmpy.testing.builders import seal
-from swarmpy.testing.clock import VirtualClock
-from swarmpy.testing.fake_data_plane import FakeDataPlane
-from swarmpy.testing.fake_ingress import FakeIngress
-from swarmpy.testing.fake_neighbours import FakeGossip, FakeNeighbours
-from swarmpy.testing.fake_overlay import FakeOverlay
-from swarmpy.testing.fake_runtime import FakeRuntime
-from swarmpy.testing.faulty_disk import FaultyDisk
-from swarmpy.testing.memory_network import MemoryNetwork
-from swarmpy.testing.memory_transport import MemoryTransport
-from swarmpy.testing.virtual_loop import run
 from tests.agent.fake_manager import FakeManager
+from tests.support.builders import seal
+from tests.support.fakes.clock import VirtualClock
+from tests.support.fakes.data_plane import FakeDataPlane
+from tests.support.fakes.faulty_disk import FaultyDisk
+from tests.support.fakes.ingress import FakeIngress
+from tests.support.fakes.neighbours import FakeGossip, FakeNeighbours
+from tests.support.fakes.network.memory_network import MemoryNetwork
+from tests.support.fakes.network.memory_transport import MemoryTransport
+from tests.support.fakes.overlay import FakeOverlay
+from tests.support.fakes.runtime.runtime import FakeRuntime
+from tests.support.fakes.virtual_loop import run
 
 STATE = Path("/var/lib/swarmpy/agent")
 TIMEOUT_S = 60.0

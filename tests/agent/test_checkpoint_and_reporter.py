@@ -12,11 +12,11 @@ from swarmpy.errors import StorageCorrupt, StorageFull
 from swarmpy.pb.dispatcher_pb2 import AgentMessage, TaskReport
 from swarmpy.pb.objects_pb2 import TaskStatus
 from swarmpy.pb.types_pb2 import TASK_STATE_READY, TASK_STATE_RUNNING
-from swarmpy.testing.builders import seal
-from swarmpy.testing.clock import VirtualClock
-from swarmpy.testing.faulty_disk import FaultyDisk
-from swarmpy.testing.virtual_loop import run
 from tests.agent.harness import task
+from tests.support.builders import seal
+from tests.support.fakes.clock import VirtualClock
+from tests.support.fakes.faulty_disk import FaultyDisk
+from tests.support.fakes.virtual_loop import run
 
 DIRECTORY = Path("/state/tasks")
 

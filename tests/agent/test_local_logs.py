@@ -15,7 +15,7 @@ from swarmpy.pb.local_pb2_grpc import LocalStub
 from swarmpy.rpc.call_metadata import IMPERSONATE
 from swarmpy.rpc.grpc_errors import convert_grpc_errors
 from swarmpy.rpc.grpc_transport import serve_local
-from swarmpy.testing.fake_runtime import FakeRuntime
+from tests.support.fakes.runtime.runtime import FakeRuntime
 
 
 class AcceptedSession:

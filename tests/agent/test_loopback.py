@@ -17,13 +17,13 @@ from swarmpy.pb.dispatcher_pb2_grpc import add_DispatcherServicer_to_server
 from swarmpy.pb.types_pb2 import TASK_STATE_REMOVE, TASK_STATE_RUNNING, TASK_STATE_SHUTDOWN
 from swarmpy.raft.storage.disk import LocalDisk
 from swarmpy.rpc.error_interceptor import ErrorInterceptor
-from swarmpy.testing.builders import seal
-from swarmpy.testing.fake_data_plane import FakeDataPlane
-from swarmpy.testing.fake_neighbours import FakeGossip, FakeNeighbours
-from swarmpy.testing.fake_overlay import FakeOverlay
-from swarmpy.testing.fake_runtime import FakeRuntime
 from tests.agent.fake_manager import FakeManager
 from tests.agent.harness import task
+from tests.support.builders import seal
+from tests.support.fakes.data_plane import FakeDataPlane
+from tests.support.fakes.neighbours import FakeGossip, FakeNeighbours
+from tests.support.fakes.overlay import FakeOverlay
+from tests.support.fakes.runtime.runtime import FakeRuntime
 
 
 class PlainTransport:

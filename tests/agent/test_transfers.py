@@ -20,10 +20,10 @@ from swarmpy.pb.objects_pb2 import NodeDescription
 from swarmpy.pb.transfer_pb2 import TransferRequest
 from swarmpy.rpc.transfer_port import TransferPort
 from swarmpy.rpc.transfer_stream import FramedStream, in_background
-from swarmpy.testing import builders
 from tests.manager.one_manager import put, this_version
 from tests.manager.two_managers import two_managers
 from tests.security.certificate_makers import node as identity_of
+from tests.support import builders
 
 FULL_FRAME = bytes(MAX_FRAME_BYTES)
 

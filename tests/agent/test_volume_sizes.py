@@ -9,7 +9,7 @@ from swarmpy.core.storage.volumes.sizes import MEASURE_S
 from swarmpy.interfaces.volume_data import Usage
 from swarmpy.pb.storage_pb2 import StoredPool
 from swarmpy.pb.volume_sizes_pb2 import SizeQuery, VolumeSize
-from swarmpy.testing.virtual_loop import run
+from tests.support.fakes.virtual_loop import run
 
 
 class SlowDisk:

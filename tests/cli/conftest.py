@@ -8,7 +8,7 @@ from typer.testing import CliRunner
 from swarmpy.cli.main import app
 from swarmpy.pb.specs_pb2 import ServiceSpec
 from tests.client.served import Endpoint, ServedSwarm, served
-from tests.fake_dns import use_records
+from tests.support.fakes.dns import use_records
 
 Run = Callable[..., Any]
 

@@ -23,7 +23,7 @@ from swarmpy.pb.effects_pb2 import (
 from swarmpy.pb.standby_pb2 import DivergedCopy
 from swarmpy.rpc.grpc_errors import UNSUPPORTED_CALL
 from tests.cli.guarded_commands import ASKS, ASKS_ELSEWHERE, NEVER_ASKS
-from tests.person import Person
+from tests.support.person import Person
 
 pytestmark = pytest.mark.slow
 

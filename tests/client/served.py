@@ -1,7 +1,7 @@
 """Serves the simulated swarm of `swarmpy.testing` on real sockets, for the SDK and the CLI.
 
 The manager m1 and the worker w1 are real, and so are their agents. Their containers are those of
-`FakeRuntime`, which `swarmpy/testing/fake_container.py` describes. The swarm has its own thread,
+`FakeRuntime`, which `tests/support/fakes/runtime/container.py` describes. The swarm has its own thread,
 and skips the time in which it would be idle: a call returns after the swarm has reacted to it.
 """
 
@@ -32,8 +32,8 @@ from swarmpy.rpc.grpc_transport import GrpcTransport, serve_local
 from swarmpy.security.node_identity import NodeIdentity
 from swarmpy.store.ids import IdSource
 from swarmpy.store.store import Store
-from swarmpy.testing.simulation import Swarm
-from tests.images import FakeImageStore
+from tests.support.images import FakeImageStore
+from tests.support.simulator.swarm.simulation import Swarm
 
 SETTLE_S = 1.0
 """Simulated time after each write: enough to schedule tasks, start them and report that."""

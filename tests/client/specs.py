@@ -7,7 +7,7 @@ from swarmpy.pb.specs_pb2 import (
     ServiceSpec,
     TaskSpec,
 )
-from swarmpy.testing import builders
+from tests.support import builders
 
 
 def web(name: str = "web", *, replicas: int = 2, cpus: float = 0, **script: object) -> ServiceSpec:

@@ -43,13 +43,13 @@ from swarmpy.pb.types_pb2 import (
 from swarmpy.pb.volume_move_pb2 import MOVE_PHASE_CANCELLED, MOVE_PHASE_COMPLETED
 from swarmpy.security.invitations import Invitation
 from swarmpy.security.operator_keys import UNLOCK_KEY
-from swarmpy.testing.clock import EPOCH_S
-from swarmpy.testing.fake_ingress import FakeIngress
-from swarmpy.testing.fake_sender import Inbox
 from tests.client.served import Endpoint, ServedSwarm, served, with_docker
 from tests.client.specs import nightly, web
 from tests.client.test_remote import advertise, install_authority, issue
-from tests.images import SampleImage, install_docker
+from tests.support.fakes.clock import EPOCH_S
+from tests.support.fakes.ingress import FakeIngress
+from tests.support.fakes.sender import Inbox
+from tests.support.images import SampleImage, install_docker
 
 METHODS = {method.name for method in DESCRIPTOR.services_by_name["Control"].methods}
 CLAIMED: set[str] = set()

@@ -7,7 +7,7 @@ import pytest
 
 from swarmpy.client.deploy.checkout import read_checkout
 from swarmpy.pb.objects_pb2 import StackRevision
-from tests.checkouts import clone, commit, git, repository
+from tests.support.checkouts import clone, commit, git, repository
 
 pytestmark = pytest.mark.slow
 

@@ -21,7 +21,7 @@ from swarmpy.errors import (
 )
 from tests.client.served import Endpoint, ServedSwarm
 from tests.client.specs import web
-from tests.timeouts import running_timeout
+from tests.support.timeouts import running_timeout
 
 
 @pytest.mark.parametrize(

@@ -46,7 +46,7 @@ from swarmpy.pb.types_pb2 import (
     RestartPolicy,
     TaskState,
 )
-from swarmpy.testing import builders
+from tests.support import builders
 
 REQUEST_VERSION = 50
 NEW, PENDING, PREPARING = TASK_STATE_NEW, TASK_STATE_PENDING, TASK_STATE_PREPARING

@@ -17,8 +17,8 @@ from tests.client.served import served, with_docker
 from tests.gitops.servers import Repository
 from tests.gitops.team import URL, simulated
 from tests.gitops.test_follow import DB, WEB
-from tests.images import SampleImage, install_docker
 from tests.operator_sim.virtual_cli import run_program
+from tests.support.images import SampleImage, install_docker
 
 EXAMPLES = Path(__file__).parents[2] / "compose-examples/sdk"
 

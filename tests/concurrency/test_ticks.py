@@ -6,8 +6,8 @@ from itertools import pairwise
 import pytest
 
 from swarmpy.concurrency.ticks import next_tick, tick_delay_s
-from swarmpy.testing import virtual_loop
-from swarmpy.testing.clock import VirtualClock
+from tests.support.fakes import virtual_loop
+from tests.support.fakes.clock import VirtualClock
 
 
 @pytest.mark.parametrize(

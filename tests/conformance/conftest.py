@@ -10,8 +10,8 @@ import pytest
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.runtime.docker.runtime import DockerRuntime
 from swarmpy.runtime.storage.btrfs.support import snapshots_error
-from tests.netns_host import host_namespace
 from tests.runtime.btrfs.pools import EnginePools
+from tests.support.netns_host import host_namespace
 
 MakeRuntime = Callable[[str], DockerRuntime]
 IMAGE = "swarmpy/hello:1"

@@ -12,8 +12,8 @@ from swarmpy.errors import NotFound, PermissionDenied, StorageCorrupt, TaskRefus
 from swarmpy.interfaces.backups import BackupEngine
 from swarmpy.pb.backups_pb2 import RepositoryAccess
 from swarmpy.runtime.storage.restic.engine import Restic
-from swarmpy.testing.volume_sim.fake_backups import FakeBackupEngine
 from tests.runtime.restic.versions import use_restic
+from tests.support.fakes.runtime.backups import FakeBackupEngine
 
 pytestmark = pytest.mark.system
 

@@ -4,9 +4,9 @@ import random
 import pytest
 
 from swarmpy.daemon.clock import SystemClock
-from swarmpy.testing.clock import VirtualClock
-from swarmpy.testing.conformance.clock import PROMISES, Promise
-from swarmpy.testing.virtual_loop import run
+from tests.support.conformance.clock import PROMISES, Promise
+from tests.support.fakes.clock import VirtualClock
+from tests.support.fakes.virtual_loop import run
 
 each_promise = pytest.mark.parametrize("promise", PROMISES, ids=lambda promise: promise.__name__)
 

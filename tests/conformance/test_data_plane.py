@@ -3,7 +3,6 @@
 import pytest
 
 from swarmpy.core.model.protocol import PROTOCOLS, TCP, UDP
-from swarmpy.testing.conformance.data_plane import PROMISES, VIRTUAL_PROMISES, Promise
 from tests.dataplane.namespaces import require_namespaces
 from tests.dataplane.stages import (
     fake_stage,
@@ -12,6 +11,7 @@ from tests.dataplane.stages import (
     supported_protocols,
     virtual_mesh,
 )
+from tests.support.conformance.data_plane import PROMISES, VIRTUAL_PROMISES, Promise
 
 pytestmark = pytest.mark.slow
 

@@ -5,10 +5,10 @@ from pathlib import Path
 import pytest
 
 from swarmpy.raft.storage.disk import LocalDisk
-from swarmpy.testing.clock import VirtualClock
-from swarmpy.testing.conformance.disk import PROMISES, Promise
-from swarmpy.testing.faulty_disk import FaultyDisk
-from swarmpy.testing.virtual_loop import run
+from tests.support.conformance.disk import PROMISES, Promise
+from tests.support.fakes.clock import VirtualClock
+from tests.support.fakes.faulty_disk import FaultyDisk
+from tests.support.fakes.virtual_loop import run
 
 each_promise = pytest.mark.parametrize("promise", PROMISES, ids=lambda promise: promise.__name__)
 

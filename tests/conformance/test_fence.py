@@ -14,13 +14,13 @@ from swarmpy.dataplane.fence.support import fence_error
 from swarmpy.errors import TaskRefused, WrongState
 from swarmpy.interfaces import Clock
 from swarmpy.interfaces.fence import Fence, GuardedContainer
-from swarmpy.testing.clock import VirtualClock
-from swarmpy.testing.conformance.behaviour import Behaviour, as_labels, as_shell
-from swarmpy.testing.conformance.runtime import KILLED, Bench
-from swarmpy.testing.fake_runtime import FakeRuntime
-from swarmpy.testing.virtual_loop import run
-from swarmpy.testing.volume_sim.fence import FakeFence
 from tests.conformance.conftest import IMAGE
+from tests.support.conformance.behaviour import Behaviour, as_labels, as_shell
+from tests.support.conformance.runtime import KILLED, Bench
+from tests.support.fakes.clock import VirtualClock
+from tests.support.fakes.runtime.runtime import FakeRuntime
+from tests.support.fakes.virtual_loop import run
+from tests.support.simulator.volumes.fence import FakeFence
 
 LEASE_S = 3.0
 """Long enough for two calls of the real fence on a busy machine."""

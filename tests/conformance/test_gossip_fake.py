@@ -6,10 +6,10 @@ import random
 import pytest
 
 from swarmpy.pb.types_pb2 import GossipKey, GossipKeyRing
-from swarmpy.testing.clock import VirtualClock
-from swarmpy.testing.conformance.neighbours import PROMISES, Promise, Side
-from swarmpy.testing.fake_neighbours import FakeGossip, FakeNeighbours
-from swarmpy.testing.virtual_loop import run
+from tests.support.conformance.neighbours import PROMISES, Promise, Side
+from tests.support.fakes.clock import VirtualClock
+from tests.support.fakes.neighbours import FakeGossip, FakeNeighbours
+from tests.support.fakes.virtual_loop import run
 
 
 @pytest.mark.parametrize("promise", PROMISES, ids=lambda promise: promise.__name__)

@@ -11,9 +11,9 @@ from swarmpy.gossip.epoch import EpochFile
 from swarmpy.gossip.supervisor import GossipConfig, GossipSupervisor
 from swarmpy.pb.types_pb2 import NODE_ROLE_WORKER, GossipKey, GossipKeyRing
 from swarmpy.raft.storage.disk import LocalDisk
-from swarmpy.testing.conformance.neighbours import PROMISES, Promise, Side
 from tests.conformance.identities import CLUSTER_ID, SwarmIdentities
 from tests.gossip.ports import free_address
+from tests.support.conformance.neighbours import PROMISES, Promise, Side
 
 pytestmark = pytest.mark.slow
 

@@ -11,7 +11,7 @@ from swarmpy.images.archive import ArchiveWriter, ImageArchive
 from swarmpy.runtime.docker.client import Engine
 from swarmpy.runtime.docker.images.store import DockerImageStore
 from tests.e2e.local_swarm import require_engine
-from tests.images import FakeImageStore, SampleImage
+from tests.support.images import FakeImageStore, SampleImage
 
 FIRST, SECOND = "swarmpy.invalid/conformance:1", "swarmpy.invalid/conformance:2"
 

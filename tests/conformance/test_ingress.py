@@ -2,8 +2,8 @@
 
 import pytest
 
-from swarmpy.testing.conformance.ingress import PROMISES, Promise
 from tests.ingress.support.environments import fake_environment, real_environment
+from tests.support.conformance.ingress import PROMISES, Promise
 
 pytestmark = pytest.mark.slow
 

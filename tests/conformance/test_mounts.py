@@ -23,10 +23,10 @@ from swarmpy.pb.binds_pb2 import (
 from swarmpy.pb.objects_pb2 import Task, Volume
 from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_NODE, ContainerSpec, TaskSpec, VolumeSpec
 from swarmpy.pb.types_pb2 import MOUNT_TYPE_BIND, MOUNT_TYPE_TMPFS, Mount
-from swarmpy.testing.clock import VirtualClock
-from swarmpy.testing.fake_runtime import FakeRuntime
-from swarmpy.testing.virtual_loop import run
 from tests.conformance.conftest import IMAGE
+from tests.support.fakes.clock import VirtualClock
+from tests.support.fakes.runtime.runtime import FakeRuntime
+from tests.support.fakes.virtual_loop import run
 
 ROW = {"row": b"1"}
 SLOT = SlotId("s1", 1)

@@ -7,11 +7,11 @@ from swarmpy.daemon.clock import SystemClock
 from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER
 from swarmpy.raft.transport.tls_network import TlsPeerNetwork
 from swarmpy.rpc.cluster_port import ClusterPort
-from swarmpy.testing.conformance.network import PROMISES, Ear, Promise
-from swarmpy.testing.memory_network import MemoryNetwork
-from swarmpy.testing.memory_peers import MemoryPeerNetwork
-from swarmpy.testing.virtual_loop import run
 from tests.conformance.identities import SwarmIdentities
+from tests.support.conformance.network import PROMISES, Ear, Promise
+from tests.support.fakes.network.memory_network import MemoryNetwork
+from tests.support.fakes.network.memory_peers import MemoryPeerNetwork
+from tests.support.fakes.virtual_loop import run
 
 each_promise = pytest.mark.parametrize("promise", PROMISES, ids=lambda promise: promise.__name__)
 

@@ -11,10 +11,10 @@ from swarmpy.errors import InvalidInput, WrongState
 from swarmpy.interfaces.notifications import SEND_TIMEOUT_S, NotificationSender
 from swarmpy.manager.notifications.sender import ProcessSender
 from swarmpy.pb.notifications_pb2 import Notification
-from swarmpy.testing.clock import VirtualClock
-from swarmpy.testing.fake_sender import FakeSender, Inbox
-from swarmpy.testing.virtual_loop import run
 from tests.manager.notifications.servers import free_port, webhook_server
+from tests.support.fakes.clock import VirtualClock
+from tests.support.fakes.sender import FakeSender, Inbox
+from tests.support.fakes.virtual_loop import run
 
 SECRET = "url-secret"
 MESSAGE = Notification(severity="SEVERITY_CRITICAL", title="Title", body="é\nsecond line")

@@ -4,10 +4,10 @@ import random
 import pytest
 
 from swarmpy.daemon.clock import SystemClock
-from swarmpy.testing.conformance.overlay import PROMISES, Promise
-from swarmpy.testing.fake_overlay import FakeOverlay
-from swarmpy.testing.virtual_loop import run
-from tests.netns_host import vxlan_overlay
+from tests.support.conformance.overlay import PROMISES, Promise
+from tests.support.fakes.overlay import FakeOverlay
+from tests.support.fakes.virtual_loop import run
+from tests.support.netns_host import vxlan_overlay
 
 BY_NAME = pytest.mark.parametrize(
     "promise", PROMISES, ids=lambda promise: getattr(promise, "__name__", "")

@@ -1,12 +1,12 @@
 import pytest
 
-from swarmpy.testing.conformance.behaviour import as_shell
-from swarmpy.testing.conformance.pods import POD_PROMISES
-from swarmpy.testing.conformance.runtime import PROMISES, Bench, Promise
-from swarmpy.testing.conformance.runtime_files import FILE_PROMISES
-from swarmpy.testing.conformance.runtime_volumes import VOLUME_PROMISES
-from swarmpy.testing.conformance.volume_data import VOLUME_DATA_PROMISES
 from tests.conformance.conftest import IMAGE, MakeRuntime
+from tests.support.conformance.behaviour import as_shell
+from tests.support.conformance.pods import POD_PROMISES
+from tests.support.conformance.runtime import PROMISES, Bench, Promise
+from tests.support.conformance.runtime_files import FILE_PROMISES
+from tests.support.conformance.runtime_volumes import VOLUME_PROMISES
+from tests.support.conformance.volume_data import VOLUME_DATA_PROMISES
 
 pytestmark = pytest.mark.slow
 

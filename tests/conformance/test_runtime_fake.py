@@ -3,15 +3,15 @@ import random
 
 import pytest
 
-from swarmpy.testing.clock import VirtualClock
-from swarmpy.testing.conformance.behaviour import as_labels
-from swarmpy.testing.conformance.pods import POD_PROMISES
-from swarmpy.testing.conformance.runtime import PROMISES, Bench, Promise
-from swarmpy.testing.conformance.runtime_files import FILE_PROMISES
-from swarmpy.testing.conformance.runtime_volumes import VOLUME_PROMISES
-from swarmpy.testing.conformance.volume_data import VOLUME_DATA_PROMISES
-from swarmpy.testing.fake_runtime import FakeRuntime
-from swarmpy.testing.virtual_loop import run
+from tests.support.conformance.behaviour import as_labels
+from tests.support.conformance.pods import POD_PROMISES
+from tests.support.conformance.runtime import PROMISES, Bench, Promise
+from tests.support.conformance.runtime_files import FILE_PROMISES
+from tests.support.conformance.runtime_volumes import VOLUME_PROMISES
+from tests.support.conformance.volume_data import VOLUME_DATA_PROMISES
+from tests.support.fakes.clock import VirtualClock
+from tests.support.fakes.runtime.runtime import FakeRuntime
+from tests.support.fakes.virtual_loop import run
 
 
 @pytest.mark.parametrize(

@@ -5,11 +5,11 @@ import pytest
 from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER, NODE_ROLE_WORKER
 from swarmpy.rpc.grpc_transport import GrpcTransport
 from swarmpy.rpc.peer import Peer
-from swarmpy.testing.conformance.transport import PROMISES, Ends, Promise
-from swarmpy.testing.memory_network import MemoryNetwork
-from swarmpy.testing.memory_transport import MemoryTransport
-from swarmpy.testing.virtual_loop import run
 from tests.conformance.identities import SwarmIdentities
+from tests.support.conformance.transport import PROMISES, Ends, Promise
+from tests.support.fakes.network.memory_network import MemoryNetwork
+from tests.support.fakes.network.memory_transport import MemoryTransport
+from tests.support.fakes.virtual_loop import run
 
 each_promise = pytest.mark.parametrize("promise", PROMISES, ids=lambda promise: promise.__name__)
 

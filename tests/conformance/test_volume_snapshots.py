@@ -4,15 +4,15 @@ import random
 import pytest
 
 from swarmpy.pb.standby_pb2 import VOLUME_STORAGE_SUBVOLUME
-from swarmpy.testing.clock import VirtualClock
-from swarmpy.testing.conformance.behaviour import as_labels, as_shell
-from swarmpy.testing.conformance.runtime import Bench
-from swarmpy.testing.conformance.runtime_volumes import VOLUME_PROMISES
-from swarmpy.testing.conformance.volume_data import VOLUME_DATA_PROMISES
-from swarmpy.testing.conformance.volume_snapshots import SNAPSHOT_PROMISES, SnapshotBench
-from swarmpy.testing.fake_runtime import FakeRuntime
-from swarmpy.testing.virtual_loop import run
 from tests.conformance.conftest import IMAGE
+from tests.support.conformance.behaviour import as_labels, as_shell
+from tests.support.conformance.runtime import Bench
+from tests.support.conformance.runtime_volumes import VOLUME_PROMISES
+from tests.support.conformance.volume_data import VOLUME_DATA_PROMISES
+from tests.support.conformance.volume_snapshots import SNAPSHOT_PROMISES, SnapshotBench
+from tests.support.fakes.clock import VirtualClock
+from tests.support.fakes.runtime.runtime import FakeRuntime
+from tests.support.fakes.virtual_loop import run
 
 PROMISES = (*SNAPSHOT_PROMISES, *VOLUME_PROMISES, *VOLUME_DATA_PROMISES)
 """A volume in a pool also does all that one in a directory does."""

@@ -6,7 +6,7 @@ from swarmpy.core.status.volume import volume_problems
 from swarmpy.pb.objects_pb2 import Volume
 from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_PINNED
 from swarmpy.pb.standby_pb2 import VOLUME_STORAGE_DIRECTORY, VOLUME_STORAGE_SUBVOLUME
-from swarmpy.testing.builders import node
+from tests.support.builders import node
 
 
 @pytest.mark.parametrize(

@@ -39,7 +39,7 @@ from swarmpy.store.ids import IdSource
 from swarmpy.store.store import Store
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
-from swarmpy.testing.builders import node, service
+from tests.support.builders import node, service
 
 STOP_MS = 200
 """How long a task takes to stop."""

@@ -11,9 +11,9 @@ from swarmpy.agent.session import SessionState
 from swarmpy.daemon.diagnostics.conditions import Reason, condition
 from swarmpy.daemon.diagnostics.status import NodeStatus
 from swarmpy.errors import NotLeader, SwarmPyError, Unavailable, WrongState
-from swarmpy.testing.fake_runtime import FakeRuntime
-from swarmpy.testing.virtual_loop import run
 from tests.manager.stopped_clock import StoppedClock
+from tests.support.fakes.runtime.runtime import FakeRuntime
+from tests.support.fakes.virtual_loop import run
 
 REFUSAL = WrongState("no common dispatcher version", remedy="upgrade this node")
 

@@ -14,10 +14,10 @@ from swarmpy.manifest.load import load_stack_text
 from swarmpy.pb.access_pb2 import AccessQuestion
 from swarmpy.pb.audit_pb2 import AUDIT_OUTCOME_DENIED, AuditQuery
 from swarmpy.pb.control_pb2 import CheckAccessResponse
-from swarmpy.testing import builders
 from tests.dashboard.tab import labels, names, open_tab
 from tests.manager.one_manager import put
 from tests.manager.tenants import manifest, tenants
+from tests.support import builders
 
 CRON_JOB = """
 apiVersion: batch/v1

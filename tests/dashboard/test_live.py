@@ -7,10 +7,10 @@ from websockets.asyncio.client import connect
 from websockets.exceptions import ConnectionClosed
 
 from swarmpy.dashboard import live
-from swarmpy.testing import builders
 from tests.dashboard.tab import labels, names, open_tab
 from tests.manager.one_manager import put
 from tests.manager.tenants import stack, tenants
+from tests.support import builders
 
 
 async def test_a_view_is_sent_again_when_an_action_changes_it() -> None:

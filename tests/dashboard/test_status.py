@@ -15,7 +15,7 @@ from swarmpy.pb.types_pb2 import (
     TASK_STATE_RUNNING,
     TASK_STATE_STARTING,
 )
-from swarmpy.testing import builders
+from tests.support import builders
 
 NOW_MS = 1_000_000
 SERVICE = builders.service(spec=builders.service_spec("web", replicas=1))

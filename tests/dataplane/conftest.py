@@ -10,7 +10,7 @@ from swarmpy.dataplane.mesh import MeshRouter
 from tests.dataplane.backends import HOST, free_port
 from tests.dataplane.namespaces import require_namespaces
 from tests.dataplane.stages import KernelStage, kernel_stage
-from tests.netns_host import host_namespace
+from tests.support.netns_host import host_namespace
 
 
 @pytest.fixture

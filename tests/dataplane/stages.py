@@ -18,11 +18,11 @@ from swarmpy.dataplane.mesh.ports import SOCKETS
 from swarmpy.dataplane.mesh.vip_router import VipMeshRouter
 from swarmpy.dataplane.nftables.router import NftablesRouter
 from swarmpy.interfaces import Clock, DataPlane
-from swarmpy.testing.conformance.data_plane import NOBODY, TASKS, Held
-from swarmpy.testing.fake_data_plane import FakeDataPlane
 from tests.dataplane.backends import HOST, UdpTask, free_port
 from tests.dataplane.namespaces import NetnsHost
-from tests.timeouts import running_timeout
+from tests.support.conformance.data_plane import NOBODY, TASKS, Held
+from tests.support.fakes.data_plane import FakeDataPlane
+from tests.support.timeouts import running_timeout
 
 TIMEOUT_S = 0.3
 """Timeout for a local response."""

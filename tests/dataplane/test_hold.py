@@ -11,9 +11,9 @@ from swarmpy.core.network.routing import Listener, RoutingTable, VirtualPort
 from swarmpy.dataplane.kernel_holds import end_kernel_holds
 from swarmpy.dataplane.nftables.libnftables import Libnftables
 from swarmpy.dataplane.overlay.isolation import Isolation
-from swarmpy.testing.conformance.data_plane import NOBODY, published, virtual
 from tests.dataplane.namespaces import require_namespaces
 from tests.dataplane.stages import CLIENT, NODE, KernelStage, kernel_stage, loopback, virtual_mesh
+from tests.support.conformance.data_plane import NOBODY, published, virtual
 
 pytestmark = pytest.mark.slow
 ANSWER_S = 20

@@ -13,7 +13,7 @@ from swarmpy.daemon.settings import Settings
 from swarmpy.dataplane.host import placeholders
 from swarmpy.dataplane.overlay.namespace import inside
 from swarmpy.raft.storage.disk import LocalDisk
-from tests.netns_host import host_namespace, ip
+from tests.support.netns_host import host_namespace, ip
 
 pytestmark = pytest.mark.system
 

@@ -12,9 +12,9 @@ from swarmpy.core.model.protocol import TCP
 from swarmpy.core.network.lost_tasks import Destination
 from swarmpy.core.network.routing import Endpoint, Listener, RoutingTable
 from swarmpy.dataplane.resets import local, reset_connections
-from swarmpy.testing.conformance.data_plane import virtual
 from tests.dataplane.namespaces import require_namespaces
 from tests.dataplane.stages import NFTABLES, NODE, OTHER, TARGET, kernel_stage, virtual_mesh
+from tests.support.conformance.data_plane import virtual
 
 pytestmark = pytest.mark.system
 ANSWER_S = 20

@@ -17,7 +17,7 @@ from swarmpy.core.model.requests import limits_of, reservations_of
 from swarmpy.core.validation.stack import validate_service
 from swarmpy.errors import InvalidInput
 from swarmpy.pb.specs_pb2 import DATA_POLICY_SHARED, ContainerSpec, ServiceSpec, TaskSpec
-from swarmpy.testing import builders
+from tests.support import builders
 
 BASE = """
     containers {name: "web" image: "web:1" command: "true"}

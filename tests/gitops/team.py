@@ -6,11 +6,11 @@ import shlex
 
 from swarmpy import Client
 from swarmpy.core.model.task import is_live
-from swarmpy.testing import virtual_loop
-from swarmpy.testing.fake_sender import Inbox
 from tests.operator_sim.scenario import Scenario
 from tests.operator_sim.simulated import SimulatedSwarm
 from tests.operator_sim.virtual_cli import virtual_clients
+from tests.support.fakes import virtual_loop
+from tests.support.fakes.sender import Inbox
 
 URL = "https://git.example/shop.git"
 FOLLOW = f"stack follow shop {URL} --every 20s"

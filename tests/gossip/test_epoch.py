@@ -4,7 +4,7 @@ from pathlib import Path
 import pytest
 
 from swarmpy.gossip.epoch import EpochFile
-from swarmpy.testing.faulty_disk import FaultyDisk
+from tests.support.fakes.faulty_disk import FaultyDisk
 
 
 class SetClock:

@@ -26,10 +26,10 @@ from swarmpy.pb.gossip_local_pb2 import GossipOrder, GossipStart
 from swarmpy.pb.gossip_pb2 import GOSSIP_STATE_ALIVE, GossipMember
 from swarmpy.pb.types_pb2 import NODE_ROLE_WORKER, GossipKey, GossipKeyRing
 from swarmpy.raft.storage.disk import LocalDisk
-from swarmpy.testing.conformance.neighbours import endpoint
 from tests.conformance.identities import CLUSTER_ID, SwarmIdentities
 from tests.gossip.ports import free_address
-from tests.privileges import assert_unprivileged, forbid_late_imports
+from tests.support.conformance.neighbours import endpoint
+from tests.support.privileges import assert_unprivileged, forbid_late_imports
 
 pytestmark = pytest.mark.slow
 

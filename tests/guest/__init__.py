@@ -4,7 +4,7 @@
 tests, with small imports and no engine.
 """
 
-from swarmpy.testing.conformance.data_plane import (
+from tests.support.conformance.data_plane import (
     a_virtual_address_leads_to_all_tasks,
     who_left_is_asked_no_more_and_who_came_is,
 )

@@ -15,15 +15,15 @@ from swarmpy.dataplane.netlink import NETFILTER, Netlink
 from swarmpy.dataplane.nftables.desired import Rules
 from swarmpy.dataplane.nftables.fingerprint import generation
 from swarmpy.dataplane.overlay.namespace import inside
-from swarmpy.testing.conformance import data_plane
-from swarmpy.testing.conformance.data_plane import PROMISES, VIRTUAL_PROMISES, Stage, published
 from tests.dataplane import stages, test_hold, test_resets
 from tests.dataplane.namespaces import run
 from tests.dataplane.nftables.test_firewall import check_user_rules
 from tests.dataplane.overlay.test_task_ports import check_published_port, two_nodes
 from tests.dataplane.stages import NODE, OTHER
 from tests.guest import SCTP_CHECKS
-from tests.netns_host import host_namespace
+from tests.support.conformance import data_plane
+from tests.support.conformance.data_plane import PROMISES, VIRTUAL_PROMISES, Stage, published
+from tests.support.netns_host import host_namespace
 
 
 @pytest.fixture(autouse=True)

@@ -14,11 +14,11 @@ from swarmpy.core.network.routing import RoutingTable
 from swarmpy.dataplane.mesh.ports import SOCKETS
 from swarmpy.pb.dispatcher_pb2 import Guard, Opening, OpenPort
 from swarmpy.pb.types_pb2 import PROTOCOL_SCTP
-from swarmpy.testing.conformance import data_plane
-from swarmpy.testing.conformance.data_plane import NOBODY, published, virtual
 from tests.dataplane import stages
 from tests.dataplane.stages import CLIENT, NODE, TARGET, Client, KernelStage
 from tests.guest import SCTP_CHECKS
+from tests.support.conformance import data_plane
+from tests.support.conformance.data_plane import NOBODY, published, virtual
 
 
 @pytest.mark.long

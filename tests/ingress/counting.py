@@ -6,7 +6,7 @@ from swarmpy.ingress.table_diff import diff_tables
 from swarmpy.ingress.worker.report import _services
 from swarmpy.ingress.worker.state import RouteConfig
 from swarmpy.pb.http_pb2 import IngressReport
-from swarmpy.testing.fake_ingress import FakeIngress
+from tests.support.fakes.ingress import FakeIngress
 
 
 class CountingIngress(FakeIngress):

@@ -13,10 +13,10 @@ from hypothesis import strategies as st
 from swarmpy.core.routes.errors import MalformedMessage
 from swarmpy.ingress.http1.head import PartialHead
 from swarmpy.ingress.http1.response_repair import repaired_head
-from tests.examples import examples
 from tests.ingress.support.backend import Backend, backend
 from tests.ingress.support.harness import Harness, run_worker, table
 from tests.ingress.support.parser_invariants import check
+from tests.support.examples import examples
 
 PIECES = st.sampled_from(
     [

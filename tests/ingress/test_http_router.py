@@ -17,11 +17,11 @@ from swarmpy.ingress.http_router import HttpRouter
 from swarmpy.ingress.ports import Port
 from swarmpy.pb.http_pb2 import IngressSettings, TaskTraffic, Upstream
 from swarmpy.system.listening_sockets import ListeningSockets
-from swarmpy.testing.conformance.ingress import SHOP, TASKS, table
 from tests.ingress.support import harness
 from tests.ingress.support.backend import backend
 from tests.ingress.support.environments import RealEnvironment, real_environment, workers
 from tests.ingress.support.tasks import free_port
+from tests.support.conformance.ingress import SHOP, TASKS, table
 
 pytestmark = pytest.mark.slow
 

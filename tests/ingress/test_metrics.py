@@ -10,9 +10,9 @@ from swarmpy.daemon.clock import SystemClock
 from swarmpy.daemon.metrics.loopback_port import serve_metrics
 from swarmpy.ingress.metrics import IngressMetrics
 from swarmpy.observe.metrics import registered
-from swarmpy.testing.conformance.ingress import SHOP, TASKS, table
 from tests.ingress.support.environments import real_environment
 from tests.ingress.support.tasks import free_port
+from tests.support.conformance.ingress import SHOP, TASKS, table
 
 
 def scrape(port: int) -> dict[tuple[str, ...], float]:

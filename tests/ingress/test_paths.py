@@ -9,11 +9,11 @@ from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from swarmpy.pb.http_pb2 import BALANCING_ROUND_ROBIN, PATH_MATCH_TEXT
-from tests.examples import examples
 from tests.ingress.support.backend import backend
 from tests.ingress.support.harness import get, run_worker, status_of
 from tests.ingress.support.http2 import Http2
 from tests.ingress.support.stacks import routed
+from tests.support.examples import examples
 
 USER = "me:$$apr1$$H6uskkkW$$IgXLP6ewTrSuBkTrqE8wj/"
 ROUTES = f"""[

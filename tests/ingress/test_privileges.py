@@ -18,7 +18,7 @@ from tests.ingress.support.backend import backend
 from tests.ingress.support.certificates import certificate, insecure_context
 from tests.ingress.support.environments import workers
 from tests.ingress.support.tasks import free_port
-from tests.privileges import assert_unprivileged, forbid_late_imports
+from tests.support.privileges import assert_unprivileged, forbid_late_imports
 
 pytestmark = pytest.mark.system
 

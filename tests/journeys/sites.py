@@ -13,7 +13,6 @@ from pathlib import Path
 
 from swarmpy.core.model.binds import PROJECTS_DIRECTORY
 from swarmpy.errors import TimedOut
-from tests.buildx import buildx_config
 from tests.e2e import command_line
 from tests.e2e.cluster import Cluster, until
 from tests.e2e.command_line import CommandResult
@@ -24,6 +23,7 @@ from tests.journeys.client import Client
 from tests.journeys.images import copy_engine_data
 from tests.journeys.judge import Command, Plan, Record, Status, check_status
 from tests.journeys.registry import Registry
+from tests.support.buildx import buildx_config
 
 PROJECT = Path(__file__).parent / "project"
 STACK = "shop"

@@ -7,12 +7,12 @@ import shutil
 from collections.abc import Iterator
 from pathlib import Path
 
-from tests.damage import DAMAGES
 from tests.e2e.cluster import until
 from tests.e2e.hosts import run
 from tests.journeys.events import reboot
 from tests.journeys.journey import RECOVERY_S
 from tests.journeys.sites import Site, SwarmSite
+from tests.support.damage import DAMAGES
 
 DISK_BYTES = 256 << 20
 

@@ -12,7 +12,7 @@ from swarmpy.pb.types_pb2 import (
     TASK_STATE_RUNNING,
     TASK_STATE_SHUTDOWN,
 )
-from swarmpy.testing import builders
+from tests.support import builders
 
 
 def view(*pods, unready=False, headless=False):

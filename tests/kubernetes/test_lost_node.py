@@ -17,7 +17,7 @@ from swarmpy.pb.types_pb2 import (
     TASK_STATE_RUNNING,
     TaskState,
 )
-from swarmpy.testing import builders
+from tests.support import builders
 
 
 def swarm(state: TaskState.ValueType = TASK_STATE_RUNNING) -> ClusterView:

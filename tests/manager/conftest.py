@@ -4,9 +4,9 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from swarmpy.testing import builders
 from tests.manager.fake_agent import Swarm
 from tests.manager.one_manager import leader_context, put
+from tests.support import builders
 
 
 @pytest.fixture

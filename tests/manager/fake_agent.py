@@ -18,9 +18,9 @@ from swarmpy.pb.dispatcher_pb2 import (
 from swarmpy.pb.objects_pb2 import TaskStatus
 from swarmpy.pb.types_pb2 import TaskState
 from swarmpy.rpc.peer import Peer
-from swarmpy.testing import builders
 from tests.manager.one_manager import hello, worker
 from tests.manager.stopped_clock import StoppedClock, settle
+from tests.support import builders
 
 
 class FakeAgent:

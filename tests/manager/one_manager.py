@@ -19,9 +19,9 @@ from swarmpy.rpc.peer import Peer
 from swarmpy.security.certificates import Authority
 from swarmpy.store.ids import IdSource
 from swarmpy.store.store import Store
-from swarmpy.testing.fake_neighbours import FakeGossip, FakeNeighbours
 from tests.manager.fake_quorum import FakeQuorum
 from tests.manager.stopped_clock import EPOCH_S, StoppedClock
+from tests.support.fakes.neighbours import FakeGossip, FakeNeighbours
 
 AUTHORITY = Authority.create("c1", EPOCH_S)
 """Created once, because it is the slowest part of the setup."""

@@ -18,10 +18,10 @@ from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.leader import LeaderState
 from swarmpy.pb.control_pb2 import BatchCreateConfigsRequest, DeployStackRequest
 from swarmpy.pb.specs_pb2 import ConfigSpec, NetworkSpec, StackSpec
-from swarmpy.testing import builders
 from tests.manager.one_manager import leader_context
 from tests.manager.stopped_clock import StoppedClock
-from tests.operation_count import counting_lines
+from tests.support import builders
+from tests.support.operation_count import counting_lines
 
 OBJECTS = 100
 

@@ -14,10 +14,10 @@ from swarmpy.pb.types_pb2 import (
     PortConfig,
     TaskState,
 )
-from swarmpy.testing import builders
 from tests.manager.fake_agent import FakeAgent, Swarm
 from tests.manager.one_manager import leader_context, put
 from tests.manager.stopped_clock import settle
+from tests.support import builders
 
 STACK = StackSpec(
     name="shop",

@@ -27,9 +27,9 @@ from swarmpy.pb.control_pb2 import (
 from swarmpy.pb.dispatcher_pb2 import AgentMessage, LogChunk
 from swarmpy.pb.types_pb2 import NODE_ROLE_WORKER
 from swarmpy.rpc.grpc_errors import convert_grpc_errors
-from swarmpy.testing import builders
 from tests.manager.one_manager import AUTHORITY, hello
 from tests.manager.two_managers import control, dispatcher, two_managers
+from tests.support import builders
 
 CREATE = CreateServiceRequest(spec=builders.service_spec("web"))
 

@@ -18,8 +18,8 @@ from swarmpy.pb.control_pb2 import (
 from swarmpy.pb.specs_pb2 import ServiceSpec, StackSpec
 from swarmpy.pb.types_pb2 import AVAILABILITY_DRAIN
 from swarmpy.rpc.call_warnings import handled_by
-from swarmpy.testing import builders
 from tests.manager.one_manager import leader_context, put
+from tests.support import builders
 
 WARNING = (
     "service shop_web: the process runtime on node p1 ignores cap_drop, read_only; "

@@ -36,11 +36,11 @@ from swarmpy.pb.types_pb2 import (
     TASK_STATE_STARTING,
     TaskState,
 )
-from swarmpy.testing import builders
 from tests.manager.kubernetes import swarm as kubernetes
 from tests.manager.one_manager import LEADER, leader_context, put
 from tests.manager.stopped_clock import StoppedClock
-from tests.operation_count import assert_same_cost, counting_lines
+from tests.support import builders
+from tests.support.operation_count import assert_same_cost, counting_lines
 
 SIZES = (10, 100)
 REPLICAS = 2

@@ -26,12 +26,12 @@ from swarmpy.pb.types_pb2 import (
     NODE_STATE_READY,
 )
 from swarmpy.rpc.grpc_errors import convert_grpc_errors
-from swarmpy.testing import builders
 from tests.manager.fake_agent import FakeAgent
 from tests.manager.one_manager import hello, leader_context, manager_peer, put
 from tests.manager.stopped_clock import settle
 from tests.manager.two_managers import control, two_managers
-from tests.operation_count import counting_lines
+from tests.support import builders
+from tests.support.operation_count import counting_lines
 
 LATER = Capability("config-labels", "label a config", fields=("ConfigSpec.labels",))
 """It pretends that release 0.6 does not know this field."""

@@ -12,8 +12,8 @@ from swarmpy.raft.settings import RaftSettings
 from swarmpy.raft.storage.records import PAYLOAD_MAX_BYTES
 from swarmpy.raft.transport.peer_link import FRAME_MAX_BYTES
 from swarmpy.rpc.grpc_channel import REQUEST_MAX_BYTES, RESPONSE_MAX_BYTES
-from swarmpy.testing import builders
 from tests.manager.one_manager import leader_context
+from tests.support import builders
 
 MIB = 1 << 20
 

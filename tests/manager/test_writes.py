@@ -28,11 +28,11 @@ from swarmpy.pb.audit_pb2 import (
 from swarmpy.pb.objects_pb2 import Config, Service
 from swarmpy.pb.specs_pb2 import ConfigSpec, ServiceSpec
 from swarmpy.store.transaction import FULL_BYTES, Transaction
-from swarmpy.testing import builders
 from tests.manager.fake_quorum import FakeQuorum
 from tests.manager.kubernetes import swarm as kubernetes
 from tests.manager.one_manager import leader_context
 from tests.manager.stopped_clock import settle
+from tests.support import builders
 
 Decide = Callable[[Transaction], None]
 NUMBERS = itertools.count()

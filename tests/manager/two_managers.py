@@ -28,11 +28,11 @@ from swarmpy.rpc.error_interceptor import ErrorInterceptor
 from swarmpy.rpc.peer import LOCAL, Peer, account_peer, peer_of
 from swarmpy.store.ids import IdSource
 from swarmpy.store.store import Store
-from swarmpy.testing import builders
-from swarmpy.testing.fake_neighbours import FakeGossip, FakeNeighbours
-from swarmpy.testing.volume_sim.fake_backups import FakeBackupEngine
 from tests.manager.fake_quorum import FakeConsensus, FakeQuorum
 from tests.manager.one_manager import AUTHORITY, GOSSIP_KEY, put
+from tests.support import builders
+from tests.support.fakes.neighbours import FakeGossip, FakeNeighbours
+from tests.support.fakes.runtime.backups import FakeBackupEngine
 
 SETTINGS = ManagerSettings(leader_wait_s=1.0, diff_delay_s=0.001, quorum_check_s=60.0)
 

@@ -8,7 +8,7 @@ from http.server import BaseHTTPRequestHandler
 from pathlib import Path
 from typing import Any
 
-from tests.http_server import serve_http
+from tests.support.servers.http_server import serve_http
 
 VERSION = "1.41"
 PROGRAM = shutil.which("docker")

@@ -14,8 +14,8 @@ from swarmpy.errors import InvalidManifest
 from swarmpy.manifest.load import LoadedStack, load_stack
 from swarmpy.pb.specs_pb2 import StackSpec
 from swarmpy.runtime.docker.build import build_argv
-from tests.buildx import buildx_config
 from tests.manifest.compose_reference import PROGRAM
+from tests.support.buildx import buildx_config
 
 WHOLE = """
 services:

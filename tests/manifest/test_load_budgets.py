@@ -10,7 +10,7 @@ import pytest
 
 from swarmpy.kubernetes.update.manifest import read_manifests
 from swarmpy.manifest.load import load_stack
-from tests.operation_count import counting_lines
+from tests.support.operation_count import counting_lines
 
 COMPOSE_SERVICE_LINES = 5000
 DEPLOYMENT_LINES = 6000

@@ -24,9 +24,9 @@ import typer.main
 from swarmpy import Client, SyncClient
 from swarmpy.cli.main import app
 from swarmpy.client.transport.connection import Connection
-from swarmpy.testing.clock import VirtualClock
-from tests.fake_dns import use_records
 from tests.operator_sim.observations import Command, Line
+from tests.support.fakes.clock import VirtualClock
+from tests.support.fakes.dns import use_records
 
 _PROGRAM: contextvars.ContextVar[_Program] = contextvars.ContextVar("program")
 

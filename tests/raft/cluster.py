@@ -15,11 +15,11 @@ from swarmpy.raft.node import RaftNode
 from swarmpy.raft.settings import RaftSettings
 from swarmpy.raft.storage.encryption import Encryption
 from swarmpy.security.data_keys import DataKeys
-from swarmpy.testing.clock import VirtualClock
-from swarmpy.testing.faulty_disk import FaultyDisk
-from swarmpy.testing.memory_network import MemoryNetwork
-from swarmpy.testing.memory_peers import MemoryPeerNetwork
-from swarmpy.testing.virtual_loop import run
+from tests.support.fakes.clock import VirtualClock
+from tests.support.fakes.faulty_disk import FaultyDisk
+from tests.support.fakes.network.memory_network import MemoryNetwork
+from tests.support.fakes.network.memory_peers import MemoryPeerNetwork
+from tests.support.fakes.virtual_loop import run
 
 DIRECTORY = Path("/raft")
 SMALL = RaftSettings(

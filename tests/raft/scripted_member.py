@@ -17,10 +17,10 @@ from swarmpy.pb.raft_pb2 import (
 )
 from swarmpy.raft.node import RaftNode
 from swarmpy.raft.storage.log import RaftLog
-from swarmpy.testing.clock import VirtualClock
-from swarmpy.testing.faulty_disk import FaultyDisk
-from swarmpy.testing.virtual_loop import run
 from tests.raft.cluster import DIRECTORY, SMALL, RecordingStateMachine, make_encryption
+from tests.support.fakes.clock import VirtualClock
+from tests.support.fakes.faulty_disk import FaultyDisk
+from tests.support.fakes.virtual_loop import run
 
 MEMBERS = {name: f"{name}:4242" for name in "abc"}
 """The member under test is b."""

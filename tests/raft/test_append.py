@@ -10,10 +10,10 @@ from swarmpy.raft.append import Append, next_index_hint, without_truncation
 from swarmpy.raft.storage.commands import Entry
 from swarmpy.raft.storage.log import RaftLog
 from swarmpy.raft.storage.segments import Segments
-from swarmpy.testing.clock import VirtualClock
-from swarmpy.testing.faulty_disk import FaultyDisk
-from swarmpy.testing.virtual_loop import VirtualLoop
 from tests.raft.cluster import make_encryption
+from tests.support.fakes.clock import VirtualClock
+from tests.support.fakes.faulty_disk import FaultyDisk
+from tests.support.fakes.virtual_loop import VirtualLoop
 
 
 def make_log(terms: list[int]) -> RaftLog:

@@ -6,8 +6,8 @@ from dataclasses import replace
 import pytest
 
 from swarmpy.errors import OutcomeUnknown
-from swarmpy.testing.memory_peers import MemoryPeerNetwork
 from tests.raft.cluster import SMALL, Cluster, simulate
+from tests.support.fakes.network.memory_peers import MemoryPeerNetwork
 
 LARGE = b"x" * 60_000
 SETTINGS = replace(

@@ -7,9 +7,9 @@ import pytest
 from swarmpy.errors import SwarmPyError, WrongState
 from swarmpy.pb.raft_pb2 import RaftFrame, RaftPing
 from swarmpy.raft.log_ids import LogIds
-from swarmpy.testing.faulty_disk import FaultyDisk
 from tests.raft.cluster import Cluster, Manager, simulate
 from tests.raft.storage.test_log import make_disk, opened
+from tests.support.fakes.faulty_disk import FaultyDisk
 
 
 async def start_three(cluster: Cluster) -> Manager:

@@ -6,8 +6,8 @@ import pytest
 
 from swarmpy.errors import NotLeader, OutcomeUnknown, TimedOut, Unavailable, WrongState
 from swarmpy.raft.settings import RaftSettings
-from swarmpy.testing.memory_network import DETECTION_S
 from tests.raft.cluster import Cluster, Manager, simulate
+from tests.support.fakes.network.memory_network import DETECTION_S
 
 
 async def join(cluster: Cluster, name: str) -> Manager:

@@ -9,9 +9,9 @@ from swarmpy.core.container.images import ImageBuild
 from swarmpy.errors import ImageMissing
 from swarmpy.pb.objects_pb2 import Node
 from swarmpy.runtime.docker.build import build_images, inspect_builder, registry_digest
-from tests.buildx import buildx_config
 from tests.runtime.docker import test_build
 from tests.runtime.docker.test_build import job, output_of
+from tests.support.buildx import buildx_config
 
 pytestmark = pytest.mark.engine
 

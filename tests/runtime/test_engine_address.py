@@ -11,7 +11,7 @@ from swarmpy.errors import EngineUnavailable
 from swarmpy.runtime import engine_address
 from swarmpy.runtime.docker.client import Engine, engine_version
 from swarmpy.runtime.engine_address import DEFAULT_ENGINE
-from tests.http_server import serve_http
+from tests.support.servers.http_server import serve_http
 
 
 class VersionOnly(BaseHTTPRequestHandler):

@@ -33,11 +33,11 @@ from swarmpy.pb.types_pb2 import MOUNT_TYPE_BIND, MOUNT_TYPE_EPHEMERAL, PULL_POL
 from swarmpy.runtime.docker.client import is_docker_available
 from swarmpy.runtime.docker.images.registry import DockerImageResolver
 from tests.conformance.conftest import IMAGE
-from tests.docker_registry import docker_registry
 from tests.e2e.cluster import until
 from tests.e2e.hosts import DOCKERD
-from tests.http_server import serve_http
 from tests.ingress.support.certificates import certificate
+from tests.support.servers.docker_registry import docker_registry
+from tests.support.servers.http_server import serve_http
 
 pytestmark = [pytest.mark.engine, pytest.mark.slow]
 

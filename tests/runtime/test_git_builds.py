@@ -16,12 +16,12 @@ from swarmpy.gitops.builds.node import NodeBuilder
 from swarmpy.pb.builds_pb2 import BuildResult
 from swarmpy.pb.git_pb2 import GitCommit
 from swarmpy.rpc.transfer_stream import FramedStream, in_background, receive_file, send_file
-from tests.buildx import buildx_config
-from tests.docker_registry import docker_registry
 from tests.e2e.kubernetes.real_clients import tool
 from tests.gitops.builds.project import WEB, inputs_of
 from tests.runtime.docker import test_build
 from tests.runtime.docker.test_build import output_of
+from tests.support.buildx import buildx_config
+from tests.support.servers.docker_registry import docker_registry
 
 pytestmark = [pytest.mark.engine, pytest.mark.long, pytest.mark.timeout(300)]
 

@@ -31,11 +31,11 @@ from swarmpy.manifest.load import LoadedStack, load_stack
 from swarmpy.pb.control_pb2 import APPLY_MODE_ANY, DeployStackRequest
 from swarmpy.pb.specs_pb2 import NetworkSpec
 from swarmpy.rpc.grpc_errors import convert_grpc_errors
-from swarmpy.testing.simulation import Swarm
 from tests.kubernetes.apiserver.simulated import SimulatedApi
 from tests.kubernetes.reference.client import manifest
 from tests.simulation.test_manifests import adapt_stack
 from tests.simulation.test_scenarios import run_scenario
+from tests.support.simulator.swarm.simulation import Swarm
 
 KEYS = [re.compile(rf"^\s*[\"']?{key}[\"']?\s*:", re.MULTILINE) for key in ("apiVersion", "kind")]
 """Keys that identify a Kubernetes manifest."""

@@ -4,9 +4,9 @@ import asyncio
 import random
 
 from swarmpy.concurrency.task_group import TaskGroup
-from swarmpy.testing.simulation import Swarm
-from swarmpy.testing.virtual_loop import run
-from swarmpy.testing.volume_sim.standby import StandbyWorkload
+from tests.support.fakes.virtual_loop import run
+from tests.support.simulator.swarm.simulation import Swarm
+from tests.support.simulator.volumes.standby import StandbyWorkload
 
 ON_WORKERS = "node.role == worker"
 

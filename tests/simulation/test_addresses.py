@@ -14,9 +14,9 @@ from swarmpy.pb.control_pb2 import (
     UpdateServiceRequest,
 )
 from swarmpy.pb.specs_pb2 import NetworkSpec, ServiceSpec
-from swarmpy.testing import builders
-from swarmpy.testing.simulation import Swarm
-from swarmpy.testing.virtual_loop import run
+from tests.support import builders
+from tests.support.fakes.virtual_loop import run
+from tests.support.simulator.swarm.simulation import Swarm
 
 ADDRESSES = [f"10.9.0.{number}" for number in range(1, 6)]
 

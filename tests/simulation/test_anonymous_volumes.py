@@ -8,9 +8,9 @@ from swarmpy.pb.control_pb2 import (
     UpdateServiceRequest,
 )
 from swarmpy.pb.types_pb2 import UPDATE_ORDER_START_FIRST, UPDATE_ORDER_STOP_FIRST
-from swarmpy.testing.builders import service_spec, task_spec
 from tests.simulation.test_offline_restart import simulate
 from tests.simulation.test_scenarios import until_running
+from tests.support.builders import service_spec, task_spec
 
 pytestmark = pytest.mark.slow
 

@@ -19,9 +19,9 @@ from swarmpy.pb.specs_pb2 import CONTAINER_RESTART_ALWAYS
 from swarmpy.pb.standby_pb2 import FAILOVER_MODE_AUTO, FAILOVER_MODE_MANUAL, StandbyPolicy
 from swarmpy.pb.types_pb2 import AVAILABILITY_ACTIVE, AVAILABILITY_PAUSE
 from swarmpy.pb.volume_move_pb2 import MOVE_PHASE_FENCING, FailoverVolumeRequest
-from swarmpy.testing.simulated_daemon import STATE_DIR
-from swarmpy.testing.story import Broken
 from tests.simulation.standby_scene import Scene, simulate
+from tests.support.simulator.story import Broken
+from tests.support.simulator.swarm.simulated_daemon import STATE_DIR
 
 pytestmark = pytest.mark.slow
 

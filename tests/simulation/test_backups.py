@@ -21,10 +21,10 @@ from swarmpy.pb import control_pb2 as api
 from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_NODE
 from swarmpy.pb.volume_move_pb2 import MoveVolumeRequest
 from swarmpy.rpc.grpc_errors import convert_grpc_errors
-from swarmpy.testing.builders import service_spec
-from swarmpy.testing.simulation import Swarm
-from swarmpy.testing.virtual_loop import run
 from tests.simulation.test_volume_archives import NEW, OLD, Site
+from tests.support.builders import service_spec
+from tests.support.fakes.virtual_loop import run
+from tests.support.simulator.swarm.simulation import Swarm
 
 LOCATION, PASSWORD = "rest:https://user:url-secret@backups.test/", "correct horse"
 

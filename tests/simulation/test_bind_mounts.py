@@ -12,8 +12,8 @@ from swarmpy.pb import control_pb2 as api
 from swarmpy.pb.binds_pb2 import PATH_STATE_PRESENT
 from swarmpy.pb.specs_pb2 import StackSpec
 from swarmpy.pb.types_pb2 import AVAILABILITY_DRAIN
-from swarmpy.testing.simulation import Swarm
-from swarmpy.testing.virtual_loop import run
+from tests.support.fakes.virtual_loop import run
+from tests.support.simulator.swarm.simulation import Swarm
 
 DATA = "/var/lib/swarmpy-projects/shop/data"
 SHOP = """

@@ -21,12 +21,12 @@ from swarmpy.pb.objects_pb2 import (
 from swarmpy.pb.specs_pb2 import StackSpec
 from swarmpy.pb.types_pb2 import PUBLISH_MODE_ROUTED, PortConfig
 from swarmpy.rpc.grpc_errors import convert_grpc_errors
-from swarmpy.testing.builders import service_spec, task_spec
-from swarmpy.testing.simulation import Swarm
-from swarmpy.testing.virtual_loop import run
 from tests.ingress.counting import CountingIngress
 from tests.simulation.test_image_pull import serving, web
 from tests.simulation.test_stack_rollback import deploy, outcomes
+from tests.support.builders import service_spec, task_spec
+from tests.support.fakes.virtual_loop import run
+from tests.support.simulator.swarm.simulation import Swarm
 
 pytestmark = pytest.mark.slow
 

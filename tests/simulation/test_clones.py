@@ -11,11 +11,6 @@ from swarmpy.manager.health.snapshot import Snapshot
 from swarmpy.manager.health.summary import health_of
 from swarmpy.pb import dispatcher_pb2
 from swarmpy.rpc.grpc_errors import convert_grpc_errors
-from swarmpy.testing.memory_transport import MemoryTransport
-from swarmpy.testing.simulated_daemon import API_PORT
-from swarmpy.testing.simulated_host import SimulatedHost
-from swarmpy.testing.simulation import Swarm
-from swarmpy.testing.virtual_loop import run
 from tests.simulation.test_anonymous_volumes import deploy
 from tests.simulation.test_auto_failover import (
     DELAY_S,
@@ -26,6 +21,11 @@ from tests.simulation.test_auto_failover import (
     writing_nodes,
 )
 from tests.simulation.test_offline_restart import simulate
+from tests.support.fakes.network.memory_transport import MemoryTransport
+from tests.support.fakes.virtual_loop import run
+from tests.support.simulator.swarm.simulated_daemon import API_PORT
+from tests.support.simulator.swarm.simulated_host import SimulatedHost
+from tests.support.simulator.swarm.simulation import Swarm
 
 pytestmark = pytest.mark.slow
 

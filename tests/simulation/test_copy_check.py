@@ -7,9 +7,9 @@ from swarmpy.daemon.restore.disaster_recovery import check_volume_copies
 from swarmpy.interfaces.volume_data import Staging
 from swarmpy.pb import control_pb2 as api
 from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_PINNED
-from swarmpy.testing.fake_volume_data import StagedFiles
 from tests.simulation.test_volume_archives import NEW, OLD
 from tests.simulation.test_volume_identity import BOTH_KINDS, simulate, simulated
+from tests.support.fakes.runtime.volume_data import StagedFiles
 
 
 async def restore_state(scene, removed=()):

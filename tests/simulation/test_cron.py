@@ -5,9 +5,9 @@ import pytest
 from swarmpy.pb.objects_pb2 import JOB_STATE_COMPLETE, CronJob, JobStatus, Service
 from swarmpy.store.view import View
 from swarmpy.store.watch import RowChange
-from swarmpy.testing.builders import cron_job_spec
-from swarmpy.testing.seed import run_seed
-from swarmpy.testing.ticks import EVERY_MINUTE, Ticks, late
+from tests.support.builders import cron_job_spec
+from tests.support.simulator.swarm.seed import run_seed
+from tests.support.simulator.swarm.ticks import EVERY_MINUTE, Ticks, late
 
 pytestmark = pytest.mark.slow
 

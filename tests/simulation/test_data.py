@@ -10,11 +10,11 @@ from swarmpy.pb import specs_pb2 as s
 from swarmpy.pb import types_pb2 as t
 from swarmpy.rpc import call_warnings
 from swarmpy.rpc.grpc_errors import convert_grpc_errors
-from swarmpy.testing.builders import cron_job_spec, service_spec, stateful_spec, task_spec
-from swarmpy.testing.settled import unfinished_work
-from swarmpy.testing.simulation import Swarm
-from swarmpy.testing.virtual_loop import run
 from tests.simulation.test_plain_volumes import WORKERS, Scene, on, other
+from tests.support.builders import cron_job_spec, service_spec, stateful_spec, task_spec
+from tests.support.fakes.virtual_loop import run
+from tests.support.simulator.swarm.settled import unfinished_work
+from tests.support.simulator.swarm.simulation import Swarm
 
 pytestmark = pytest.mark.slow
 

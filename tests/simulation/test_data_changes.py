@@ -6,9 +6,9 @@ from swarmpy.errors import WrongState
 from swarmpy.pb import control_pb2 as api
 from swarmpy.pb import specs_pb2 as s
 from swarmpy.rpc import call_warnings
-from swarmpy.testing.fake_runtime import FakeRuntime
 from tests.simulation.test_data import PATH, ROW, for_each, leave, simulate, simulated, user
 from tests.simulation.test_plain_volumes import on
+from tests.support.fakes.runtime.runtime import FakeRuntime
 
 pytestmark = pytest.mark.slow
 

@@ -6,10 +6,10 @@ from swarmpy.core.model.task import is_serving
 from swarmpy.core.network.routing import Listener
 from swarmpy.pb.control_pb2 import CreateServiceRequest, ScaleServiceRequest, UpdateServiceRequest
 from swarmpy.pb.types_pb2 import PortConfig
-from swarmpy.testing.builders import service_spec, task_spec
-from swarmpy.testing.simulation import Swarm
-from swarmpy.testing.virtual_loop import run
 from tests.simulation.test_scenarios import PORT, leader_of, running
+from tests.support.builders import service_spec, task_spec
+from tests.support.fakes.virtual_loop import run
+from tests.support.simulator.swarm.simulation import Swarm
 
 pytestmark = pytest.mark.slow
 

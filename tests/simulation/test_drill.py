@@ -16,11 +16,11 @@ from swarmpy.errors import Ambiguous, StorageFull
 from swarmpy.pb.backups_pb2 import RepositoryAccess
 from swarmpy.pb.control_pb2 import CreateVolumeRequest
 from swarmpy.pb.objects_pb2 import VOLUME_BINDING_BOUND, VOLUME_BINDING_PER_NODE, Volume
-from swarmpy.testing.clock import VirtualClock
-from swarmpy.testing.simulation import Swarm
-from swarmpy.testing.virtual_loop import run
-from swarmpy.testing.volume_sim.fake_backups import FakeBackupEngine
 from tests.simulation.test_backups import LOCATION, BackupSite
+from tests.support.fakes.clock import VirtualClock
+from tests.support.fakes.runtime.backups import FakeBackupEngine
+from tests.support.fakes.virtual_loop import run
+from tests.support.simulator.swarm.simulation import Swarm
 
 BOUND = {"binding": VOLUME_BINDING_BOUND, "node_ids": ["w1"]}
 UNSAVED = {

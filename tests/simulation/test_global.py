@@ -2,10 +2,10 @@
 
 from swarmpy.pb.control_pb2 import CreateServiceRequest, ListServicesRequest
 from swarmpy.pb.types_pb2 import PortConfig
-from swarmpy.testing.builders import service_spec
-from swarmpy.testing.simulation import Swarm
-from swarmpy.testing.workload_specs import TOLERATION
 from tests.simulation.test_scenarios import run_scenario, running, until_running
+from tests.support.builders import service_spec
+from tests.support.simulator.swarm.simulation import Swarm
+from tests.support.simulator.swarm.workload_specs import TOLERATION
 
 NODES, PORT = 8, 8001
 

@@ -8,7 +8,7 @@ from swarmpy.gossip.swim.local_state import LocalEndpoints
 from swarmpy.gossip.swim.probes import Prober
 from swarmpy.gossip.swim.table import Entry
 from swarmpy.pb.gossip_pb2 import GossipEndpoint
-from swarmpy.testing.gossip_sim.seed import run_gossip_seed
+from tests.support.simulator.gossip.seed import run_gossip_seed
 
 pytestmark = pytest.mark.slow
 

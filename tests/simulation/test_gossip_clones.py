@@ -3,8 +3,8 @@
 import pytest
 
 from swarmpy.pb.gossip_pb2 import GOSSIP_STATE_ALIVE, GossipEndpoint
-from swarmpy.testing.gossip_sim.judge import unequal
-from swarmpy.testing.gossip_sim.swarm import GossipSwarm
+from tests.support.simulator.gossip.judge import unequal
+from tests.support.simulator.gossip.swarm import GossipSwarm
 
 
 @pytest.mark.parametrize("others", [1, 4])

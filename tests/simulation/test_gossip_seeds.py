@@ -4,7 +4,7 @@ import sys
 
 import pytest
 
-from swarmpy.testing.gossip_sim.seed import run_gossip_seed
+from tests.support.simulator.gossip.seed import run_gossip_seed
 
 pytestmark = pytest.mark.slow
 
@@ -21,7 +21,7 @@ def test_gossip_survives_this_seed(seed: int) -> None:
 @pytest.mark.long
 def test_a_seed_has_the_same_trace_in_every_process() -> None:
     script = (
-        "from swarmpy.testing.gossip_sim.seed import run_gossip_seed;"
+        "from tests.support.simulator.gossip.seed import run_gossip_seed;"
         "print(run_gossip_seed(4).digest)"
     )
     digests = {

@@ -3,7 +3,7 @@
 import pytest
 
 from tests.gitops.team import FOLLOW, simulated
-from tests.person import Person
+from tests.support.person import Person
 
 pytestmark = pytest.mark.slow
 

@@ -18,8 +18,8 @@ from swarmpy.pb.types_pb2 import (
     PUBLISH_MODE_HOST,
     UPDATE_ORDER_START_FIRST,
 )
-from swarmpy.testing.builders import service_spec, stateful_spec, task_spec
 from tests.simulation.test_stack_rollback import deploy, simulate
+from tests.support.builders import service_spec, stateful_spec, task_spec
 
 pytestmark = pytest.mark.slow
 

@@ -11,8 +11,8 @@ from swarmpy.core.network.ports import closed_ports
 from swarmpy.core.network.routing import Listener
 from swarmpy.manifest.load import load_stack
 from swarmpy.pb import control_pb2 as api
-from swarmpy.testing.simulation import Swarm
-from swarmpy.testing.virtual_loop import run
+from tests.support.fakes.virtual_loop import run
+from tests.support.simulator.swarm.simulation import Swarm
 
 PORT = Listener("tcp", 8080, "127.0.0.1")
 

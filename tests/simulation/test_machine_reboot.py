@@ -19,16 +19,16 @@ from swarmpy.pb import reboot_pb2 as pb
 from swarmpy.pb.monitoring_pb2 import GetHealthRequest
 from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_PINNED, ClusterSpec, StackSpec, VolumeSpec
 from swarmpy.pb.types_pb2 import AVAILABILITY_ACTIVE, AVAILABILITY_PAUSE
-from swarmpy.testing.builders import service_spec, task_spec
-from swarmpy.testing.fake_data_plane import FakeDataPlane
-from swarmpy.testing.memory_transport import MemoryTransport
-from swarmpy.testing.simulation import API_PORT, PEOPLE, Swarm
-from swarmpy.testing.virtual_loop import run
-from swarmpy.testing.workload_specs import TAINT
 from tests.operator_sim.virtual_cli import cli, run_program, virtual_clients
 from tests.simulation.standby_scene import simulate
 from tests.simulation.test_auto_failover import simulate_auto
 from tests.simulation.test_notifications import Site, titles
+from tests.support.builders import service_spec, task_spec
+from tests.support.fakes.data_plane import FakeDataPlane
+from tests.support.fakes.network.memory_transport import MemoryTransport
+from tests.support.fakes.virtual_loop import run
+from tests.support.simulator.swarm.simulation import API_PORT, PEOPLE, Swarm
+from tests.support.simulator.swarm.workload_specs import TAINT
 
 pytestmark = pytest.mark.slow
 

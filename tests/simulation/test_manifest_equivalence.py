@@ -10,9 +10,9 @@ from swarmpy.manifest.load import load_stack
 from swarmpy.pb.control_pb2 import DeployStackRequest, ListTasksRequest
 from swarmpy.pb.objects_pb2 import Task
 from swarmpy.pb.types_pb2 import FileReference
-from swarmpy.testing.simulation import Swarm
 from tests.simulation.test_manifests import adapt_request, adapt_stack
 from tests.simulation.test_scenarios import run_scenario
+from tests.support.simulator.swarm.simulation import Swarm
 
 MANIFEST_PAIRS = sorted((Path(__file__).parent / "twins").iterdir())
 FORMAT_SPECIFIC_FIELDS = (

@@ -10,9 +10,9 @@ from swarmpy.kubernetes.decode.load import load_objects
 from swarmpy.pb.control_pb2 import ApplyObjectsRequest
 from swarmpy.pb.specs_pb2 import DEPENDENCY_CONDITION_COMPLETED, ServiceSpec, StackSpec
 from swarmpy.pb.types_pb2 import TOLERATION_OPERATOR_EXISTS
-from swarmpy.testing.simulation import Swarm
 from tests.kubernetes.decode.recorded import CASES
 from tests.simulation.test_scenarios import run_scenario
+from tests.support.simulator.swarm.simulation import Swarm
 
 pytestmark = pytest.mark.slow
 

@@ -11,9 +11,9 @@ import pytest
 from bench.soak.census import steady_growth, take_census
 from swarmpy.manifest.load import load_stack
 from swarmpy.pb import control_pb2 as api
-from swarmpy.testing.builders import cron_job_spec
-from swarmpy.testing.simulation import Swarm
-from swarmpy.testing.virtual_loop import run
+from tests.support.builders import cron_job_spec
+from tests.support.fakes.virtual_loop import run
+from tests.support.simulator.swarm.simulation import Swarm
 
 pytestmark = pytest.mark.slow
 

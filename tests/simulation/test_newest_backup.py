@@ -7,12 +7,12 @@ from swarmpy.daemon.restore.disaster_recovery import open_state
 from swarmpy.errors import StorageCorrupt
 from swarmpy.pb.backups_pb2 import RestoreSnapshotRequest, VerifyRepositoryRequest
 from swarmpy.pb.monitoring_pb2 import GetHealthRequest
-from swarmpy.testing.simulation import Swarm
-from swarmpy.testing.virtual_loop import run
 from tests.simulation.test_backups import BackupSite, simulate
 from tests.simulation.test_drill import Saved, simulated_repository
 from tests.simulation.test_surviving_node import FakeSurvivor, restore
 from tests.simulation.test_volume_archives import NEW, OLD
+from tests.support.fakes.virtual_loop import run
+from tests.support.simulator.swarm.simulation import Swarm
 
 DAY_S = 86_400
 

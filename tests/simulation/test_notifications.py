@@ -16,12 +16,12 @@ from swarmpy.pb.types_pb2 import (
 )
 from swarmpy.rpc.call_warnings import TRAILER
 from swarmpy.rpc.grpc_errors import convert_grpc_errors
-from swarmpy.testing.builders import cron_job_spec, service_spec, task_spec
-from swarmpy.testing.fake_sender import Inbox
-from swarmpy.testing.simulation import Swarm
-from swarmpy.testing.virtual_loop import run
-from swarmpy.testing.workload_specs import TOLERATION
 from tests.simulation.test_auto_failover import simulate_auto
+from tests.support.builders import cron_job_spec, service_spec, task_spec
+from tests.support.fakes.sender import Inbox
+from tests.support.fakes.virtual_loop import run
+from tests.support.simulator.swarm.simulation import Swarm
+from tests.support.simulator.swarm.workload_specs import TOLERATION
 
 
 class Site:

@@ -23,14 +23,14 @@ from swarmpy.pb.types_pb2 import (
     PortConfig,
 )
 from swarmpy.rpc.grpc_errors import convert_grpc_errors
-from swarmpy.testing.builders import service_spec, stateful_spec, task_spec
-from swarmpy.testing.one_at_a_time import DATA, declare_data
-from swarmpy.testing.settled import unsettled
-from swarmpy.testing.simulated_daemon import STATE_DIR
-from swarmpy.testing.simulation import Swarm
-from swarmpy.testing.virtual_loop import run
-from swarmpy.testing.workload_specs import TOLERATION
 from tests.simulation.test_scenarios import running, until_running
+from tests.support.builders import service_spec, stateful_spec, task_spec
+from tests.support.fakes.virtual_loop import run
+from tests.support.simulator.swarm.one_at_a_time import DATA, declare_data
+from tests.support.simulator.swarm.settled import unsettled
+from tests.support.simulator.swarm.simulated_daemon import STATE_DIR
+from tests.support.simulator.swarm.simulation import Swarm
+from tests.support.simulator.swarm.workload_specs import TOLERATION
 
 pytestmark = pytest.mark.slow
 

@@ -25,9 +25,9 @@ from swarmpy.pb import control_pb2 as api
 from swarmpy.pb.objects_pb2 import LoadBalancer
 from swarmpy.rpc.call_metadata import IMPERSONATE, Impersonation
 from swarmpy.rpc.grpc_errors import error_of
-from swarmpy.testing.simulation import Swarm
-from swarmpy.testing.virtual_loop import run
 from tests.manager.kubernetes.swarm import new, put
+from tests.support.fakes.virtual_loop import run
+from tests.support.simulator.swarm.simulation import Swarm
 
 WORKER = "deploy: {placement: {constraints: ['node.role == worker']}}"
 SHOP = f"services: {{web: {{image: app, labels: {{app: web}}, {WORKER}}}}}"

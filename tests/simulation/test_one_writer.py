@@ -5,9 +5,9 @@ import pytest
 from swarmpy.agent.storage.start_gate import StartGate
 from swarmpy.pb.control_pb2 import CreateServiceRequest, RemoveServiceRequest, UpdateServiceRequest
 from swarmpy.pb.types_pb2 import UPDATE_ORDER_START_FIRST
-from swarmpy.testing.story import Broken
-from swarmpy.testing.workload_specs import spec_of
 from tests.simulation.test_scenarios import run_scenario, running, until_running
+from tests.support.simulator.story import Broken
+from tests.support.simulator.swarm.workload_specs import spec_of
 
 
 def database(image="demo:1"):

@@ -15,10 +15,10 @@ from swarmpy.pb.objects_pb2 import ROLLOUT_STATE_PAUSED, RevisionOutcome
 from swarmpy.pb.specs_pb2 import DEPENDENCY_CONDITION_COMPLETED as COMPLETED
 from swarmpy.pb.specs_pb2 import DEPENDENCY_CONDITION_HEALTHY as HEALTHY
 from swarmpy.pb.specs_pb2 import StackSpec
-from swarmpy.testing.builders import service_spec, task_spec
-from swarmpy.testing.settled import unfinished_work
-from swarmpy.testing.simulation import Swarm
-from swarmpy.testing.virtual_loop import run
+from tests.support.builders import service_spec, task_spec
+from tests.support.fakes.virtual_loop import run
+from tests.support.simulator.swarm.settled import unfinished_work
+from tests.support.simulator.swarm.simulation import Swarm
 
 pytestmark = pytest.mark.slow
 

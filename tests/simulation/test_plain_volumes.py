@@ -24,10 +24,10 @@ from swarmpy.pb.specs_pb2 import (
 from swarmpy.pb.volume_move_pb2 import MOVE_PHASE_FAILED
 from swarmpy.rpc import call_warnings
 from swarmpy.rpc.grpc_errors import convert_grpc_errors
-from swarmpy.testing.builders import service_spec, stateful_spec, task_spec
-from swarmpy.testing.settled import unfinished_work
-from swarmpy.testing.simulation import Swarm
-from swarmpy.testing.virtual_loop import run
+from tests.support.builders import service_spec, stateful_spec, task_spec
+from tests.support.fakes.virtual_loop import run
+from tests.support.simulator.swarm.settled import unfinished_work
+from tests.support.simulator.swarm.simulation import Swarm
 
 pytestmark = pytest.mark.slow
 

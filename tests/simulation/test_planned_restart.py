@@ -6,8 +6,6 @@ from swarmpy.core.cluster.restart import RESTART_GRACE_S
 from swarmpy.pb.dispatcher_pb2 import AnnounceRestartRequest
 from swarmpy.pb.dispatcher_pb2_grpc import DispatcherStub
 from swarmpy.pb.types_pb2 import NODE_STATE_DOWN, NODE_STATE_READY
-from swarmpy.testing.memory_transport import MemoryTransport
-from swarmpy.testing.simulated_daemon import API_PORT
 from tests.simulation.test_scenarios import (
     create,
     leader_of,
@@ -16,6 +14,8 @@ from tests.simulation.test_scenarios import (
     running,
     until_running,
 )
+from tests.support.fakes.network.memory_transport import MemoryTransport
+from tests.support.simulator.swarm.simulated_daemon import API_PORT
 
 pytestmark = pytest.mark.slow
 

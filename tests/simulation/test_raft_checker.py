@@ -6,7 +6,7 @@ from swarmpy.raft import follower, reads
 from swarmpy.raft.append import Append
 from swarmpy.raft.storage.commands import Members
 from swarmpy.raft.storage.log import RaftLog
-from swarmpy.testing.raft_sim.seed import run_raft_seed
+from tests.support.simulator.raft.seed import run_raft_seed
 
 pytestmark = pytest.mark.slow
 

@@ -4,7 +4,7 @@ import sys
 
 import pytest
 
-from swarmpy.testing.raft_sim.seed import run_raft_seed
+from tests.support.simulator.raft.seed import run_raft_seed
 
 SEEDS = int(os.environ.get("SWARMPY_RAFT_SIM_SEEDS", "12"))
 
@@ -19,7 +19,7 @@ def test_raft_survives_this_seed(seed: int) -> None:
 @pytest.mark.long
 def test_a_seed_has_the_same_trace_in_every_process() -> None:
     script = (
-        "from swarmpy.testing.raft_sim.seed import run_raft_seed;"
+        "from tests.support.simulator.raft.seed import run_raft_seed;"
         "print(run_raft_seed(7, trouble_s=4).digest)"
     )
     digests = {

@@ -8,12 +8,12 @@ from swarmpy.core.model.task import is_serving
 from swarmpy.pb.http_pb2 import PoolAnswers
 from swarmpy.pb.monitoring_pb2 import GetHealthRequest
 from swarmpy.pb.types_pb2 import FAILURE_ACTION_ROLLBACK, PUBLISH_MODE_ROUTED
-from swarmpy.testing.simulation import Swarm
-from swarmpy.testing.virtual_loop import run
 from tests.ingress.counting import CountingIngress
 from tests.simulation.test_health import Scene
 from tests.simulation.test_stack_rollback import deploy
 from tests.simulation.test_verdicts import app, names, on, problems, serving, shop
+from tests.support.fakes.virtual_loop import run
+from tests.support.simulator.swarm.simulation import Swarm
 
 pytestmark = pytest.mark.slow
 

@@ -18,11 +18,11 @@ from swarmpy.manifest.load import load_stack_text
 from swarmpy.pb import restore_points_pb2 as pb
 from swarmpy.pb import volume_archive_pb2 as steps
 from swarmpy.pb.monitoring_pb2 import GetHealthRequest
-from swarmpy.testing.simulation import Swarm
-from swarmpy.testing.virtual_loop import run
 from tests.simulation.test_backups import BackupSite
 from tests.simulation.test_bind_mounts import Shop
 from tests.simulation.test_drill import Saved
+from tests.support.fakes.virtual_loop import run
+from tests.support.simulator.swarm.simulation import Swarm
 
 TWO_NODES = """
 services:

@@ -11,12 +11,12 @@ from swarmpy.pb import control_pb2 as api
 from swarmpy.pb import objects_pb2 as o
 from swarmpy.pb import specs_pb2 as s
 from swarmpy.pb import types_pb2 as t
-from swarmpy.testing.builders import service_spec, task_spec
 from tests.operator_sim.oracle import check
 from tests.operator_sim.scenario import File, Mount, Scenario, Service, Step, with_versions
 from tests.operator_sim.simulated import simulate
 from tests.simulation.test_data import PATH, ROW, for_each, simulated, user
 from tests.simulation.test_plain_volumes import on
+from tests.support.builders import service_spec, task_spec
 
 pytestmark = pytest.mark.slow
 

@@ -11,11 +11,11 @@ from swarmpy.core.model.service import PROBATION_MS
 from swarmpy.core.model.task import is_live, restart_count
 from swarmpy.core.storage.writers import MountConflict
 from swarmpy.pb.control_pb2 import CreateServiceRequest
-from swarmpy.testing.builders import service_spec
-from swarmpy.testing.settled import unfinished_work
-from swarmpy.testing.simulation import Swarm
-from swarmpy.testing.virtual_loop import run
 from tests.simulation.test_health import DATA, PORT, WRONG_CHECK, Scene
+from tests.support.builders import service_spec
+from tests.support.fakes.virtual_loop import run
+from tests.support.simulator.swarm.settled import unfinished_work
+from tests.support.simulator.swarm.simulation import Swarm
 
 pytestmark = pytest.mark.slow
 

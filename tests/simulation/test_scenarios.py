@@ -12,16 +12,16 @@ from swarmpy.pb.control_pb2 import (
     ScaleServiceRequest,
 )
 from swarmpy.rpc.grpc_errors import convert_grpc_errors
-from swarmpy.testing.conformance.transport import raised_by
-from swarmpy.testing.settled import unsettled
-from swarmpy.testing.simulation import Swarm
-from swarmpy.testing.virtual_loop import run
-from swarmpy.testing.workload_specs import spec_of
+from tests.support.conformance.transport import raised_by
+from tests.support.fakes.virtual_loop import run
+from tests.support.simulator.swarm.settled import unsettled
+from tests.support.simulator.swarm.simulation import Swarm
+from tests.support.simulator.swarm.workload_specs import spec_of
 
 pytestmark = pytest.mark.slow
 
 PORT = 8001
-"""The published port of svc-1; see swarmpy/testing/workload_specs.py."""
+"""The published port of svc-1; see tests/support/simulator/swarm/workload_specs.py."""
 
 
 def run_scenario(scenario: Callable[[Swarm], Awaitable[None]], seed: int = 1) -> None:

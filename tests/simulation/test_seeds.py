@@ -4,7 +4,7 @@ import sys
 
 import pytest
 
-from swarmpy.testing.seed import run_seed
+from tests.support.simulator.swarm.seed import run_seed
 
 pytestmark = pytest.mark.slow
 
@@ -23,7 +23,7 @@ def test_a_swarm_survives_this_seed(seed: int) -> None:
 @pytest.mark.parametrize("seed", [10, 11], ids=["with a host path", "with a volume move"])
 def test_a_seed_has_the_same_trace_in_every_process(seed: int) -> None:
     script = (
-        "from swarmpy.testing.seed import run_seed;"
+        "from tests.support.simulator.swarm.seed import run_seed;"
         f"print(run_seed({seed}, trouble_s={SHORT_S}, quiet_s=5).digest)"
     )
     digests = {

@@ -6,10 +6,10 @@ from swarmpy.pb import backups_pb2 as pb
 from swarmpy.pb import control_pb2 as api
 from swarmpy.pb.specs_pb2 import StackSpec
 from swarmpy.pb.what_if_pb2 import NodeWhatIfRequest
-from swarmpy.testing.simulation import Swarm
-from swarmpy.testing.virtual_loop import run
 from tests.simulation.test_backups import BackupSite
 from tests.simulation.test_bind_mounts import DATA, Shop
+from tests.support.fakes.virtual_loop import run
+from tests.support.simulator.swarm.simulation import Swarm
 
 PLAIN = """
 services:

@@ -14,9 +14,9 @@ from swarmpy.pb.types_pb2 import (
     FAILURE_ACTION_PAUSE,
     FAILURE_ACTION_ROLLBACK,
 )
-from swarmpy.testing.builders import service_spec, task_spec
-from swarmpy.testing.simulation import Swarm
-from swarmpy.testing.virtual_loop import run
+from tests.support.builders import service_spec, task_spec
+from tests.support.fakes.virtual_loop import run
+from tests.support.simulator.swarm.simulation import Swarm
 
 pytestmark = pytest.mark.slow
 

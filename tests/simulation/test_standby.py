@@ -13,11 +13,11 @@ from swarmpy.pb.standby_pb2 import PruneDivergedCopiesRequest
 from swarmpy.pb.types_pb2 import AVAILABILITY_DRAIN
 from swarmpy.pb.volume_archive_pb2 import RestoreVolumeFrame
 from swarmpy.pb.volume_move_pb2 import FailoverVolumeRequest
-from swarmpy.testing.builders import service_spec
-from swarmpy.testing.conformance.volume_data import plain_tar
-from swarmpy.testing.volume_sim.journal import FILE
-from swarmpy.testing.volume_sim.standby import SERVICE, STACK
 from tests.simulation.standby_scene import Scene, simulate, simulated
+from tests.support.builders import service_spec
+from tests.support.conformance.volume_data import plain_tar
+from tests.support.simulator.volumes.journal import FILE
+from tests.support.simulator.volumes.standby import SERVICE, STACK
 
 pytestmark = pytest.mark.slow
 

@@ -13,10 +13,10 @@ from swarmpy.errors import SwarmPyError
 from swarmpy.manager.storage.standby import rounds
 from swarmpy.pb import volume_move_pb2 as pb
 from swarmpy.pb.standby_pb2 import PruneDivergedCopiesRequest, StandbyPolicy
-from swarmpy.testing.fault_schedule import FaultSchedule
-from swarmpy.testing.story import Broken
-from swarmpy.testing.volume_sim.standby import INTERVAL_S
 from tests.simulation.standby_scene import FAULTS, Scene, simulate
+from tests.support.simulator.story import Broken
+from tests.support.simulator.swarm.fault_schedule import FaultSchedule
+from tests.support.simulator.volumes.standby import INTERVAL_S
 
 pytestmark = pytest.mark.slow
 

@@ -24,16 +24,16 @@ from swarmpy.pb.types_pb2 import (
     TASK_STATE_RUNNING,
 )
 from swarmpy.store.view import View
-from swarmpy.testing.builders import service, stateful_spec, task
-from swarmpy.testing.one_at_a_time import (
+from tests.simulation.test_scenarios import run_scenario, running, until_running
+from tests.support.builders import service, stateful_spec, task
+from tests.support.fakes.virtual_loop import run
+from tests.support.simulator.swarm.one_at_a_time import (
     DATA,
     away_from_volumes,
     declare_data,
     twice_by_name,
 )
-from swarmpy.testing.simulation import Swarm
-from swarmpy.testing.virtual_loop import run
-from tests.simulation.test_scenarios import run_scenario, running, until_running
+from tests.support.simulator.swarm.simulation import Swarm
 
 
 async def create(swarm: Swarm, replicas: int, *, with_data: bool) -> None:

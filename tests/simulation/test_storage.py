@@ -5,10 +5,10 @@ import asyncio
 from swarmpy.manager.auth.rbac import required_permissions
 from swarmpy.pb import control_pb2 as api
 from swarmpy.pb.storage_pb2 import GetDiskUsageRequest, PruneNodesRequest, StoredImage
-from swarmpy.testing.builders import service_spec
-from swarmpy.testing.fake_runtime import FakeRuntime
-from swarmpy.testing.simulation import Swarm
-from swarmpy.testing.virtual_loop import run
+from tests.support.builders import service_spec
+from tests.support.fakes.runtime.runtime import FakeRuntime
+from tests.support.fakes.virtual_loop import run
+from tests.support.simulator.swarm.simulation import Swarm
 
 
 def simulate(scenario):

@@ -19,10 +19,10 @@ from swarmpy.pb.types_pb2 import (
     UPDATE_ORDER_START_FIRST,
     UpdateConfig,
 )
-from swarmpy.testing.builders import service_spec, task_spec
-from swarmpy.testing.simulation import Swarm
-from swarmpy.testing.virtual_loop import run
 from tests.simulation.test_health import Scene
+from tests.support.builders import service_spec, task_spec
+from tests.support.fakes.virtual_loop import run
+from tests.support.simulator.swarm.simulation import Swarm
 
 pytestmark = pytest.mark.slow
 

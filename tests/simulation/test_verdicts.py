@@ -26,10 +26,10 @@ from swarmpy.pb.types_pb2 import (
     UPDATE_ORDER_STOP_FIRST,
 )
 from swarmpy.rpc import call_warnings
-from swarmpy.testing.clock import EPOCH_S
 from tests.client.specs import web
 from tests.client.test_wait import simulated
 from tests.operator_sim.simulated import FakePathProber
+from tests.support.fakes.clock import EPOCH_S
 
 pytestmark = pytest.mark.slow
 

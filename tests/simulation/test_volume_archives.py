@@ -26,10 +26,10 @@ from swarmpy.pb.specs_pb2 import (
 )
 from swarmpy.pb.volume_archive_pb2 import BackupVolumeRequest, RestoreVolumeFrame
 from swarmpy.rpc.grpc_errors import convert_grpc_errors
-from swarmpy.testing.builders import service_spec, stateful_spec
-from swarmpy.testing.conformance.volume_data import plain_tar
-from swarmpy.testing.simulation import Swarm
-from swarmpy.testing.virtual_loop import run
+from tests.support.builders import service_spec, stateful_spec
+from tests.support.conformance.volume_data import plain_tar
+from tests.support.fakes.virtual_loop import run
+from tests.support.simulator.swarm.simulation import Swarm
 
 OLD, NEW = {"a": b"old", "b": b"old"}, {"a": b"new", "c": b"new"}
 

@@ -4,11 +4,11 @@ import pytest
 
 from swarmpy.core.storage.volumes import binding
 from swarmpy.pb.objects_pb2 import VOLUME_BINDING_PER_NODE
-from swarmpy.testing.seed import MOVES_EVERY, PLAIN_REMAINDER, run_seed
-from swarmpy.testing.simulation import Swarm
-from swarmpy.testing.story import Broken
-from swarmpy.testing.virtual_loop import run
-from swarmpy.testing.volume_moves import FILE, MovingVolume
+from tests.support.fakes.virtual_loop import run
+from tests.support.simulator.story import Broken
+from tests.support.simulator.swarm.seed import MOVES_EVERY, PLAIN_REMAINDER, run_seed
+from tests.support.simulator.swarm.simulation import Swarm
+from tests.support.simulator.volumes.moves import FILE, MovingVolume
 
 pytestmark = pytest.mark.slow
 

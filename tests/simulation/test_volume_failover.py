@@ -21,9 +21,9 @@ from swarmpy.pb.specs_pb2 import (
 )
 from swarmpy.pb.standby_pb2 import StandbyPolicy
 from swarmpy.pb.types_pb2 import AVAILABILITY_DRAIN, AVAILABILITY_PAUSE
-from swarmpy.testing.builders import service_spec, stateful_spec, task_spec
-from swarmpy.testing.volume_moves import FILE, SERVICE
 from tests.simulation.test_volume_move import simulate, simulated
+from tests.support.builders import service_spec, stateful_spec, task_spec
+from tests.support.simulator.volumes.moves import FILE, SERVICE
 
 pytestmark = pytest.mark.slow
 

@@ -17,9 +17,9 @@ from swarmpy.pb.specs_pb2 import (
     VolumeSpec,
 )
 from swarmpy.pb.types_pb2 import RESTART_CONDITION_NONE
-from swarmpy.testing.builders import service_spec, stateful_spec, task_spec
-from swarmpy.testing.simulation import Swarm
-from swarmpy.testing.virtual_loop import run
+from tests.support.builders import service_spec, stateful_spec, task_spec
+from tests.support.fakes.virtual_loop import run
+from tests.support.simulator.swarm.simulation import Swarm
 
 
 def simulate(scenario, spec, scope):

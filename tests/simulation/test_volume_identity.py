@@ -15,10 +15,10 @@ from swarmpy.pb.objects_pb2 import (
 )
 from swarmpy.pb.specs_pb2 import CONTAINER_RESTART_ALWAYS, VOLUME_SCOPE_NODE, VOLUME_SCOPE_PINNED
 from swarmpy.rpc.grpc_errors import convert_grpc_errors
-from swarmpy.testing.builders import service_spec
-from swarmpy.testing.simulation import Swarm
-from swarmpy.testing.virtual_loop import run
 from tests.simulation.test_volume_archives import NEW, OLD, Site
+from tests.support.builders import service_spec
+from tests.support.fakes.virtual_loop import run
+from tests.support.simulator.swarm.simulation import Swarm
 
 BOTH_KINDS = pytest.mark.parametrize(
     "scope", [VOLUME_SCOPE_NODE, VOLUME_SCOPE_PINNED], ids=["plain", "pinned"]

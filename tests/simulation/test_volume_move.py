@@ -26,12 +26,12 @@ from swarmpy.pb.specs_pb2 import (
 )
 from swarmpy.pb.types_pb2 import AVAILABILITY_ACTIVE, AVAILABILITY_DRAIN
 from swarmpy.rpc.grpc_errors import convert_grpc_errors
-from swarmpy.testing.builders import service_spec, stateful_spec, task_spec
-from swarmpy.testing.simulation import Swarm
-from swarmpy.testing.story import Broken
-from swarmpy.testing.virtual_loop import run
-from swarmpy.testing.volume_moves import FILE, SERVICE, MovingVolume
 from tests.simulation.test_volume_archives import NEW, Site
+from tests.support.builders import service_spec, stateful_spec, task_spec
+from tests.support.fakes.virtual_loop import run
+from tests.support.simulator.story import Broken
+from tests.support.simulator.swarm.simulation import Swarm
+from tests.support.simulator.volumes.moves import FILE, SERVICE, MovingVolume
 
 pytestmark = pytest.mark.slow
 

@@ -8,9 +8,9 @@ from swarmpy.errors import InUse
 from swarmpy.pb import control_pb2 as api
 from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_PINNED, VOLUME_SCOPE_SLOT, VolumeSpec
 from swarmpy.rpc.grpc_errors import convert_grpc_errors
-from swarmpy.testing.builders import service_spec, stateful_spec
-from swarmpy.testing.simulation import Swarm
-from swarmpy.testing.virtual_loop import run
+from tests.support.builders import service_spec, stateful_spec
+from tests.support.fakes.virtual_loop import run
+from tests.support.simulator.swarm.simulation import Swarm
 
 
 @pytest.mark.parametrize("scope", [VOLUME_SCOPE_PINNED, VOLUME_SCOPE_SLOT], ids=["pinned", "slot"])

@@ -22,11 +22,11 @@ from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_PINNED
 from swarmpy.pb.standby_pb2 import FAILOVER_MODE_AUTO
 from swarmpy.pb.types_pb2 import MOUNT_TYPE_VOLUME
 from swarmpy.security.backup_file import EncryptedBackup
-from swarmpy.testing.builders import service_spec
-from swarmpy.testing.simulation import Swarm
-from swarmpy.testing.virtual_loop import run
 from tests.simulation.test_backups import BackupSite
 from tests.simulation.test_volume_archives import NEW, OLD
+from tests.support.builders import service_spec
+from tests.support.fakes.virtual_loop import run
+from tests.support.simulator.swarm.simulation import Swarm
 
 AUTOMATIC = pb.VolumeRestore(id="r", repository="main", source="data", is_automatic=True)
 

@@ -19,10 +19,10 @@ from swarmpy.pb import types_pb2 as t
 from swarmpy.pb.objects_pb2 import JOB_STATE_FAILED, REVISION_OUTCOME_FAILED
 from swarmpy.pb.specs_pb2 import ServiceSpec, StackSpec
 from swarmpy.rpc.grpc_errors import convert_grpc_errors
-from swarmpy.testing.builders import task_spec
-from swarmpy.testing.settled import false_health, unfinished_work
-from swarmpy.testing.simulation import Swarm
-from swarmpy.testing.virtual_loop import run
+from tests.support.builders import task_spec
+from tests.support.fakes.virtual_loop import run
+from tests.support.simulator.swarm.settled import false_health, unfinished_work
+from tests.support.simulator.swarm.simulation import Swarm
 
 pytestmark = pytest.mark.slow
 

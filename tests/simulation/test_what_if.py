@@ -10,11 +10,11 @@ import yaml
 
 from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER
 from swarmpy.pb.what_if_pb2 import NodeWhatIfRequest
-from swarmpy.testing import virtual_loop
 from tests.operator_sim.observations import record_file
 from tests.operator_sim.scenario import HOST_PATHS, Scenario
 from tests.operator_sim.simulated import SimulatedSwarm
 from tests.operator_sim.virtual_cli import virtual_clients
+from tests.support.fakes import virtual_loop
 
 pytestmark = pytest.mark.slow
 

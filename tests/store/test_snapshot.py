@@ -11,8 +11,8 @@ from swarmpy.store.apply import EVENTS_KEPT
 from swarmpy.store.ids import IdSource
 from swarmpy.store.store import Store
 from swarmpy.store.tables import SCHEMAS
-from swarmpy.testing.builders import task
 from tests.store.lone_consensus import LoneConsensus, StoppedClock
+from tests.support.builders import task
 
 WRITES = st.lists(
     st.tuples(

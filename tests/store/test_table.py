@@ -9,8 +9,8 @@ from swarmpy.errors import Ambiguous, NotFound
 from swarmpy.pb.objects_pb2 import Service, Task
 from swarmpy.store.table import Table
 from swarmpy.store.tables import BY_NAME
-from swarmpy.testing.builders import service, service_spec
-from tests.examples import examples
+from tests.support.builders import service, service_spec
+from tests.support.examples import examples
 
 IDS = st.sampled_from([f"t{n}" for n in range(6)])
 OWNERS = st.sampled_from(["", "s1", "s2"])

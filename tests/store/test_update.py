@@ -8,8 +8,8 @@ from swarmpy.pb.objects_pb2 import Config, Event
 from swarmpy.pb.transaction_pb2 import Transaction as TransactionEntry
 from swarmpy.store.store import DEDUPLICATION_WINDOW, Store
 from swarmpy.store.transaction import Transaction
-from swarmpy.testing.builders import node, service, task
 from tests.store.lone_consensus import LoneConsensus
+from tests.support.builders import node, service, task
 
 
 @pytest.fixture

@@ -3,8 +3,8 @@ from contextlib import aclosing
 
 from swarmpy.store.store import Store
 from swarmpy.store.view import View
-from swarmpy.testing.builders import node, service, task
 from tests.store.lone_consensus import LoneConsensus
+from tests.support.builders import node, service, task
 
 
 def new_store() -> Store:

@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from tests.privileges import assert_unprivileged
+from tests.support.privileges import assert_unprivileged
 
 pytestmark = pytest.mark.system
 

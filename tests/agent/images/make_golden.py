@@ -6,7 +6,7 @@ from pathlib import Path
 from swarmpy.agent.images.layers import LayerDirectory
 from swarmpy.pb.images_pb2 import PushedImage
 from swarmpy.pb.transaction_pb2 import Changes
-from tests.images import SampleImage
+from tests.support.images import SampleImage
 
 GOLDEN = Path(__file__).parent / "golden"
 IMAGE = SampleImage(b"base", b"code")

@@ -6,7 +6,7 @@ import threading
 from swarmpy.agent.images.exchange import receive_layers
 from swarmpy.agent.images.layers import LayerDirectory
 from swarmpy.pb.images_pb2 import ImageOffer
-from tests.images import SampleImage
+from tests.support.images import SampleImage
 
 
 class Sink:

@@ -20,7 +20,7 @@ from swarmpy.images.archive import ImageArchive
 from swarmpy.pb.images_pb2 import ImageOffer, ImageSweep, ImageSweepReport, MissingLayers
 from swarmpy.pb.transaction_pb2 import Changes
 from tests.agent.images.make_golden import GOLDEN, IMAGE, ROW, SUBJECT
-from tests.images import FakeImageStore, digest
+from tests.support.images import FakeImageStore, digest
 
 
 @pytest.fixture

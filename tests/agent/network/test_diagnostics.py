@@ -18,11 +18,11 @@ from swarmpy.pb.dispatcher_pb2 import PortProbe, ProbeRequest
 from swarmpy.pb.objects_pb2 import Network
 from swarmpy.pb.specs_pb2 import ContainerSpec, NetworkSpec
 from swarmpy.pb.types_pb2 import TASK_STATE_RUNNING
-from swarmpy.testing.fake_data_plane import FakeDataPlane
-from swarmpy.testing.fake_name_server import FakeNameServer
-from swarmpy.testing.fake_runtime import FakeRuntime
 from tests.core.dns.sample_zone import service, task
 from tests.manager.stopped_clock import StoppedClock
+from tests.support.fakes.data_plane import FakeDataPlane
+from tests.support.fakes.name_server import FakeNameServer
+from tests.support.fakes.runtime.runtime import FakeRuntime
 
 GATEWAY, WEB = "10.1.0.254", "10.1.0.200"
 NETWORKS = {"front": Network(id="front", subnet="10.1.0.0/24", spec=NetworkSpec(name="shop_front"))}

@@ -19,7 +19,7 @@ from swarmpy.pb.types_pb2 import (
     TASK_STATE_RUNNING,
     TaskState,
 )
-from swarmpy.testing.fake_name_server import FakeNameServer
+from tests.support.fakes.name_server import FakeNameServer
 
 HOSTS = {"n1": "10.0.0.1", "n2": "10.0.0.2"}
 

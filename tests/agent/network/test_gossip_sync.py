@@ -12,8 +12,8 @@ from swarmpy.pb.types_pb2 import (
     PortBinding,
     PortConfig,
 )
-from swarmpy.testing.fake_neighbours import FakeNeighbours
 from tests.agent.harness import AgentHarness, agent_test, task
+from tests.support.fakes.neighbours import FakeNeighbours
 
 RING = GossipKeyRing(keys=[GossipKey(id=1, key=bytes(32))], primary_id=1)
 BALANCER = ServiceEndpoints(

@@ -12,8 +12,8 @@ from swarmpy.core.network.node_problems import closed_port_problems
 from swarmpy.core.network.routing import Listener, RoutingTable
 from swarmpy.observe.port_holder import Program
 from swarmpy.pb.dispatcher_pb2 import ServiceEndpoints
-from swarmpy.testing import builders
-from swarmpy.testing.fake_data_plane import FakeDataPlane
+from tests.support import builders
+from tests.support.fakes.data_plane import FakeDataPlane
 
 API = Listener("tcp", 6443)
 SSH = Listener("tcp", 22)

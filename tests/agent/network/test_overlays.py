@@ -14,10 +14,10 @@ from swarmpy.pb.types_pb2 import (
     GossipKey,
     GossipKeyRing,
 )
-from swarmpy.testing.fake_neighbours import FakeNeighbours
-from swarmpy.testing.fake_overlay import PUBLIC_KEY, FakeOverlay
 from tests.agent.harness import AgentHarness, agent_test, task
 from tests.core.scheduler.placement_builders import network
+from tests.support.fakes.neighbours import FakeNeighbours
+from tests.support.fakes.overlay import PUBLIC_KEY, FakeOverlay
 
 RING = GossipKeyRing(keys=[GossipKey(id=1, key=bytes(32))], primary_id=1)
 

@@ -12,10 +12,10 @@ from swarmpy.agent.network.routes import RouteSync
 from swarmpy.core.network.ports import GOSSIP, NO_ANSWER, TOO_LARGE, TUNNEL
 from swarmpy.pb.dispatcher_pb2 import ServiceEndpoints
 from swarmpy.pb.types_pb2 import GossipKeyRing
-from swarmpy.testing import virtual_loop
-from swarmpy.testing.clock import VirtualClock
-from swarmpy.testing.fake_data_plane import FakeDataPlane
-from swarmpy.testing.fake_neighbours import FakeGossip, FakeNeighbours
+from tests.support.fakes import virtual_loop
+from tests.support.fakes.clock import VirtualClock
+from tests.support.fakes.data_plane import FakeDataPlane
+from tests.support.fakes.neighbours import FakeGossip, FakeNeighbours
 
 
 class Swarm:

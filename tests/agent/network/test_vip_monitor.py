@@ -15,11 +15,11 @@ from swarmpy.errors import Unavailable
 from swarmpy.pb.monitoring_pb2 import SEVERITY_CRITICAL
 from swarmpy.pb.objects_pb2 import Network, Node
 from swarmpy.pb.types_pb2 import PROTOCOL_UDP, TASK_STATE_RUNNING, GossipKeyRing
-from swarmpy.testing import virtual_loop
-from swarmpy.testing.clock import VirtualClock
-from swarmpy.testing.fake_name_server import FakeNameServer
-from swarmpy.testing.fake_neighbours import FakeGossip, FakeNeighbours
 from tests.core.dns.sample_zone import service, task
+from tests.support.fakes import virtual_loop
+from tests.support.fakes.clock import VirtualClock
+from tests.support.fakes.name_server import FakeNameServer
+from tests.support.fakes.neighbours import FakeGossip, FakeNeighbours
 
 VIP, FIRST, SECOND = "10.1.0.200", "10.1.0.11", "10.1.0.12"
 NETWORKS = {"front": Network(id="front", subnet="10.1.0.0/24")}

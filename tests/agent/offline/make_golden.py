@@ -7,7 +7,7 @@ from swarmpy.pb.dispatcher_pb2 import Guard, OfflinePolicy, ServiceEndpoints, St
 from swarmpy.pb.http_pb2 import ServerCertificate
 from swarmpy.pb.objects_pb2 import Config, RegistryCredential, Secret, Volume
 from swarmpy.raft.storage.disk import LocalDisk
-from swarmpy.testing.builders import seal
+from tests.support.builders import seal
 
 GOLDEN = Path(__file__).parent / "golden"
 HEADER = StoredAssignments(

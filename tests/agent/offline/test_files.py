@@ -7,8 +7,8 @@ import pytest
 from swarmpy.agent.offline.files import AssignmentFiles
 from swarmpy.pb.dispatcher_pb2 import StoredAssignments
 from swarmpy.raft.storage.disk import LocalDisk
-from swarmpy.testing.builders import seal
 from tests.agent.offline.make_golden import GOLDEN, HEADER, ROWS, TABLES
+from tests.support.builders import seal
 
 
 @pytest.fixture

@@ -3,8 +3,8 @@
 from swarmpy.agent.tasks.address_change import fail_tasks_on_old_address
 from swarmpy.agent.tasks.checkpoint import TaskCheckpoints
 from swarmpy.pb.types_pb2 import PUBLISH_MODE_HOST, TASK_STATE_FAILED, TASK_STATE_RUNNING
-from swarmpy.testing.builders import seal
 from tests.agent.harness import STATE, AgentHarness, agent_test, task
+from tests.support.builders import seal
 
 
 @agent_test

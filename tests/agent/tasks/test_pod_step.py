@@ -34,7 +34,7 @@ from swarmpy.pb.types_pb2 import (
     Probe,
 )
 from tests.agent.tasks.pod_simulator import PodSimulator, running
-from tests.examples import examples
+from tests.support.examples import examples
 
 UNSET, ALWAYS = CONTAINER_RESTART_UNSPECIFIED, CONTAINER_RESTART_ALWAYS
 ON_FAILURE, NEVER = CONTAINER_RESTART_ON_FAILURE, CONTAINER_RESTART_NEVER

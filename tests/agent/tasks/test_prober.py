@@ -23,8 +23,8 @@ from swarmpy.pb.types_pb2 import (
     Probe,
     TcpAction,
 )
-from swarmpy.testing.clock import VirtualClock
-from swarmpy.testing.fake_runtime import FakeRuntime
+from tests.support.fakes.clock import VirtualClock
+from tests.support.fakes.runtime.runtime import FakeRuntime
 
 
 def target(port: int = 0, *, address: str = "127.0.0.1") -> Target:

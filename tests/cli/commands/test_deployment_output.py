@@ -5,7 +5,7 @@ import pytest
 from swarmpy.pb.types_pb2 import PROTOCOL_TCP
 from tests.cli.screen import run_on_screen
 from tests.client.served import served, with_docker
-from tests.images import SampleImage, install_docker
+from tests.support.images import SampleImage, install_docker
 
 BUILD = """build)
     echo "#5 [2/2] RUN make"

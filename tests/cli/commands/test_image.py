@@ -7,7 +7,7 @@ from swarmpy.cli.output.push_progress import ProgressBar
 from swarmpy.errors import InUse, PermissionDenied
 from swarmpy.pb.control_pb2 import DeployStackRequest
 from tests.client.served import served, with_docker
-from tests.images import SampleImage, install_docker
+from tests.support.images import SampleImage, install_docker
 
 IMAGE = SampleImage(b"layer")
 SHORT_ID = IMAGE.content_id[7:19]

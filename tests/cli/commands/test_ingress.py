@@ -11,9 +11,9 @@ from swarmpy.errors import InvalidInput
 from swarmpy.pb.control_pb2 import GetIngressResponse
 from swarmpy.pb.http_pb2 import IngressReport
 from swarmpy.pb.specs_pb2 import AcmeDnsSettings
-from swarmpy.testing.fake_ingress import FakeIngress
 from tests.cli.conftest import Run
 from tests.client.served import ServedSwarm, served
+from tests.support.fakes.ingress import FakeIngress
 
 SHOP = """
 services:

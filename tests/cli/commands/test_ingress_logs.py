@@ -10,8 +10,8 @@ from swarmpy.client.api import routes
 from swarmpy.core.cluster.capabilities import ACCESS_LOG
 from swarmpy.pb.access_log_pb2 import NodeAccessLog
 from swarmpy.pb.ingress_local_pb2 import IngressRequest
-from swarmpy.testing.fake_ingress import FakeIngress
 from tests.client.served import served
+from tests.support.fakes.ingress import FakeIngress
 
 
 class Router(FakeIngress):

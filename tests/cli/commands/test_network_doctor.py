@@ -10,9 +10,9 @@ from swarmpy.pb.control_pb2 import ExplainNetworkResponse
 from swarmpy.pb.dispatcher_pb2 import NodeProbe, PortProbe, ProbeReport, ProbeRequest, WrongSysctl
 from swarmpy.pb.gossip_pb2 import GOSSIP_STATE_SUSPECT
 from swarmpy.pb.types_pb2 import PROTOCOL_TCP, PROTOCOL_UDP
-from swarmpy.testing.fake_neighbours import FakeNeighbours
 from tests.cli.conftest import Run
 from tests.client.served import ServedSwarm
+from tests.support.fakes.neighbours import FakeNeighbours
 
 
 @pytest.fixture

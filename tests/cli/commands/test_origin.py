@@ -16,9 +16,9 @@ from swarmpy.cli.questions import Questions
 from swarmpy.errors import InvalidInput, StateConflict
 from swarmpy.manager.notifications.deployments import deployments
 from swarmpy.manifest.load import load_stack
-from tests.checkouts import clone, commit, git, repository
 from tests.e2e.terminal import on_terminal
 from tests.release.checkout import environment_for, release_tree
+from tests.support.checkouts import clone, commit, git, repository
 
 pytestmark = pytest.mark.slow
 

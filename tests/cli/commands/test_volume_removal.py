@@ -15,7 +15,7 @@ from swarmpy.pb.types_pb2 import (
     MOUNT_TYPE_VOLUME,
     NODE_STATE_DOWN,
 )
-from swarmpy.testing import builders
+from tests.support import builders
 
 PLAIN = {"binding": VOLUME_BINDING_BOUND}
 PINNED = {"spec": {"scope": VOLUME_SCOPE_PINNED}}

@@ -68,10 +68,10 @@ from swarmpy.pb.types_pb2 import (
     ContainerStatus,
     PortConfig,
 )
-from swarmpy.testing import builders
-from swarmpy.testing.simulation import Swarm
 from tests.client.served import ServedSwarm, served
 from tests.manager.one_manager import put
+from tests.support import builders
+from tests.support.simulator.swarm.simulation import Swarm
 
 NOON_MS = 1_797_595_200_000
 """2026-12-18 12:00 UTC."""

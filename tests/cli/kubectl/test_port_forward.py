@@ -13,9 +13,9 @@ from swarmpy.client.transport.connection import Connection
 from swarmpy.errors import PermissionDenied, SwarmPyError, Unavailable
 from swarmpy.kubernetes.pod_ports import pod_ports
 from swarmpy.pb.types_pb2 import TASK_STATE_RUNNING, PortBinding
-from swarmpy.testing import builders
 from tests.manager.one_manager import put
 from tests.manager.tenants import tenants
+from tests.support import builders
 
 
 async def echo_uppercase(reader, writer):

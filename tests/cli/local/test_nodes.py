@@ -26,11 +26,11 @@ from swarmpy.pb.types_pb2 import (
 from swarmpy.raft.storage.disk import LocalDisk
 from swarmpy.security.certificates import Authority, new_key_and_csr
 from swarmpy.security.node_identity import NodeIdentity
-from swarmpy.testing.builders import stateful_spec
-from swarmpy.testing.simulated_daemon import RAFT_PORT
 from tests.cli.conftest import Run
 from tests.client.served import ServedSwarm
 from tests.client.specs import web
+from tests.support.builders import stateful_spec
+from tests.support.simulator.swarm.simulated_daemon import RAFT_PORT
 
 DaemonCalls = list[tuple[Any, ...]]
 

@@ -6,7 +6,7 @@ import pytest
 
 from swarmpy.cli.machine import route_names
 from swarmpy.pb.objects_pb2 import Route
-from tests.fake_dns import use_records
+from tests.support.fakes.dns import use_records
 
 CODE = "NameResolvesToOneNode"
 OWN, OTHER, PUBLIC = "192.0.2.1", "192.0.2.2", "203.0.113.1"

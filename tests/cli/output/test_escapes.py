@@ -24,9 +24,9 @@ from swarmpy.cli.output.table import Fields, Template, align_rows
 from swarmpy.core.cluster.capabilities import CAPABILITIES
 from swarmpy.pb.types_pb2 import TASK_STATE_FAILED, TASK_STATE_PENDING, TASK_STATE_RUNNING
 from swarmpy.rpc.error_interceptor import ErrorInterceptor
-from swarmpy.testing import builders
 from tests.manager.kubernetes.swarm import upgraded
 from tests.manager.one_manager import put
+from tests.support import builders
 
 SEQUENCES = "\x1b]0;TITLE\x07\x9b2J"
 ESCAPED = r"\x1b]0;TITLE\x07\x9b2J"

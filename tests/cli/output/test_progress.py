@@ -22,7 +22,7 @@ from swarmpy.pb.types_pb2 import (
     TASK_STATE_STARTING,
     TaskState,
 )
-from swarmpy.testing import builders
+from tests.support import builders
 
 EXIT = "it ended with exit code 1"
 

@@ -8,7 +8,7 @@ from swarmpy.cli.output.site_addresses import Entrances, connected_host, route_r
 from swarmpy.pb.control_pb2 import RouteSummary
 from swarmpy.pb.objects_pb2 import Node, Service
 from swarmpy.pb.types_pb2 import PROTOCOL_TCP, PROTOCOL_UDP, PUBLISH_MODE_HOST
-from swarmpy.testing import builders
+from tests.support import builders
 
 WEB = {"protocol": PROTOCOL_TCP, "published": 8080, "target": 80}
 

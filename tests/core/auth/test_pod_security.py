@@ -18,7 +18,7 @@ from swarmpy.errors import TaskRefused
 from swarmpy.kubernetes.decode.load import load_objects
 from swarmpy.pb.objects_pb2 import Task
 from swarmpy.pb.specs_pb2 import ContainerSpec, ServiceSpec, VolumeSpec
-from swarmpy.testing import builders
+from tests.support import builders
 
 CONFINED = {"allowPrivilegeEscalation": False, "capabilities": {"drop": ["ALL"]}}
 NON_ROOT = {"runAsNonRoot": True, "seccompProfile": {"type": "RuntimeDefault"}}

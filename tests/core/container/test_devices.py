@@ -10,7 +10,7 @@ from swarmpy.core.container.devices import Device, parse_device
 from swarmpy.core.validation.stack import validate_service
 from swarmpy.errors import InvalidInput
 from swarmpy.pb.specs_pb2 import DeviceRequest
-from swarmpy.testing.builders import service_spec
+from tests.support.builders import service_spec
 
 
 @pytest.mark.parametrize(

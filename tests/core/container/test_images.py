@@ -15,7 +15,7 @@ from swarmpy.core.validation.access import validate_login
 from swarmpy.errors import InvalidInput
 from swarmpy.pb.control_pb2 import LoginRegistryRequest
 from swarmpy.pb.objects_pb2 import Service, Task
-from swarmpy.testing.builders import service_spec
+from tests.support.builders import service_spec
 
 D1, D2 = "sha256:" + "1" * 64, "sha256:" + "2" * 64
 

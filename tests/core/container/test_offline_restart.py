@@ -9,7 +9,7 @@ from swarmpy.core.container.restarts.offline_restart import (
 from swarmpy.pb.objects_pb2 import VOLUME_BINDING_BOUND, Service, Task, TaskStatus, Volume
 from swarmpy.pb.specs_pb2 import VolumeSpec
 from swarmpy.pb.types_pb2 import MOUNT_TYPE_BIND, Mount
-from swarmpy.testing.builders import task_spec
+from tests.support.builders import task_spec
 
 BOUND = Volume(binding=VOLUME_BINDING_BOUND, node_ids=["n1"])
 PER_NODE = Volume(node_ids=["n1"])

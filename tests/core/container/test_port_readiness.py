@@ -19,7 +19,7 @@ from swarmpy.pb.types_pb2 import (
     TASK_STATE_STARTING,
     PortConfig,
 )
-from swarmpy.testing.builders import task_spec
+from tests.support.builders import task_spec
 
 STARTING = TaskStatus(state=TASK_STATE_STARTING)
 NOTHING = Listeners()

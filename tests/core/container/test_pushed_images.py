@@ -17,7 +17,7 @@ from swarmpy.errors import InvalidInput
 from swarmpy.pb.images_pb2 import PushedImage
 from swarmpy.pb.objects_pb2 import CronJob, Revision, StackRevision
 from swarmpy.pb.types_pb2 import NODE_STATE_DOWN
-from swarmpy.testing import builders
+from tests.support import builders
 
 OLD, NEW = (f"sha256:{digit * 64}" for digit in "01")
 IMAGES = [

@@ -11,7 +11,7 @@ from swarmpy.core.model.events import describe_failing_check
 from swarmpy.pb.objects_pb2 import Task, TaskStatus
 from swarmpy.pb.specs_pb2 import ContainerSpec
 from swarmpy.pb.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_RUNNING, HealthCheck
-from swarmpy.testing.builders import task_spec
+from tests.support.builders import task_spec
 
 NOW_MS = 5000
 HEALTHY = TaskStatus(state=TASK_STATE_RUNNING, has_health_check=True)

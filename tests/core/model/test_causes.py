@@ -34,11 +34,11 @@ from swarmpy.pb.objects_pb2 import (
 from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_PINNED
 from swarmpy.pb.types_pb2 import TASK_STATE_FAILED, TASK_STATE_REJECTED, TASK_STATE_RUNNING
 from swarmpy.testing import builders, virtual_loop
-from swarmpy.testing.simulation import Swarm
-from swarmpy.testing.story import Broken
 from tests.agent.harness import agent_test, task
 from tests.agent.tasks.test_pods import begin
 from tests.simulation import test_retirement, test_verdicts
+from tests.support.simulator.story import Broken
+from tests.support.simulator.swarm.simulation import Swarm
 
 OLD_TEXTS = {
     "volume data is held for a move; the task starts when that has finished": "HANDOVER",

@@ -3,7 +3,7 @@
 import pytest
 
 from swarmpy.core.model.events import event_matches, node_event, service_event, task_event
-from swarmpy.testing.builders import node, service, service_spec, task
+from tests.support.builders import node, service, service_spec, task
 
 WEB = service("s1", service_spec("web"))
 OF_TASK = task_event(task("t1", of=WEB, slot=2), "TaskFailed", "").event

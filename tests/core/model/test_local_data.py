@@ -6,7 +6,7 @@ from swarmpy.core.model.volumes import volumes_empty_elsewhere
 from swarmpy.pb.objects_pb2 import Service, Task, Volume
 from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_PINNED, VOLUME_SCOPE_SLOT, VolumeSpec
 from swarmpy.pb.types_pb2 import TASK_STATE_RUNNING, TASK_STATE_SHUTDOWN
-from swarmpy.testing import builders
+from tests.support import builders
 
 NODE_SCOPED = VolumeSpec(name="data")
 

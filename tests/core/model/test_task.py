@@ -19,7 +19,7 @@ from swarmpy.pb.types_pb2 import (
     TASK_STATE_SHUTDOWN,
     TaskState,
 )
-from swarmpy.testing.builders import task
+from tests.support.builders import task
 
 STATES = st.sampled_from(list(TaskState.values()))
 

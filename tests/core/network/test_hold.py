@@ -20,7 +20,7 @@ from swarmpy.pb.types_pb2 import (
     TASK_STATE_SHUTDOWN,
     TASK_STATE_STARTING,
 )
-from swarmpy.testing import builders
+from tests.support import builders
 
 
 def task(state, desired=TASK_STATE_RUNNING, **fields):

@@ -15,7 +15,7 @@ from swarmpy.pb.dispatcher_pb2 import ServiceEndpoints
 from swarmpy.pb.gossip_pb2 import GOSSIP_HEALTH_HEALTHY, GOSSIP_HEALTH_STARTING, GossipEndpoint
 from swarmpy.pb.objects_pb2 import Network, Service, Task, TaskStatus
 from swarmpy.pb.types_pb2 import TASK_STATE_ORPHANED, TASK_STATE_STARTING
-from tests.examples import examples
+from tests.support.examples import examples
 
 MAPPINGS = st.dictionaries(st.sampled_from("abcd"), st.lists(st.booleans(), max_size=1))
 LOCAL_NODE = LocalNode("n0", {"net": Network(id="net", subnet="10.0.0.0/24")})

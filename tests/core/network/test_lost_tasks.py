@@ -6,7 +6,7 @@ from swarmpy.core.container.restarts.offline_restart import record_exit, record_
 from swarmpy.core.network.lost_tasks import lost_tasks
 from swarmpy.pb.objects_pb2 import TaskStatus
 from swarmpy.pb.types_pb2 import NODE_STATE_DOWN, TaskState
-from swarmpy.testing import builders
+from tests.support import builders
 
 NODES = {"up": builders.node("up"), "down": builders.node("down", state=NODE_STATE_DOWN)}
 

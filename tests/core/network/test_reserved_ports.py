@@ -3,7 +3,7 @@
 from swarmpy.core.allocator.ports import allocate_ports
 from swarmpy.core.network.reserved_ports import ReservedPorts
 from swarmpy.pb.types_pb2 import PortConfig
-from swarmpy.testing import builders
+from tests.support import builders
 
 
 def test_an_assigned_port_is_not_a_reserved_one_unless_the_service_has_it_already():

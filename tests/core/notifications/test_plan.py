@@ -10,7 +10,7 @@ from swarmpy.core.notifications.tracker import CHECK_S, Tracker
 from swarmpy.pb.monitoring_pb2 import SEVERITY_CRITICAL, SEVERITY_WARNING, HealthProblem
 from swarmpy.pb.notifications_pb2 import Notification, Receiver
 from swarmpy.pb.objects_pb2 import Event
-from tests.examples import examples
+from tests.support.examples import examples
 
 
 def problem(reason, kind, name, severity=SEVERITY_WARNING, namespace="", cause="why"):

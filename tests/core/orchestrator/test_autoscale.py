@@ -17,7 +17,7 @@ from swarmpy.core.orchestrator.autoscale import (
 )
 from swarmpy.pb.objects_pb2 import Service, Task
 from swarmpy.pb.types_pb2 import TASK_STATE_RUNNING, TASK_STATE_STARTING, AutoscaleConfig
-from swarmpy.testing.builders import service, service_spec, task, task_spec
+from tests.support.builders import service, service_spec, task, task_spec
 
 CORE = 1_000_000_000
 NOW_MS = 1_000_000

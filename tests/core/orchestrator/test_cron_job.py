@@ -14,9 +14,9 @@ from swarmpy.pb.specs_pb2 import (
     ConcurrencyPolicy,
     CronJobSpec,
 )
-from swarmpy.testing.builders import cron_job_spec
 from tests.core.toy_cluster import ToyCluster, exits
-from tests.examples import examples
+from tests.support.builders import cron_job_spec
+from tests.support.examples import examples
 
 MINUTE_MS = 60_000
 EVERY_MS = 5 * MINUTE_MS

@@ -28,7 +28,7 @@ from swarmpy.pb.types_pb2 import (
     TASK_STATE_STARTING,
     TaskState,
 )
-from swarmpy.testing.builders import node, service, service_spec, task
+from tests.support.builders import node, service, service_spec, task
 
 
 def db(*, replicas: int = 1, removing: bool = False) -> Service:

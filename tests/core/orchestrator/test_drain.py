@@ -21,10 +21,10 @@ from swarmpy.pb.types_pb2 import (
     Budget,
     UpdateConfig,
 )
-from swarmpy.testing import builders
-from swarmpy.testing.builders import service_spec
 from tests.core.toy_cluster import ToyCluster
-from tests.examples import examples
+from tests.support import builders
+from tests.support.builders import service_spec
+from tests.support.examples import examples
 
 BATCHES = st.builds(
     UpdateConfig,

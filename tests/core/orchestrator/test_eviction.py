@@ -21,8 +21,8 @@ from swarmpy.pb.types_pb2 import (
     DisruptionBudget,
     UpdateConfig,
 )
-from swarmpy.testing.builders import node, service, service_spec, task
 from tests.core.pick import pick
+from tests.support.builders import node, service, service_spec, task
 
 NOW_MS = 1_000_000
 

@@ -35,9 +35,9 @@ from swarmpy.pb.types_pb2 import (
     TaskState,
     UpdateOrder,
 )
-from swarmpy.testing import builders
 from tests.core.pick import pick
 from tests.core.toy_cluster import ToyCluster, exits
+from tests.support import builders
 
 AN_HOUR_MS = 3_600_000
 SHUTDOWN, REMOVE = TASK_STATE_SHUTDOWN, TASK_STATE_REMOVE

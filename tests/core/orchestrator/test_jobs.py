@@ -19,8 +19,8 @@ from swarmpy.pb.types_pb2 import (
     TASK_STATE_COMPLETE,
     RestartPolicy,
 )
-from swarmpy.testing.builders import service_spec, task_spec
 from tests.core.toy_cluster import TaskBehavior, ToyCluster, exits
+from tests.support.builders import service_spec, task_spec
 
 
 def job(

@@ -7,8 +7,8 @@ from swarmpy.core.model.events import RecordEvent
 from swarmpy.core.orchestrator.maintenance import reconcile
 from swarmpy.pb.objects_pb2 import Volume
 from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_PINNED, VolumeSpec
-from swarmpy.testing.builders import node
 from tests.core.pick import pick
+from tests.support.builders import node
 
 STARTS_MS, ENDS_MS = 1000, 5000
 

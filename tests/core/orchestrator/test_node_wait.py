@@ -7,8 +7,8 @@ from swarmpy.core.validation.stack import validate_service
 from swarmpy.errors import InvalidInput
 from swarmpy.pb.objects_pb2 import CronJob, Service
 from swarmpy.pb.specs_pb2 import CONCURRENCY_POLICY_FORBID, ServiceSpec
-from swarmpy.testing.builders import service_spec
 from tests.core.toy_cluster import ToyCluster
+from tests.support.builders import service_spec
 
 SINGLE = {"replicated": {"replicas": 1}}
 JOB = {"replicated_job": {"completions": 1}}

@@ -20,9 +20,9 @@ from swarmpy.pb.types_pb2 import (
     UPDATE_ORDER_START_FIRST,
     UPDATE_ORDER_STOP_FIRST,
 )
-from swarmpy.testing.builders import service_spec, task_spec
 from tests.core.toy_cluster import ToyCluster, exits
-from tests.examples import examples
+from tests.support.builders import service_spec, task_spec
+from tests.support.examples import examples
 
 
 def web(image: str = "web:1", replicas: int | None = 3) -> ServiceSpec:

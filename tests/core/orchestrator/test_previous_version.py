@@ -12,7 +12,7 @@ from swarmpy.pb.types_pb2 import TASK_STATE_FAILED as FAILED
 from swarmpy.pb.types_pb2 import TASK_STATE_RUNNING as RUNNING
 from swarmpy.pb.types_pb2 import TASK_STATE_SHUTDOWN as SHUTDOWN
 from swarmpy.pb.types_pb2 import TASK_STATE_STARTING as STARTING
-from swarmpy.testing.builders import service, service_spec, task, task_spec
+from tests.support.builders import service, service_spec, task, task_spec
 
 
 def version(number, proven=0):

@@ -32,10 +32,10 @@ from swarmpy.pb.types_pb2 import (
     PortConfig,
     UpdateConfig,
 )
-from swarmpy.testing.builders import node, service, service_spec, task_spec
-from swarmpy.testing.builders import task as made
 from tests.core.readiness_cluster import ReadinessCluster
 from tests.core.toy_cluster import STOP_MS, ToyCluster
+from tests.support.builders import node, service, service_spec, task_spec
+from tests.support.builders import task as made
 
 MONITOR_MS = 1000
 

@@ -24,8 +24,8 @@ from swarmpy.pb.types_pb2 import (
     RestartPolicy,
     TaskState,
 )
-from swarmpy.testing.builders import node, service, service_spec, task
 from tests.core.pick import pick
+from tests.support.builders import node, service, service_spec, task
 
 UP, DOWN = node("up"), node("down", state=NODE_STATE_DOWN)
 NODES = {"up": UP, "down": DOWN}

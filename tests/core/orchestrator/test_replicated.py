@@ -26,8 +26,8 @@ from swarmpy.pb.types_pb2 import (
     TASK_STATE_SHUTDOWN,
     TaskState,
 )
-from swarmpy.testing.builders import node, service, service_spec, task
 from tests.core.pick import pick
+from tests.support.builders import node, service, service_spec, task
 
 NODES = {node_id: node(node_id) for node_id in ("n1", "n2", "n3")}
 

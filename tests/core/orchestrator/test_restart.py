@@ -22,8 +22,8 @@ from swarmpy.pb.types_pb2 import (
     RestartPolicy,
     TaskState,
 )
-from swarmpy.testing.builders import service, service_spec, task, task_spec
 from tests.core.pick import pick
+from tests.support.builders import service, service_spec, task, task_spec
 
 NOW_MS = 1_000_000
 

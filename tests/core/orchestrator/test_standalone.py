@@ -7,9 +7,9 @@ from hypothesis import strategies as st
 from swarmpy.core.model.task import is_live
 from swarmpy.pb.specs_pb2 import BareMode
 from swarmpy.pb.types_pb2 import AVAILABILITY_DRAIN
-from swarmpy.testing.builders import service_spec, task_spec
 from tests.core.toy_cluster import ToyCluster
-from tests.examples import examples
+from tests.support.builders import service_spec, task_spec
+from tests.support.examples import examples
 
 DISRUPTIONS = st.lists(st.sampled_from(["kill", "drain", "crash", "revive", "update"]), max_size=8)
 

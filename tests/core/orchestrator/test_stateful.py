@@ -24,9 +24,9 @@ from swarmpy.pb.types_pb2 import (
     UPDATE_ORDER_START_FIRST,
     UpdateConfig,
 )
-from swarmpy.testing.builders import stateful_spec, task_spec
 from tests.core.toy_cluster import ToyCluster, exits
-from tests.examples import examples
+from tests.support.builders import stateful_spec, task_spec
+from tests.support.examples import examples
 
 DAY_MS = 24 * 3600 * 1000
 

@@ -13,7 +13,7 @@ from swarmpy.pb.types_pb2 import (
     TASK_STATE_STARTING,
     TaskState,
 )
-from swarmpy.testing.builders import node, task
+from tests.support.builders import node, task
 
 NOW_MS = 50_000
 NODES = {"up": node("up"), "down": node("down", state=NODE_STATE_DOWN)}

@@ -13,7 +13,7 @@ from swarmpy.pb.types_pb2 import (
     PortConfig,
     PublishMode,
 )
-from swarmpy.testing.builders import service, service_spec, task, task_spec
+from tests.support.builders import service, service_spec, task, task_spec
 
 PORT = PortConfig(target=80, published=8080)
 type Ports = list[tuple[int, int, PublishMode.ValueType]]

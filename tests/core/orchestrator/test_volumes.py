@@ -25,9 +25,9 @@ from swarmpy.pb.types_pb2 import (
     NODE_STATE_READY,
     TASK_STATE_RUNNING,
 )
-from swarmpy.testing.builders import service, service_spec, stateful_spec, task_spec
 from tests.core.toy_cluster import ToyCluster
-from tests.examples import examples
+from tests.support.builders import service, service_spec, stateful_spec, task_spec
+from tests.support.examples import examples
 
 
 def with_data(image: str = "db:1") -> TaskSpec:

@@ -17,7 +17,7 @@ from swarmpy.runtime.docker.config import (
     ContainerPlan,
     use_fallback_port,
 )
-from swarmpy.testing import builders
+from tests.support import builders
 
 RULE = "traefik.http.routers.r.rule: Host(`a.test`)"
 

@@ -24,7 +24,7 @@ from swarmpy.pb.types_pb2 import (
     TaskAffinity,
 )
 from tests.core.scheduler.placement_builders import node, service, task
-from tests.examples import examples
+from tests.support.examples import examples
 
 NODES = ("a", "b", "c")
 STATES = (TASK_STATE_ASSIGNED, TASK_STATE_RUNNING, TASK_STATE_FAILED, TASK_STATE_SHUTDOWN)

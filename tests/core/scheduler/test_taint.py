@@ -27,10 +27,10 @@ from swarmpy.pb.types_pb2 import (
     TaintEffect,
     Toleration,
 )
-from swarmpy.testing import builders
 from tests.core.pick import pick
 from tests.core.scheduler.placement_builders import node
 from tests.core.toy_cluster import ToyCluster
+from tests.support import builders
 
 NO_SCHEDULE = TAINT_EFFECT_NO_SCHEDULE
 NO_EXECUTE = TAINT_EFFECT_NO_EXECUTE

@@ -10,7 +10,7 @@ from swarmpy.core.stack.forecast import ClusterSnapshot, forecast
 from swarmpy.pb.objects_pb2 import Node, Service, Task, Volume
 from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_PINNED, GlobalMode, ReplicatedMode, VolumeSpec
 from swarmpy.pb.types_pb2 import NODE_STATE_DOWN, TASK_STATE_RUNNING
-from swarmpy.testing import builders
+from tests.support import builders
 
 NODES = [builders.node("n1"), builders.node("n2")]
 

@@ -12,7 +12,7 @@ from swarmpy.pb.objects_pb2 import (
     StackRevision,
 )
 from swarmpy.pb.specs_pb2 import StackSpec
-from swarmpy.testing.builders import service
+from tests.support.builders import service
 
 
 @pytest.mark.parametrize(

@@ -5,7 +5,7 @@ import pytest
 from swarmpy.core.storage.changes import DataChange, data_warnings
 from swarmpy.pb.objects_pb2 import Volume
 from swarmpy.pb.types_pb2 import MOUNT_TYPE_VOLUME
-from swarmpy.testing import builders
+from tests.support import builders
 
 
 def test_the_second_attempt_of_a_rename_also_warns_of_the_anonymous_volume():

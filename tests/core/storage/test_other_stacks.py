@@ -7,7 +7,7 @@ from swarmpy.core.storage.other_stacks import shared_volume_errors
 from swarmpy.pb.objects_pb2 import VOLUME_BINDING_BOUND, Volume
 from swarmpy.pb.specs_pb2 import StackSpec
 from swarmpy.pb.types_pb2 import MOUNT_TYPE_VOLUME
-from swarmpy.testing import builders
+from tests.support import builders
 
 
 @pytest.mark.parametrize(("name", "count"), [("shop_data", 0), ("shop_live_data", 1), ("data", 1)])

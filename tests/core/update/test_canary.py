@@ -13,8 +13,8 @@ from swarmpy.pb.objects_pb2 import (
     ROLLOUT_STATE_UPDATING,
     Route,
 )
-from swarmpy.testing.builders import node, service, service_spec
 from tests.core.update.test_rollout import deployed
+from tests.support.builders import node, service, service_spec
 
 
 def router(name):

@@ -8,7 +8,7 @@ from swarmpy.core.update.probation import CONFIRM_AT_START_MS, Probation
 from swarmpy.core.update.verdict import judge
 from swarmpy.pb import objects_pb2 as o
 from swarmpy.pb import types_pb2 as t
-from swarmpy.testing import builders
+from tests.support import builders
 
 DEPLOYED_MS = 1_000_000
 UPTIME_MS = 20_000

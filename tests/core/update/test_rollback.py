@@ -12,9 +12,9 @@ from swarmpy.pb.objects_pb2 import (
 )
 from swarmpy.pb.specs_pb2 import ServiceSpec
 from swarmpy.pb.types_pb2 import FAILURE_ACTION_PAUSE, FAILURE_ACTION_ROLLBACK
-from swarmpy.testing import builders
 from tests.core.toy_cluster import STOP_MS, ToyCluster, exits
 from tests.core.update.test_rollout import deployed
+from tests.support import builders
 
 CRASHES = exits(400)
 

@@ -30,9 +30,9 @@ from swarmpy.pb.types_pb2 import (
     UpdateConfig,
     UpdateOrder,
 )
-from swarmpy.testing.builders import service_spec, task_spec
 from tests.core.toy_cluster import STOP_MS, TaskBehavior, ToyCluster, exits
-from tests.examples import examples
+from tests.support.builders import service_spec, task_spec
+from tests.support.examples import examples
 
 MONITOR_MS = 1000
 FIRST_BATCH_MS = 4000

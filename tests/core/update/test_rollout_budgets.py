@@ -10,7 +10,7 @@ from swarmpy.pb.objects_pb2 import ROLLOUT_STATE_COMPLETED, ROLLOUT_STATE_PAUSED
 from swarmpy.pb.types_pb2 import Budget, UpdateConfig
 from tests.core.toy_cluster import STOP_MS, ToyCluster, exits
 from tests.core.update.test_rollout import FIRST_BATCH_MS, MONITOR_MS, deployed
-from tests.examples import examples
+from tests.support.examples import examples
 
 
 class Extremes:

@@ -7,7 +7,7 @@ import pytest
 from swarmpy.core.validation.stack import validate_cron_job, validate_cron_job_update
 from swarmpy.errors import InvalidInput
 from swarmpy.pb.specs_pb2 import CronJobSpec
-from swarmpy.testing.builders import cron_job_spec
+from tests.support.builders import cron_job_spec
 
 Change = Callable[[CronJobSpec], object]
 

@@ -7,7 +7,7 @@ from swarmpy.core.validation.stack import validate_config, validate_service
 from swarmpy.errors import InvalidInput
 from swarmpy.pb.specs_pb2 import ConfigSpec, EnvironmentSource
 from swarmpy.pb.types_pb2 import FILE_CHANGE_LIVE, FileReference
-from swarmpy.testing.builders import service_spec
+from tests.support.builders import service_spec
 
 
 @pytest.mark.parametrize(

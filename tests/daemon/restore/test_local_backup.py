@@ -11,7 +11,7 @@ from swarmpy.pb.objects_pb2 import Node, Task, Volume
 from swarmpy.store.tables import SCHEMAS
 from swarmpy.store.watch import Commit, RowChange
 from tests.daemon.restore.make_golden import GOLDEN
-from tests.damage import DAMAGES
+from tests.support.damage import DAMAGES
 
 
 def test_the_golden_backup_opens_and_exposes_a_shorter_log():

@@ -13,7 +13,7 @@ from swarmpy.daemon.settings import Settings, save
 from swarmpy.raft.storage.disk import SPARE_DIRECTORY, SPARE_NAMES, LocalDisk
 from swarmpy.security.certificates import Authority
 from swarmpy.security.sealed import FileCipher
-from tests.damage import DAMAGES
+from tests.support.damage import DAMAGES
 
 NOW_S = 1_800_000_000
 

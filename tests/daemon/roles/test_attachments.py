@@ -5,8 +5,8 @@ import asyncio
 from swarmpy.concurrency.task_group import cancel_and_wait
 from swarmpy.daemon.roles.attachments import NodeAttachments
 from swarmpy.pb.objects_pb2 import Task
-from swarmpy.testing import virtual_loop
-from swarmpy.testing.clock import VirtualClock
+from tests.support.fakes import virtual_loop
+from tests.support.fakes.clock import VirtualClock
 
 
 class CountingAttachments(NodeAttachments):

@@ -19,7 +19,7 @@ from swarmpy.pb.gossip_pb2 import (
 )
 from swarmpy.pb.types_pb2 import GossipKey, GossipKeyRing
 from swarmpy.raft.storage.disk import LocalDisk
-from swarmpy.testing.builders import seal
+from tests.support.builders import seal
 
 KEY = b"gossip-key-that-no-disk-may-show"
 ACCESS = GossipAccess(

@@ -18,7 +18,7 @@ from swarmpy.dataplane.dns.listener import IDLE_TIMEOUT_S
 from swarmpy.dataplane.dns.responder import Responder
 from swarmpy.dataplane.dns.wire import SIZE_MAX_BYTES, Question, parse_query
 from tests.dataplane.dns.harness import CLIENT, GATEWAY, NETWORK, dns_harness, service, zone_of
-from tests.examples import examples
+from tests.support.examples import examples
 
 pytestmark = pytest.mark.slow
 

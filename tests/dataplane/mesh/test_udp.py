@@ -10,7 +10,7 @@ from swarmpy.core.network.routing import Endpoint, RoutingTable
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.dataplane.mesh import MeshRouter, udp_listener
 from tests.dataplane.backends import HOST, free_port, table, udp_task
-from tests.timeouts import running_timeout
+from tests.support.timeouts import running_timeout
 
 
 class UdpClient:

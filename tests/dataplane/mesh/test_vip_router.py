@@ -13,12 +13,12 @@ from swarmpy.core.network.routing import Listener, RoutingTable, VirtualPort
 from swarmpy.dataplane.mesh.client_namespaces import MISSES_MAX, ClientNamespaces
 from swarmpy.dataplane.mesh.vip_router import SYNC_INTERVAL_S
 from swarmpy.dataplane.overlay.namespace import DIRECTORY
-from swarmpy.testing.conformance.data_plane import (
+from tests.dataplane.namespaces import NetnsHost, require_namespaces
+from tests.dataplane.stages import GATEWAY, NODE, KernelStage, kernel_stage, virtual_mesh
+from tests.support.conformance.data_plane import (
     NOBODY,
     virtual,
 )
-from tests.dataplane.namespaces import NetnsHost, require_namespaces
-from tests.dataplane.stages import GATEWAY, NODE, KernelStage, kernel_stage, virtual_mesh
 
 pytestmark = pytest.mark.slow
 

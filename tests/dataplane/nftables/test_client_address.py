@@ -11,9 +11,9 @@ from swarmpy.daemon.clock import SystemClock
 from swarmpy.dataplane.mesh import MeshRouter
 from swarmpy.dataplane.nftables.router import NftablesRouter
 from swarmpy.dataplane.nftables.skeleton import TUNNEL
-from swarmpy.testing.conformance.data_plane import NOBODY, published
 from tests.dataplane import stages
 from tests.dataplane.stages import CLIENT, GATEWAY, NODE, OTHER, KernelStage
+from tests.support.conformance.data_plane import NOBODY, published
 
 pytestmark = pytest.mark.slow
 

@@ -6,8 +6,8 @@ from swarmpy.core.network.routing import Listener
 from swarmpy.dataplane.ipvs.chains import chains
 from swarmpy.dataplane.nftables import firewall
 from swarmpy.dataplane.nftables.desired import Hop, Rules
-from swarmpy.testing.conformance.data_plane import published
 from tests.dataplane.stages import CLIENT
+from tests.support.conformance.data_plane import published
 
 pytestmark = pytest.mark.slow
 

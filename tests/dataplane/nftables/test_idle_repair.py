@@ -10,11 +10,11 @@ from swarmpy.dataplane.host.changes import UNANNOUNCED_S, KernelChanges
 from swarmpy.dataplane.nftables.router import REPAIR_INTERVAL_S, NftablesRouter
 from swarmpy.dataplane.overlay.namespace import inside
 from swarmpy.errors import Unavailable
-from swarmpy.testing import virtual_loop
-from swarmpy.testing.clock import VirtualClock
-from swarmpy.testing.conformance.data_plane import published, virtual
-from swarmpy.testing.fake_data_plane import FakeDataPlane
-from tests.netns_host import ip
+from tests.support.conformance.data_plane import published, virtual
+from tests.support.fakes import virtual_loop
+from tests.support.fakes.clock import VirtualClock
+from tests.support.fakes.data_plane import FakeDataPlane
+from tests.support.netns_host import ip
 
 
 class FakeKernel:

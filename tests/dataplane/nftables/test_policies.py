@@ -12,9 +12,9 @@ from swarmpy.core.network.routing import RoutingTable
 from swarmpy.dataplane.host import bridge_filter
 from swarmpy.dataplane.nftables.policies import REMOVAL, policy_commands
 from swarmpy.pb.dispatcher_pb2 import Guard, Opening, OpenPort
-from swarmpy.testing.conformance.data_plane import NOBODY, TASKS, published, virtual
 from tests.dataplane.namespaces import require_namespaces
 from tests.dataplane.stages import NODE, TARGET, Client, KernelStage, kernel_stage, serve
+from tests.support.conformance.data_plane import NOBODY, TASKS, published, virtual
 
 pytestmark = pytest.mark.slow
 

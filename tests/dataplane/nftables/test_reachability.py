@@ -4,8 +4,8 @@ import asyncio
 
 from swarmpy.concurrency.task_group import cancel_and_wait
 from swarmpy.dataplane.nftables.reachability import Reachability
-from swarmpy.testing import virtual_loop
-from swarmpy.testing.clock import VirtualClock
+from tests.support.fakes import virtual_loop
+from tests.support.fakes.clock import VirtualClock
 
 
 def test_only_an_unreachable_node_causes_a_wakeup_every_second() -> None:

@@ -10,7 +10,6 @@ from swarmpy.core.network.routing import Endpoint, Listener, RoutingTable, Vip
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.dataplane.mesh import MeshRouter
 from swarmpy.dataplane.nftables.router import NftablesRouter
-from swarmpy.testing.conformance.data_plane import NOBODY, published, virtual
 from tests.dataplane.stages import (
     CLIENT,
     GATEWAY,
@@ -20,6 +19,7 @@ from tests.dataplane.stages import (
     Client,
     KernelStage,
 )
+from tests.support.conformance.data_plane import NOBODY, published, virtual
 
 pytestmark = pytest.mark.slow
 

@@ -14,10 +14,10 @@ from swarmpy.dataplane.nftables import libnftables
 from swarmpy.dataplane.nftables.skeleton import PUBLISHED_MARK
 from swarmpy.dataplane.overlay.isolation import isolation_error
 from swarmpy.dataplane.overlay.vxlan import RESYNC_S
-from swarmpy.testing.conformance.overlay import network
 from tests.dataplane.namespaces import NetnsHost
 from tests.manager.manual_clock import ManualClock
-from tests.netns_host import host_namespace, vxlan_overlay
+from tests.support.conformance.overlay import network
+from tests.support.netns_host import host_namespace, vxlan_overlay
 
 pytestmark = [pytest.mark.hosts, pytest.mark.slow]
 

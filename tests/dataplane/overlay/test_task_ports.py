@@ -14,7 +14,7 @@ from swarmpy.dataplane.nftables.kernel import NftablesKernel
 from swarmpy.dataplane.overlay.namespace import inside
 from swarmpy.dataplane.overlay.wireguard import WIREGUARD_BACKENDS
 from tests.dataplane.wireguard.hosts import two_hosts
-from tests.netns_host import host_namespace, ip
+from tests.support.netns_host import host_namespace, ip
 
 pytestmark = [pytest.mark.hosts, pytest.mark.slow]
 PORT = 40000

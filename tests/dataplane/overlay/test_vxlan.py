@@ -13,9 +13,9 @@ from swarmpy.dataplane.overlay.namespace import DIRECTORY
 from swarmpy.dataplane.overlay.probe import vxlan_error
 from swarmpy.dataplane.overlay.vxlan import RESYNC_S
 from swarmpy.interfaces import Bridge
-from swarmpy.testing.conformance.overlay import PEERS, network
 from tests.manager.manual_clock import ManualClock
-from tests.netns_host import ip, vxlan_overlay
+from tests.support.conformance.overlay import PEERS, network
+from tests.support.netns_host import ip, vxlan_overlay
 
 pytestmark = [pytest.mark.hosts, pytest.mark.slow]
 

@@ -14,9 +14,9 @@ from swarmpy.dataplane.overlay.tunnel import Tunnel
 from swarmpy.dataplane.overlay.vxlan import RESYNC_S, VxlanOverlay
 from swarmpy.dataplane.overlay.wireguard import WireGuardBackend
 from swarmpy.interfaces import Bridge
-from tests import packets
 from tests.manager.manual_clock import ManualClock
-from tests.netns_host import host_namespace, ip, vxlan_overlay
+from tests.support import packets
+from tests.support.netns_host import host_namespace, ip, vxlan_overlay
 
 VXLAN_ID = 5000
 PORT = 4000

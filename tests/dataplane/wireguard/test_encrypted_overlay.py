@@ -9,7 +9,7 @@ import pytest
 from swarmpy.dataplane.overlay.wireguard import UserspaceWireGuard
 from swarmpy.interfaces import Bridge
 from tests.dataplane.wireguard.hosts import OverlayHost, two_hosts
-from tests.netns_host import ip
+from tests.support.netns_host import ip
 
 pytestmark = [pytest.mark.hosts, pytest.mark.slow]
 CANARY = b"secret canary payload."

@@ -10,9 +10,9 @@ import pytest
 from swarmpy.dataplane.overlay.wireguard import UserspaceWireGuard
 from swarmpy.dataplane.wireguard.control import SOCKETS
 from tests.dataplane.wireguard.hosts import two_hosts
-from tests.netns_host import vxlan_overlay
-from tests.privileges import assert_unprivileged, forbid_late_imports
 from tests.release.checkout import environment_for, release_tree
+from tests.support.netns_host import vxlan_overlay
+from tests.support.privileges import assert_unprivileged, forbid_late_imports
 
 pytestmark = pytest.mark.hosts
 PROGRAM = (UserspaceWireGuard(),)

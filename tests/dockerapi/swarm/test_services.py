@@ -10,7 +10,7 @@ from swarmpy.pb.specs_pb2 import NetworkSpec
 from tests.dockerapi.swarm.api import Docker, service, simulated
 from tests.kubernetes.apiserver.simulated import APPS, manifests
 from tests.manager.tenants import tenants
-from tests.operation_count import counting_lines
+from tests.support.operation_count import counting_lines
 
 SHOP = {"com.docker.stack.namespace": "shop"}
 DATA = base64.b64encode(b"hush").decode()

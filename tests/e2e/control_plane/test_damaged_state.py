@@ -13,8 +13,8 @@ import pytest
 
 from swarmpy.client.transport.local import LocalClient
 from swarmpy.errors import SwarmPyError
-from tests.damage import DAMAGES
 from tests.e2e.cluster import until
+from tests.support.damage import DAMAGES
 
 WRITER = """
 services:

@@ -22,8 +22,8 @@ from swarmpy import SyncClient
 from swarmpy.pb.audit_pb2 import AuditQuery
 from tests.e2e.cluster import EXAMPLES, until
 from tests.e2e.loopback import loopback_swarm
-from tests.monitoring_example import dashboard_queries, metric_names, rules
-from tests.urls import read_url
+from tests.support.monitoring_example import dashboard_queries, metric_names, rules
+from tests.support.urls import read_url
 
 pytestmark = pytest.mark.timeout(400)
 

@@ -9,11 +9,11 @@ import pytest
 from playwright.sync_api import expect
 
 from swarmpy.security.certificates import Authority
-from tests import pebble
 from tests.e2e.cluster import until
 from tests.e2e.dashboard.driver import chromium, go, open_tab
 from tests.e2e.dashboard.https_client import HttpsClient, code_of
 from tests.e2e.loopback import LoopbackSwarm, loopback_swarm
+from tests.support.servers import pebble
 
 pytestmark = pytest.mark.timeout(300)
 

@@ -20,7 +20,7 @@ from tests.e2e.deployments.shop import TIMEOUT_S
 from tests.e2e.hosts import NET
 from tests.gitops.servers import TOKEN, Repository, git_daemon, http_server, ssh_server
 from tests.operator_sim.real import on_bridge
-from tests.urls import read_url
+from tests.support.urls import read_url
 
 pytestmark = pytest.mark.timeout(1200)
 

@@ -9,7 +9,6 @@ from functools import partial
 
 import pytest
 
-from tests.buildx import buildx_config
 from tests.e2e import command_line, hosts
 from tests.e2e.cluster import Cluster, until
 from tests.gitops.servers import Repository, git_daemon, http_server, self_signed
@@ -20,6 +19,7 @@ from tests.journeys.journey import Journey, Promise, create_sites, run
 from tests.journeys.judge import Availability, Outcome, raise_for
 from tests.journeys.sites import WAIT_S
 from tests.operator_sim.real import on_bridge
+from tests.support.buildx import buildx_config
 
 pytestmark = [pytest.mark.hosts, pytest.mark.timeout(1200)]
 

@@ -12,7 +12,7 @@ from tests.e2e.dockerapi.ansible_targets import IMAGES, Target
 from tests.e2e.dockerapi.real_swarm import DockerHttp, real_swarm
 from tests.e2e.local_swarm import ENGINE, local_swarm
 from tests.e2e.loopback import state_directory
-from tests.registry import Registry, serving
+from tests.support.servers.registry import Registry, serving
 
 TIMEOUT_S = 900
 

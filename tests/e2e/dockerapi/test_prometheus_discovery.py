@@ -12,7 +12,7 @@ from tests.e2e.cluster import until
 from tests.e2e.dockerapi.docker_cli import IMAGE, docker_cli
 from tests.e2e.kubernetes.real_clients import tool
 from tests.e2e.local_swarm import local_swarm
-from tests.urls import read_url
+from tests.support.urls import read_url
 
 pytestmark = pytest.mark.engine
 

@@ -9,7 +9,7 @@ from tests.e2e.cluster import until
 from tests.e2e.kubernetes.real_clients import RealClient, tool, write_kubeconfig
 from tests.e2e.local_swarm import local_swarm
 from tests.kubernetes.controllers import cluster as k
-from tests.urls import read_url
+from tests.support.urls import read_url
 
 pytestmark = [pytest.mark.engine, pytest.mark.timeout(300)]
 

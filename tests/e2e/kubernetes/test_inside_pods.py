@@ -11,7 +11,7 @@ import pytest
 from tests.e2e.cluster import until
 from tests.e2e.kubernetes.real_clients import RealClient, tool, write_kubeconfig
 from tests.e2e.local_swarm import ENGINE, LocalSwarm, local_swarm
-from tests.registry import Registry, serving
+from tests.support.servers.registry import Registry, serving
 
 pytestmark = [pytest.mark.engine, pytest.mark.timeout(400)]
 

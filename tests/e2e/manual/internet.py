@@ -17,13 +17,13 @@ from pathlib import Path
 import pytest
 
 from swarmpy.security.certificates import Authority
-from tests import pebble
-from tests.docker_registry import docker_registry
 from tests.e2e import postgres_image, s3_server
 from tests.e2e.hosts import NET, Host
 from tests.gitops.servers import Repository, http_server
 from tests.journeys.images import write_python
 from tests.operator_sim.real import on_bridge
+from tests.support.servers import pebble
+from tests.support.servers.docker_registry import docker_registry
 
 SERVER = """server {{
     listen 443 ssl;

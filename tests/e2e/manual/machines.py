@@ -8,7 +8,6 @@ from pathlib import Path
 
 import pytest
 
-from tests.buildx import buildx_config
 from tests.e2e.command_line import SWARMPY
 from tests.e2e.hosts import Host
 from tests.e2e.manual.internet import internet, publish_images
@@ -18,6 +17,7 @@ from tests.e2e.remote import ssh_hosts
 from tests.e2e.remote.systemd_hosts import systemd_hosts
 from tests.e2e.upgrade.installer import SITE_PACKAGES, offline_pip
 from tests.gitops.servers import IDENTITY, TOKEN
+from tests.support.buildx import buildx_config
 
 ROOTS = "/etc/ssl/certs/ca-certificates.crt"
 

@@ -11,12 +11,12 @@ from pathlib import Path
 
 import pytest
 
-from tests.checkouts import clone
 from tests.e2e.cluster import until
 from tests.e2e.command_line import SWARMPY
 from tests.e2e.local_swarm import ENGINE, docker, local_swarm
 from tests.gitops.servers import TOKEN, Repository, http_server
 from tests.ingress.support.certificates import certificate
+from tests.support.checkouts import clone
 
 pytestmark = [pytest.mark.engine, pytest.mark.timeout(300)]
 

@@ -8,12 +8,12 @@ from contextlib import contextmanager
 import psutil
 import pytest
 
-from tests import packets
 from tests.e2e.cluster import until
 from tests.e2e.hosts import FABRIC, NET, run
-from tests.privileges import assert_unprivileged
 from tests.release.checkout import FIRST, release_tree
 from tests.release.mixed_cluster import WAIT_S, MixedCluster, containers
+from tests.support import packets
+from tests.support.privileges import assert_unprivileged
 
 pytestmark = [pytest.mark.hosts, pytest.mark.timeout(300)]
 

@@ -9,8 +9,8 @@ import pytest
 
 from tests.e2e.cluster import until
 from tests.e2e.loopback import loopback_swarm
-from tests.knot import KNOTD, SECRET, WRONG_SECRET, knot
-from tests.pebble import is_installed, issuing_root, pebble
+from tests.support.servers.knot import KNOTD, SECRET, WRONG_SECRET, knot
+from tests.support.servers.pebble import is_installed, issuing_root, pebble
 
 pytestmark = [
     pytest.mark.timeout(600),

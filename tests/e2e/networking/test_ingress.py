@@ -25,7 +25,7 @@ from tests.e2e.loopback import LoopbackSwarm, loopback_swarm
 from tests.ingress.support.certificates import insecure_context
 from tests.ingress.support.environments import workers
 from tests.ingress.support.harness import read_all
-from tests.pebble import is_installed, pebble
+from tests.support.servers.pebble import is_installed, pebble
 
 HTTP, HTTPS = 8000, 8443
 PUBLISHED = 8099

@@ -15,7 +15,7 @@ from swarmpy.dataplane.overlay.namespace import DIRECTORY as NAMESPACES
 from tests.e2e import hosts as test_hosts
 from tests.e2e.cluster import Cluster, until
 from tests.e2e.hosts import Host
-from tests.packets import capture_frames, inject_frames, udp_frame
+from tests.support.packets import capture_frames, inject_frames, udp_frame
 
 pytestmark = [pytest.mark.hosts, pytest.mark.timeout(300)]
 

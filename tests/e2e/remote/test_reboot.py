@@ -9,7 +9,6 @@ from dataclasses import dataclass
 
 import pytest
 
-from tests.buildx import buildx_config
 from tests.e2e.cluster import until
 from tests.e2e.hosts import run
 from tests.e2e.kubernetes.real_clients import tool
@@ -18,6 +17,7 @@ from tests.journeys.client import Client
 from tests.journeys.journey import ROUTE
 from tests.journeys.sites import INGRESS_PORT, PROJECT, PUBLISHED_PORT, WAIT_S
 from tests.journeys.test_journeys import engine_data  # noqa: F401
+from tests.support.buildx import buildx_config
 
 pytestmark = [pytest.mark.hosts, pytest.mark.long, pytest.mark.timeout(1200)]
 

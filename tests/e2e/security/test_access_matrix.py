@@ -20,11 +20,11 @@ from swarmpy.kubernetes.decode.load import load_objects
 from swarmpy.pb.access_pb2 import AccessQuestion
 from swarmpy.pb.audit_pb2 import AUDIT_OUTCOME_DENIED, AuditQuery
 from swarmpy.pb.control_pb2 import ObjectName
-from swarmpy.testing.conformance.volume_data import plain_tar
 from tests.e2e.cluster import until
 from tests.e2e.kubernetes.test_kubernetes_api import KUBECTL
 from tests.e2e.loopback import loopback_swarm
 from tests.e2e.secure_websocket import connect
+from tests.support.conformance.volume_data import plain_tar
 
 pytestmark = pytest.mark.timeout(300)
 

@@ -6,11 +6,11 @@ from pathlib import Path
 
 import pytest
 
-from tests.checkouts import clone, commit, git, repository
 from tests.e2e.cluster import until
 from tests.e2e.command_line import SWARMPY
 from tests.e2e.local_swarm import ENGINE, docker, local_swarm
 from tests.e2e.terminal import on_terminal
+from tests.support.checkouts import clone, commit, git, repository
 
 pytestmark = [pytest.mark.engine, pytest.mark.timeout(900)]
 

@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.docker_registry import docker_registry
 from tests.e2e.cluster import until
 from tests.e2e.local_swarm import ENGINE, docker, local_swarm
-from tests.registry import Registry, serving
+from tests.support.servers.docker_registry import docker_registry
+from tests.support.servers.registry import Registry, serving
 
 pytestmark = pytest.mark.engine
 

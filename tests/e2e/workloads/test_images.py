@@ -7,12 +7,12 @@ from pathlib import Path
 
 import pytest
 
-from tests.buildx import buildx_config
-from tests.docker_registry import docker_registry
 from tests.e2e.cluster import until
 from tests.e2e.command_line import CommandResult
 from tests.e2e.local_swarm import ENGINE, LocalSwarm, docker, local_swarm, require_engine
-from tests.registry import Registry, serving
+from tests.support.buildx import buildx_config
+from tests.support.servers.docker_registry import docker_registry
+from tests.support.servers.registry import Registry, serving
 
 pytestmark = pytest.mark.engine
 

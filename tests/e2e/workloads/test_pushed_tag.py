@@ -2,10 +2,10 @@
 
 import pytest
 
-from tests.docker_registry import docker_registry
 from tests.e2e.command_line import SWARMPY
 from tests.e2e.local_swarm import docker, local_swarm
 from tests.e2e.terminal import on_terminal
+from tests.support.servers.docker_registry import docker_registry
 
 pytestmark = pytest.mark.engine
 

@@ -22,7 +22,7 @@ from swarmpy.runtime.disk_space import tree_bytes
 from tests.e2e.cluster import until
 from tests.e2e.local_swarm import ENGINE, local_swarm
 from tests.manager.metric_history.month import write_month
-from tests.registry import Registry, serving
+from tests.support.servers.registry import Registry, serving
 
 pytestmark = [pytest.mark.engine, pytest.mark.timeout(3600)]
 

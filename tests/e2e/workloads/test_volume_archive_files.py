@@ -13,9 +13,9 @@ import pytest
 from swarmpy import SyncClient
 from swarmpy.errors import InvalidInput
 from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_PINNED, VolumeSpec
-from swarmpy.testing.conformance.volume_data import plain_tar
 from tests.e2e.cluster import until
 from tests.e2e.loopback import loopback_swarm
+from tests.support.conformance.volume_data import plain_tar
 
 CONTENT = bytes(range(256)) * 20_000
 

@@ -12,10 +12,10 @@ from pathlib import Path
 
 import pytest
 
-from swarmpy.testing.conformance.volume_data import plain_tar
 from tests.e2e.cluster import Cluster, until
 from tests.e2e.postgres_image import UID, write_root_filesystem
 from tests.e2e.workloads.test_one_writer import Database
+from tests.support.conformance.volume_data import plain_tar
 
 pytestmark = [pytest.mark.hosts, pytest.mark.timeout(600)]
 

@@ -9,7 +9,7 @@ from swarmpy.pb.builds_pb2 import BuildRequest, BuildResult
 from swarmpy.pb.images_pb2 import ImageSweep, ImageSweepReport
 from swarmpy.rpc.transfer_stream import receive_file, send_file
 from tests.gitops.team import FOLLOW
-from tests.images import SampleImage
+from tests.support.images import SampleImage
 
 WEB = "services: {web: {build: {context: app, args: [TOKEN]}}}"
 

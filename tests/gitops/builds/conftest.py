@@ -1,6 +1,6 @@
 import pytest
 
-from swarmpy.testing.fake_runtime import FakeRuntime
+from tests.support.fakes.runtime.runtime import FakeRuntime
 
 
 @pytest.fixture(autouse=True)

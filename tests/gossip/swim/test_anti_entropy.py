@@ -5,9 +5,9 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from swarmpy.core.cluster.gossip_profile import DEFAULT
-from swarmpy.testing.gossip_sim.swarm import GossipSwarm
-from swarmpy.testing.gossip_sim.tasks import endpoint
-from tests.examples import examples
+from tests.support.examples import examples
+from tests.support.simulator.gossip.swarm import GossipSwarm
+from tests.support.simulator.gossip.tasks import endpoint
 
 CUT = {1: 1}
 

@@ -11,7 +11,7 @@ import pytest
 from swarmpy.core.cluster.gossip_profile import DEFAULT
 from swarmpy.gossip.swim.gossip import Gossip
 from tests.gossip.swim.helpers import entry, member_info
-from tests.operation_count import counting_lines
+from tests.support.operation_count import counting_lines
 
 ROUND_LINES = 385
 SETTLE_S = 5.0

@@ -11,9 +11,9 @@ from swarmpy.daemon.clock import SystemClock
 from swarmpy.ingress.http_router import HttpRouter
 from swarmpy.ingress.ports import Port
 from swarmpy.pb.http_pb2 import Upstream
-from swarmpy.testing.conformance.ingress import TASKS
-from swarmpy.testing.fake_ingress import FakeIngress
 from tests.ingress.support.tasks import free_port, task
+from tests.support.conformance.ingress import TASKS
+from tests.support.fakes.ingress import FakeIngress
 
 ADDRESS = "0.0.0.0:80"
 

@@ -20,9 +20,9 @@ from swarmpy.kubernetes.update.prepare import WriteOptions
 from swarmpy.kubernetes.update.resource import fetch_kinds
 from swarmpy.manager.forwarding import FOR_ACCOUNT
 from swarmpy.pb.control_pb2 import APPLY_MODE_ANY
-from swarmpy.testing.memory_transport import MemoryTransport
-from swarmpy.testing.simulation import API_PORT, PEOPLE, Swarm
-from swarmpy.testing.virtual_loop import run
+from tests.support.fakes.network.memory_transport import MemoryTransport
+from tests.support.fakes.virtual_loop import run
+from tests.support.simulator.swarm.simulation import API_PORT, PEOPLE, Swarm
 
 JSON = "application/json"
 MERGE_PATCH = "application/merge-patch+json"

@@ -10,7 +10,6 @@ from swarmpy.kubernetes.encode.kinds import KINDS
 from swarmpy.pb import control_pb2, dispatcher_pb2, join_pb2, local_pb2
 from swarmpy.pb.specs_pb2 import StackSpec
 from swarmpy.pb.types_pb2 import AVAILABILITY_ACTIVE, AVAILABILITY_PAUSE
-from swarmpy.testing import builders
 from tests.kubernetes.apiserver.simulated import (
     JSON,
     MERGE_PATCH,
@@ -20,6 +19,7 @@ from tests.kubernetes.apiserver.simulated import (
     protobuf,
     with_api,
 )
+from tests.support import builders
 
 pytestmark = pytest.mark.slow
 

@@ -36,8 +36,8 @@ from swarmpy.pb.types_pb2 import (
     TASK_STATE_RUNNING,
     TASK_STATE_STARTING,
 )
-from swarmpy.testing import builders
-from tests.operation_count import assert_same_cost, counting_lines
+from tests.support import builders
+from tests.support.operation_count import assert_same_cost, counting_lines
 
 KINDS = (
     "pods", "deployments", "replicasets", "daemonsets", "statefulsets", "controllerrevisions",

@@ -17,10 +17,10 @@ from swarmpy.kubernetes.apiserver.proxy import path_on_host
 from swarmpy.kubernetes.apiserver.server import ApiServer
 from swarmpy.pb.objects_pb2 import LoadBalancer, Role
 from swarmpy.pb.types_pb2 import TASK_STATE_RUNNING
-from swarmpy.testing import builders
 from tests.cli.kubectl.test_port_forward import insecure_channel
 from tests.manager.one_manager import put
 from tests.manager.tenants import tenants
+from tests.support import builders
 
 ROOT = "/api/v1/namespaces/b"
 POD = f"{ROOT}/pods/web/proxy"

@@ -12,10 +12,10 @@ from swarmpy.kubernetes.apiserver.reading import feeds, history, watching
 from swarmpy.kubernetes.apiserver.reading.feeds import Feeds
 from swarmpy.kubernetes.encode.kinds import KINDS
 from swarmpy.store import recent
-from swarmpy.testing import builders
-from swarmpy.testing.simulation import PEOPLE, Swarm
-from swarmpy.testing.virtual_loop import run
 from tests.kubernetes.apiserver.simulated import APPS, CORE, MERGE_PATCH, SimulatedApi, manifests
+from tests.support import builders
+from tests.support.fakes.virtual_loop import run
+from tests.support.simulator.swarm.simulation import PEOPLE, Swarm
 
 MAPS = f"{CORE}/configmaps"
 RBAC = "/apis/rbac.authorization.k8s.io/v1/namespaces/shop"

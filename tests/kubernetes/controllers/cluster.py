@@ -5,9 +5,9 @@ import json
 from swarmpy.core.model.task import should_run
 from swarmpy.kubernetes.machinery.defaults import apply_defaults
 from swarmpy.pb.control_pb2 import KubernetesWrite
-from swarmpy.testing.simulation import Swarm
-from swarmpy.testing.virtual_loop import run
 from tests.kubernetes.apiserver.simulated import SimulatedApi
+from tests.support.fakes.virtual_loop import run
+from tests.support.simulator.swarm.simulation import Swarm
 
 NAMESPACE = "shop"
 SETTLE_S = 6

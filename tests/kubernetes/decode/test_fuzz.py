@@ -12,8 +12,8 @@ from hypothesis import strategies as st
 
 from swarmpy.errors import InvalidInput
 from swarmpy.kubernetes.decode.load import load_objects
-from tests.examples import examples
 from tests.kubernetes.decode.recorded import CASES
+from tests.support.examples import examples
 
 VALID_CASES = ("deployment", "node-agent", "pod", "supporting-objects", "traffic", "workloads")
 OBJECTS = [

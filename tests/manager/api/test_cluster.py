@@ -15,8 +15,8 @@ from swarmpy.pb.keys_pb2 import BackupContent
 from swarmpy.pb.specs_pb2 import ClusterSpec
 from swarmpy.pb.types_pb2 import PLACEMENT_STRATEGY_BINPACK
 from swarmpy.security.operator_keys import UNLOCK_KEY
-from swarmpy.testing import builders
 from tests.manager.one_manager import Sent, leader_context, new_store, put
+from tests.support import builders
 
 
 async def test_autolock_creates_a_key_and_disabling_it_deletes_the_key() -> None:

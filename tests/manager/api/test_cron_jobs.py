@@ -19,8 +19,8 @@ from swarmpy.pb.control_pb2 import (
 from swarmpy.pb.objects_pb2 import CronJob, Volume
 from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_SLOT, ConfigSpec, CronJobSpec, VolumeSpec
 from swarmpy.pb.types_pb2 import FileReference
-from swarmpy.testing.builders import cron_job_spec
 from tests.manager.one_manager import leader_context, put
+from tests.support.builders import cron_job_spec
 
 
 async def created(ctx: ManagerContext, spec: CronJobSpec | None = None) -> CronJob:

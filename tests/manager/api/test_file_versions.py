@@ -27,9 +27,9 @@ from swarmpy.pb.control_pb2 import (
 from swarmpy.pb.objects_pb2 import Config, Service, Task
 from swarmpy.pb.specs_pb2 import ConfigSpec, CronJobSpec, SecretSpec, StackSpec
 from swarmpy.pb.types_pb2 import FILE_CHANGE_LIVE, TASK_STATE_RUNNING, FileReference
-from swarmpy.testing import builders
 from tests.client.specs import nightly
 from tests.manager.one_manager import leader_context, put
+from tests.support import builders
 
 
 async def create(

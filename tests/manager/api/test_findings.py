@@ -9,10 +9,10 @@ from swarmpy.manifest.load import load_stack_text
 from swarmpy.pb.control_pb2 import DeployStackRequest
 from swarmpy.pb.findings_pb2 import FINDING_SEVERITY_NOTE
 from swarmpy.rpc.call_warnings import READS_FINDINGS, received, reported_to
-from swarmpy.testing.simulation import Swarm
-from swarmpy.testing.virtual_loop import run
-from swarmpy.testing.workload_specs import TOLERATION
 from tests.simulation.test_plain_volumes import simulated
+from tests.support.fakes.virtual_loop import run
+from tests.support.simulator.swarm.simulation import Swarm
+from tests.support.simulator.swarm.workload_specs import TOLERATION
 
 pytestmark = pytest.mark.slow
 

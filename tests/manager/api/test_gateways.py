@@ -14,8 +14,8 @@ from swarmpy.pb.control_pb2 import CreateNetworkRequest, DeployStackRequest
 from swarmpy.pb.objects_pb2 import Network
 from swarmpy.pb.specs_pb2 import NetworkSpec, StackSpec
 from swarmpy.runtime.docker.network_config import BRIDGE_OPTION, network_body
-from swarmpy.testing import builders
 from tests.manager.one_manager import leader_context, put
+from tests.support import builders
 
 FILE = """
 services:

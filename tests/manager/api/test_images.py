@@ -19,9 +19,9 @@ from swarmpy.pb import control_pb2 as api
 from swarmpy.pb.objects_pb2 import RegistryCredential, Secret, Service
 from swarmpy.pb.specs_pb2 import StackSpec
 from swarmpy.pb.types_pb2 import PULL_POLICY_ALWAYS, PULL_POLICY_IF_NOT_PRESENT
-from swarmpy.testing.virtual_loop import run
 from tests.manager.one_manager import leader_context, put
 from tests.manager.queries.test_image_pins import D1, D2, report, spec
+from tests.support.fakes.virtual_loop import run
 
 ARM_ONLY = ("linux/arm64", "unknown/unknown")
 

@@ -15,8 +15,8 @@ from swarmpy.pb.control_pb2 import (
 from swarmpy.pb.objects_pb2 import Stack
 from swarmpy.pb.specs_pb2 import BalancedPort, LoadBalancerSpec, TaskWeight
 from swarmpy.pb.types_pb2 import TASK_STATE_RUNNING
-from swarmpy.testing import builders
 from tests.manager.one_manager import leader_context, put
+from tests.support import builders
 
 V1 = TaskWeight(label="v", value="1", weight=9)
 

@@ -32,8 +32,8 @@ from swarmpy.pb.types_pb2 import (
     TASK_STATE_SHUTDOWN,
     Taint,
 )
-from swarmpy.testing import builders
 from tests.manager.one_manager import leader_context, nodes_api, put
+from tests.support import builders
 
 WEB = builders.service("s1", builders.service_spec("web", replicas=2))
 

@@ -33,8 +33,8 @@ from swarmpy.pb.types_pb2 import (
     FileReference,
     Mount,
 )
-from swarmpy.testing import builders
 from tests.manager.one_manager import leader_context
+from tests.support import builders
 
 SCALE = AutoscaleConfig(name="shop_scale", min_replicas=2, max_replicas=5, cpu_ratio=0.7)
 BUDGET = DisruptionBudget(name="shop_spare", min_available=Budget(count=1))

@@ -12,8 +12,8 @@ from swarmpy.manager.controllers.nodes import INTERVAL_S, REBALANCE_KEY, Rebalan
 from swarmpy.pb.control_pb2 import RebalanceRequest, UpdateClusterRequest, UpdateNodeRequest
 from swarmpy.pb.specs_pb2 import ClusterSpec
 from swarmpy.pb.types_pb2 import TASK_STATE_RUNNING, MaintenanceWindow, RebalancePolicy
-from swarmpy.testing import builders
 from tests.manager.one_manager import leader_context, nodes_api, put
+from tests.support import builders
 
 WEB = builders.service("s1", builders.service_spec("web", replicas=4))
 

@@ -34,9 +34,9 @@ from swarmpy.pb.control_pb2 import (
 from swarmpy.pb.specs_pb2 import ConfigSpec, SecretSpec, StackSpec
 from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER, NODE_ROLE_WORKER, FileReference
 from swarmpy.security.tokens import hash_secret, parse
-from swarmpy.testing import builders
 from tests.manager.one_manager import AUTHORITY, Sent, leader_context
 from tests.manager.stopped_clock import settle
+from tests.support import builders
 
 CANARY = b"canary-4711"
 

@@ -20,9 +20,9 @@ from swarmpy.pb.control_pb2 import (
 from swarmpy.pb.objects_pb2 import RegistryCredential, Service
 from swarmpy.pb.types_pb2 import TASK_STATE_FAILED, TASK_STATE_RUNNING, TaskState
 from swarmpy.rpc import call_warnings
-from swarmpy.testing import builders
 from tests.manager.one_manager import Sent, leader_context, put
 from tests.manager.stopped_clock import settle
+from tests.support import builders
 
 CANARY = b"canary-4711"
 

@@ -30,8 +30,8 @@ from swarmpy.pb.objects_pb2 import (
 )
 from swarmpy.pb.specs_pb2 import SecretSpec
 from swarmpy.pb.types_pb2 import FileReference
-from swarmpy.testing import builders
 from tests.manager.one_manager import leader_context, put
+from tests.support import builders
 
 
 def web(image: str, *, replicas: int = 2) -> UpdateServiceRequest:

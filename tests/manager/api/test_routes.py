@@ -25,10 +25,10 @@ from swarmpy.pb.specs_pb2 import ClusterSpec, SecretSpec, StackSpec
 from swarmpy.pb.types_pb2 import PUBLISH_MODE_ROUTED, PortConfig
 from swarmpy.security.host_certificate import read_host_certificate
 from swarmpy.store.view import View
-from swarmpy.testing import builders
 from tests.manager.fake_agent import Swarm
 from tests.manager.one_manager import AUTHORITY, leader_context
 from tests.manager.stopped_clock import EPOCH_S, StoppedClock
+from tests.support import builders
 
 
 def shop(tls: RouteTls | None = None, *secrets: SecretSpec, service: str = "shop_web") -> StackSpec:

@@ -40,9 +40,9 @@ from swarmpy.pb.types_pb2 import (
     FileReference,
     PortConfig,
 )
-from swarmpy.testing import builders
 from tests.manager.fake_quorum import FakeQuorum
 from tests.manager.one_manager import leader_context, put
+from tests.support import builders
 
 
 async def created(ctx: ManagerContext, spec: ServiceSpec | None = None) -> Service:

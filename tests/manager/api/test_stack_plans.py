@@ -14,8 +14,8 @@ from swarmpy.pb.control_pb2 import (
 )
 from swarmpy.pb.specs_pb2 import ConfigSpec, SecretSpec, StackSpec
 from swarmpy.pb.types_pb2 import FileReference
-from swarmpy.testing import builders
 from tests.manager.one_manager import leader_context, put
+from tests.support import builders
 
 
 def shop(image: str = "web:1", page: bytes = b"one", key: bytes = b"k1") -> StackSpec:

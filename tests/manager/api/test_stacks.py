@@ -17,9 +17,9 @@ from swarmpy.pb.control_pb2 import (
 )
 from swarmpy.pb.specs_pb2 import ConfigSpec, NetworkSpec, SecretSpec, ServiceSpec, StackSpec
 from swarmpy.pb.types_pb2 import FileReference, PortConfig
-from swarmpy.testing import builders
 from tests.manager.fake_quorum import FakeConsensus, FakeQuorum
 from tests.manager.one_manager import leader_context, put
+from tests.support import builders
 
 
 def web(image: str = "demo:1") -> ServiceSpec:

@@ -24,8 +24,8 @@ from swarmpy.pb.types_pb2 import (
     Resources,
     UpdateConfig,
 )
-from swarmpy.testing import builders
 from tests.manager.one_manager import leader_context, put
+from tests.support import builders
 
 NOTHING_MOVES = UpdateConfig(max_surge=Budget(count=0), max_unavailable=Budget(count=0))
 BATCHES_AND_BUDGETS = UpdateConfig(parallelism=2, max_surge=Budget(count=1))

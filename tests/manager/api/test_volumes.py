@@ -37,8 +37,8 @@ from swarmpy.pb.types_pb2 import (
     TASK_STATE_RUNNING,
     TASK_STATE_SHUTDOWN,
 )
-from swarmpy.testing import builders
 from tests.manager.one_manager import leader_context, nodes_api, put
+from tests.support import builders
 
 DATA = VolumeSpec(name="data", scope=VOLUME_SCOPE_SLOT)
 

@@ -11,9 +11,9 @@ from swarmpy.manager.context import ManagerContext
 from swarmpy.pb.control_pb2 import WatchBatch, WatchRequest
 from swarmpy.pb.objects_pb2 import Event, Stack
 from swarmpy.pb.types_pb2 import TASK_STATE_RUNNING
-from swarmpy.testing import builders
 from tests.manager.one_manager import leader_context, put
 from tests.manager.stopped_clock import settle
+from tests.support import builders
 
 WEB = builders.service("s1", builders.service_spec("web"))
 OTHER = builders.service("s2", builders.service_spec("other"))

@@ -13,9 +13,9 @@ from swarmpy.pb.audit_pb2_grpc import AuditStub
 from swarmpy.pb.specs_pb2 import NetworkSpec, StackSpec
 from swarmpy.rpc.call_metadata import KUBERNETES_SOURCE, attached
 from swarmpy.rpc.grpc_errors import convert_grpc_errors
-from swarmpy.testing import builders
 from tests.manager.tenants import stack, tenants
 from tests.manager.two_managers import control
+from tests.support import builders
 
 ED = "system:serviceaccount:a:ed"
 METHODS = list(control_pb2.DESCRIPTOR.services_by_name["Control"].methods)

@@ -16,8 +16,8 @@ from swarmpy.pb.objects_pb2 import Account, Credential
 from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER, NODE_ROLE_UNSPECIFIED
 from swarmpy.rpc.peer import peer_of_certificate
 from swarmpy.security.certificates import new_key_and_csr, read_certificate
-from swarmpy.testing import builders
 from tests.manager.one_manager import leader_context, manager_peer, put
+from tests.support import builders
 
 
 @pytest.fixture

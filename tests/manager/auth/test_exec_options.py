@@ -7,11 +7,11 @@ from swarmpy.core.cluster.capabilities import RELEASE_0_6
 from swarmpy.errors import InvalidInput, PermissionDenied, SwarmPyError, WrongState
 from swarmpy.pb.specs_pb2 import ClusterSpec
 from swarmpy.pb.types_pb2 import MOUNT_TYPE_BIND, TASK_STATE_FAILED
-from swarmpy.testing import builders
 from tests.manager.auth.test_pod_security import label
 from tests.manager.auth.test_references import workload
 from tests.manager.one_manager import put
 from tests.manager.tenants import tenants
+from tests.support import builders
 
 ADMITTED = "is not running"
 """The task has ended, which the leader finds after it has checked the options."""

@@ -22,7 +22,6 @@ from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER, NODE_ROLE_WORKER, NODE_STATE
 from swarmpy.rpc.frames import read_frame, write_frame
 from swarmpy.security.certificates import new_key_and_csr, read_certificate, subject_of
 from swarmpy.security.tokens import Token, parse
-from swarmpy.testing import builders
 from tests.manager.fake_agent import Swarm
 from tests.manager.one_manager import (
     AUTHORITY,
@@ -33,6 +32,7 @@ from tests.manager.one_manager import (
     worker,
 )
 from tests.manager.stopped_clock import StoppedClock
+from tests.support import builders
 
 _, CSR_PEM = new_key_and_csr()
 

@@ -18,10 +18,10 @@ from swarmpy.pb.objects_pb2 import Event, RegistryCredential, Volume
 from swarmpy.pb.specs_pb2 import NetworkSpec, StackSpec, VolumeSpec
 from swarmpy.pb.types_pb2 import TASK_STATE_RUNNING
 from swarmpy.rpc.call_warnings import handled_by
-from swarmpy.testing import builders
 from tests.manager.one_manager import put
 from tests.manager.tenants import manifest, namespace, stack, tenants
 from tests.manager.two_managers import control
+from tests.support import builders
 
 BIND = {"type": "none", "o": "bind", "device": "/"}
 

@@ -19,9 +19,9 @@ from swarmpy.pb.specs_pb2 import ServiceSpec, VolumeSpec
 from swarmpy.pb.standby_pb2 import StandbyPolicy
 from swarmpy.rpc.call_warnings import handled_by
 from swarmpy.store.ids import IdSource
-from swarmpy.testing import builders
 from tests.manager.kubernetes.swarm import config_map, deployment, new, row, upgraded, write
 from tests.manager.tenants import stack
+from tests.support import builders
 
 MIB = 1 << 20
 

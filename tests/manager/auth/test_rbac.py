@@ -30,9 +30,9 @@ from swarmpy.pb.objects_pb2 import (
 from swarmpy.pb.specs_pb2 import SecretSpec, StackSpec
 from swarmpy.pb.types_pb2 import FileReference
 from swarmpy.rpc.grpc_errors import convert_grpc_errors
-from swarmpy.testing import builders
 from tests.manager.one_manager import put
 from tests.manager.two_managers import Managers, control, two_managers
+from tests.support import builders
 
 VIEWER = "account:viewer"
 DEPLOYER = "account:deployer"

@@ -16,10 +16,10 @@ from swarmpy.security.certificates import Authority, new_key_and_csr, read_certi
 from swarmpy.security.node_identity import NodeIdentity
 from swarmpy.security.possession import sign_request
 from swarmpy.security.tokens import parse
-from swarmpy.testing import builders
 from tests.manager.auth.test_join import join_over_sockets
 from tests.manager.one_manager import AUTHORITY, leader_context, put, this_version
 from tests.manager.stopped_clock import EPOCH_S
+from tests.support import builders
 
 DAY_S = 86400
 _, CSR_PEM = new_key_and_csr()

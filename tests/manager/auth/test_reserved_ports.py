@@ -7,9 +7,9 @@ from swarmpy.errors import InvalidInput, PermissionDenied
 from swarmpy.pb.specs_pb2 import ClusterSpec
 from swarmpy.pb.types_pb2 import PROTOCOL_UDP, PUBLISH_MODE_HOST, PortConfig
 from swarmpy.rpc.call_warnings import handled_by
-from swarmpy.testing import builders
 from tests.manager.kubernetes.swarm import new, upgraded, write
 from tests.manager.tenants import stack
+from tests.support import builders
 
 
 @pytest.fixture

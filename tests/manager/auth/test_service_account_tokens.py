@@ -25,9 +25,9 @@ from swarmpy.pb.types_pb2 import MOUNT_TYPE_EPHEMERAL, TASK_STATE_COMPLETE, TASK
 from swarmpy.rpc.grpc_errors import convert_grpc_errors
 from swarmpy.security.certificates import Authority
 from swarmpy.store.view import View
-from swarmpy.testing import builders
 from tests.manager.one_manager import AUTHORITY, put
 from tests.manager.two_managers import Managers, control, two_managers
+from tests.support import builders
 
 
 @dataclass

@@ -30,10 +30,10 @@ from swarmpy.rpc.grpc_transport import GrpcTransport
 from swarmpy.rpc.peer import peer_of_certificate
 from swarmpy.security.certificates import Authority, new_key_and_csr, read_certificate
 from swarmpy.security.invitations import Invitation
-from swarmpy.testing import builders
 from tests.manager.one_manager import leader_context
 from tests.manager.team import manager_identity, team
 from tests.manager.tenants import manifest, namespace, stack
+from tests.support import builders
 
 ALICE = "system:serviceaccount:a:alice"
 

@@ -13,10 +13,10 @@ from swarmpy.pb.control_pb2 import ExecClientFrame
 from swarmpy.pb.dispatcher_pb2 import ExecInput, ExecOutput, ExecRequest
 from swarmpy.pb.types_pb2 import TASK_STATE_FAILED, TASK_STATE_RUNNING
 from swarmpy.rpc.peer import Peer
-from swarmpy.testing import builders
 from tests.manager.fake_agent import Swarm
 from tests.manager.one_manager import Sent, leader_context, put, worker
 from tests.manager.stopped_clock import settle
+from tests.support import builders
 
 
 @pytest.fixture

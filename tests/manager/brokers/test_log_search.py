@@ -10,10 +10,10 @@ from swarmpy.pb.dispatcher_pb2 import LogChunk, LogLine
 from swarmpy.pb.objects_pb2 import Service, Stack
 from swarmpy.pb.retained_logs_pb2 import LogOwners
 from swarmpy.pb.types_pb2 import TASK_STATE_RUNNING
-from swarmpy.testing import builders
 from tests.manager.brokers.test_logs import Publisher
 from tests.manager.one_manager import Sent, put
 from tests.manager.stopped_clock import settle
+from tests.support import builders
 
 
 @pytest.fixture

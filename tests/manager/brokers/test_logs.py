@@ -11,10 +11,10 @@ from swarmpy.manager.api.logs import Logs
 from swarmpy.pb.control_pb2 import LogsRequest
 from swarmpy.pb.dispatcher_pb2 import LogChunk, LogLine, LogOptions
 from swarmpy.pb.types_pb2 import TASK_STATE_ACCEPTED, TASK_STATE_COMPLETE, TASK_STATE_RUNNING
-from swarmpy.testing import builders
 from tests.manager.fake_agent import FakeAgent, Swarm
 from tests.manager.one_manager import Sent, put, worker
 from tests.manager.stopped_clock import settle
+from tests.support import builders
 
 WEB = builders.service("s1", builders.service_spec("web", replicas=2))
 

@@ -23,7 +23,7 @@ from tests.ingress.support.harness import run_worker
 from tests.manager.api.test_routes import deploy, shop
 from tests.manager.one_manager import AUTHORITY, leader_context
 from tests.manager.stopped_clock import StoppedClock
-from tests.pebble import is_installed, pebble
+from tests.support.servers.pebble import is_installed, pebble
 
 pytestmark = pytest.mark.slow
 

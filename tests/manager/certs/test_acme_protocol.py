@@ -18,9 +18,9 @@ from swarmpy.manager.certs.acme import AcmeAccount, RenewalInfo, certificate_id,
 from swarmpy.pb.specs_pb2 import AcmeExternalAccount, AcmeSettings
 from swarmpy.security.host_certificate import read_host_certificate
 from swarmpy.security.keys import pem_of_key
-from tests.http_server import serve_http
 from tests.ingress.support.harness import run_worker
-from tests.pebble import is_installed, pebble
+from tests.support.servers.http_server import serve_http
+from tests.support.servers.pebble import is_installed, pebble
 
 pytestmark = pytest.mark.slow
 

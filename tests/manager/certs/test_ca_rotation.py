@@ -33,11 +33,11 @@ from swarmpy.rpc.streams import on_streams
 from swarmpy.security.certificates import new_key_and_csr, read_certificate
 from swarmpy.security.node_identity import NodeIdentity
 from swarmpy.security.trust import issuer_of
-from swarmpy.testing import builders
 from tests.daemon.keys.test_renewal import listening
 from tests.manager.auth.test_join import NoTransport
 from tests.manager.auth.test_rejoin import expired
 from tests.manager.one_manager import leader_context, put, worker
+from tests.support import builders
 
 
 @pytest.fixture

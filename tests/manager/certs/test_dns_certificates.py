@@ -21,11 +21,11 @@ from swarmpy.pb.objects_pb2 import Account, DnsChallengeRecord, Node
 from swarmpy.pb.specs_pb2 import AcmeDnsSettings, ClusterSpec, NodeSpec
 from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER
 from swarmpy.security.host_certificate import read_host_certificate
-from tests.knot import KNOTD, knot
 from tests.manager.api.test_routes import deploy, shop
 from tests.manager.one_manager import AUTHORITY, Sent, leader_context, put
 from tests.manager.stopped_clock import StoppedClock
-from tests.pebble import is_installed, pebble
+from tests.support.servers.knot import KNOTD, knot
+from tests.support.servers.pebble import is_installed, pebble
 
 APEX, WILDCARD, OUTSIDE = "shop.test", "*.shop.test", "myshop.test"
 DAY_S = 86400

@@ -18,7 +18,7 @@ from swarmpy.manager.certs.dns_provider import WORKER, check_provider, dns_provi
 from swarmpy.manager.certs.dns_worker import Lookups
 from swarmpy.pb.objects_pb2 import DnsChallengeRecord
 from swarmpy.pb.specs_pb2 import AcmeDnsSettings
-from tests.knot import KNOTD, WRONG_SECRET, knot
+from tests.support.servers.knot import KNOTD, WRONG_SECRET, knot
 
 pytestmark = pytest.mark.slow
 

@@ -51,8 +51,8 @@ from swarmpy.store.apply import prepare_changes
 from swarmpy.store.ids import IdSource
 from swarmpy.store.store import Store
 from swarmpy.store.transaction import Transaction
-from swarmpy.testing.builders import service, service_spec, task, task_spec
 from tests.manager.manual_clock import ManualClock
+from tests.support.builders import service, service_spec, task, task_spec
 
 NOW_MS = 5000
 

@@ -3,10 +3,10 @@
 from swarmpy.manager.brokers.stats import TIMEOUT_S
 from swarmpy.pb.dispatcher_pb2 import TaskUsage, UsageReport
 from swarmpy.pb.types_pb2 import TASK_STATE_RUNNING, AutoscaleConfig
-from swarmpy.testing import builders
 from tests.manager.fake_agent import FakeAgent, Swarm
 from tests.manager.one_manager import put
 from tests.manager.stopped_clock import settle
+from tests.support import builders
 
 INTERVAL_S = 15
 

@@ -24,8 +24,8 @@ from swarmpy.store.ids import IdSource
 from swarmpy.store.store import Store
 from swarmpy.store.view import View
 from swarmpy.store.watch import RowChange
-from swarmpy.testing.builders import service, task
 from tests.manager.manual_clock import ManualClock, settle
+from tests.support.builders import service, task
 
 
 class Log:

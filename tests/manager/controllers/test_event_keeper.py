@@ -9,8 +9,8 @@ from swarmpy.manager.controllers.apply_actions import apply_actions
 from swarmpy.manager.controllers.event_keeper import keep_events
 from swarmpy.pb.objects_pb2 import CronJob, Event, Stack
 from swarmpy.store.apply import EVENTS_KEPT
-from swarmpy.testing.builders import service, service_spec, task
 from tests.manager.one_manager import leader_context, put
+from tests.support.builders import service, service_spec, task
 
 
 @pytest.fixture

@@ -17,10 +17,10 @@ from swarmpy.pb.types_pb2 import (
     UPDATE_ORDER_START_FIRST,
     UPDATE_ORDER_STOP_FIRST,
 )
-from swarmpy.testing.builders import service_spec, task_spec
-from swarmpy.testing.virtual_loop import run
 from tests.core.orchestrator.test_orchestration import assert_converged
 from tests.core.toy_cluster import ToyClock, ToyCluster
+from tests.support.builders import service_spec, task_spec
+from tests.support.fakes.virtual_loop import run
 
 
 class LoopClock(ToyClock):

@@ -12,9 +12,9 @@ from swarmpy.pb.types_pb2 import (
     NODE_STATE_DOWN,
     NODE_STATE_READY,
 )
-from swarmpy.testing import builders
 from tests.manager.fake_quorum import FakeQuorum
 from tests.manager.one_manager import leader_context, new_store, nodes_api, put
+from tests.support import builders
 
 
 async def with_managers(count: int) -> tuple[ManagerContext, FakeQuorum]:

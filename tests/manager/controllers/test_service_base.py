@@ -22,9 +22,9 @@ from swarmpy.pb.types_pb2 import (
 from swarmpy.store.ids import IdSource
 from swarmpy.store.store import Store
 from swarmpy.store.view import View
-from swarmpy.testing.builders import node, service, service_spec, task
 from tests.manager.manual_clock import ManualClock, settle
 from tests.store.lone_consensus import LoneConsensus
+from tests.support.builders import node, service, service_spec, task
 
 
 class CountingController(ReplicatedController):

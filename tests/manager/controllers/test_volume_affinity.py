@@ -5,10 +5,10 @@ import pytest
 from swarmpy.pb.objects_pb2 import Task, Volume
 from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_PINNED, VOLUME_SCOPE_SLOT, VolumeSpec
 from swarmpy.pb.types_pb2 import AVAILABILITY_DRAIN, NODE_STATE_DOWN, NODE_STATE_READY
-from swarmpy.testing import builders
 from tests.manager.controllers.test_placement import Manager, manager
 from tests.manager.manual_clock import settle
 from tests.manager.one_manager import put
+from tests.support import builders
 
 __all__ = ["manager"]
 

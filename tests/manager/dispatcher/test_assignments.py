@@ -25,7 +25,7 @@ from swarmpy.pb.types_pb2 import (
     TaskState,
 )
 from swarmpy.store.view import View
-from swarmpy.testing import builders
+from tests.support import builders
 
 NO_BALANCERS = Balancers()
 

@@ -21,9 +21,9 @@ from swarmpy.pb.types_pb2 import (
 )
 from swarmpy.store.view import View
 from swarmpy.store.watch import Commit, RowChange
-from swarmpy.testing import builders
 from tests.manager.fake_agent import Swarm
 from tests.manager.one_manager import put
+from tests.support import builders
 
 DIFF_S = 0.03
 

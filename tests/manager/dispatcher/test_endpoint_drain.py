@@ -9,10 +9,10 @@ from swarmpy.pb.types_pb2 import (
     PortBinding,
     PortConfig,
 )
-from swarmpy.testing import builders
 from tests.manager.fake_agent import FakeAgent, Swarm
 from tests.manager.one_manager import put
 from tests.manager.stopped_clock import settle
+from tests.support import builders
 
 DIFF_S = 0.03
 PUBLISHED = builders.service(

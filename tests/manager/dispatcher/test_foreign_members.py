@@ -11,8 +11,8 @@ from swarmpy.pb.gossip_pb2 import GossipMember
 from swarmpy.pb.objects_pb2 import Cluster, Node, NodeFault
 from swarmpy.pb.recovery_pb2 import ForeignMember
 from swarmpy.pb.types_pb2 import NODE_STATE_DOWN, NODE_STATE_READY
-from swarmpy.testing.fake_neighbours import FakeNeighbours
 from tests.manager.one_manager import leader_context
+from tests.support.fakes.neighbours import FakeNeighbours
 
 
 def node(node_id, host, state=NODE_STATE_READY, faults=()):

@@ -19,11 +19,11 @@ from swarmpy.pb.types_pb2 import (
     GossipKeyRing,
     NodeState,
 )
-from swarmpy.testing import builders
-from swarmpy.testing.fake_neighbours import FakeGossip, FakeNeighbours
 from tests.manager.fake_agent import Swarm
 from tests.manager.fake_quorum import FakeQuorum
 from tests.manager.one_manager import leader_context, put
+from tests.support import builders
+from tests.support.fakes.neighbours import FakeGossip, FakeNeighbours
 
 PERIOD_S = 2.0
 TAKEOVER_S = ManagerSettings().takeover_s

@@ -25,10 +25,10 @@ from swarmpy.pb.types_pb2 import (
     PortBinding,
     PortConfig,
 )
-from swarmpy.testing import builders
 from tests.manager.fake_agent import FakeAgent, Swarm
 from tests.manager.one_manager import leader_context, manager_peer, put, worker
 from tests.manager.stopped_clock import settle
+from tests.support import builders
 
 DIFF_S = 0.03
 WEB = builders.service(

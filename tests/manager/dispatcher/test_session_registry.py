@@ -10,8 +10,8 @@ from swarmpy.manager.dispatcher.session_registry import SessionRegistry
 from swarmpy.pb.objects_pb2 import Config, Secret
 from swarmpy.pb.specs_pb2 import ConfigSpec, SecretSpec
 from swarmpy.pb.types_pb2 import FILE_CHANGE_LIVE, TASK_STATE_RUNNING, FileReference
-from swarmpy.testing import builders
 from tests.manager.one_manager import leader_context, put, worker
+from tests.support import builders
 
 
 def config(number: int, name: str = "conf") -> Config:

@@ -23,10 +23,10 @@ from swarmpy.pb.types_pb2 import (
     TASK_STATE_STARTING,
     TaskState,
 )
-from swarmpy.testing import builders
 from tests.manager.fake_agent import Swarm
 from tests.manager.one_manager import put
 from tests.manager.stopped_clock import settle
+from tests.support import builders
 
 BATCH_S = 0.06
 

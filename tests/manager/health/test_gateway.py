@@ -12,9 +12,9 @@ from swarmpy.pb import http_pb2 as http
 from swarmpy.pb.monitoring_pb2 import SEVERITY_CRITICAL, SEVERITY_WARNING
 from swarmpy.pb.objects_pb2 import ROLLOUT_STATE_UPDATING, Route
 from swarmpy.pb.types_pb2 import NODE_STATE_DOWN, PUBLISH_MODE_ROUTED, TASK_STATE_RUNNING
-from swarmpy.testing import builders
 from tests.manager.health.test_history import FakeNodes
 from tests.manager.one_manager import leader_context, put
+from tests.support import builders
 
 INVALID = {"answers": {5: 1}, "local_replies": {http.GATEWAY_ERROR_INVALID_RESPONSE: 1}}
 DROPPED = {"answers": {5: 1}, "local_replies": {http.GATEWAY_ERROR_DROPPED: 1}}

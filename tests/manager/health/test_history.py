@@ -16,8 +16,8 @@ from swarmpy.pb.http_pb2 import ServedReport
 from swarmpy.pb.metric_history_pb2 import GetMetricHistoryRequest, HostCounters, MetricSeries
 from swarmpy.pb.objects_pb2 import LoadBalancer, Route
 from swarmpy.pb.types_pb2 import TASK_STATE_RUNNING
-from swarmpy.testing import builders
 from tests.manager.one_manager import leader_context, put
+from tests.support import builders
 
 
 class FakeNodes:

@@ -29,7 +29,7 @@ from tests.manager.health.states import (
     web,
 )
 from tests.manager.one_manager import leader_context, put, worker
-from tests.monitoring_example import EXAMPLE, rules
+from tests.support.monitoring_example import EXAMPLE, rules
 
 
 def samples(metrics):

@@ -9,8 +9,8 @@ from swarmpy.core.status.problem_events import ENDED, STARTED, OpenProblems, sta
 from swarmpy.manager.health import problem_recorder
 from swarmpy.pb.monitoring_pb2 import HealthProblem
 from swarmpy.pb.types_pb2 import NODE_STATE_DOWN, NODE_STATE_READY
-from swarmpy.testing import builders
 from tests.manager.one_manager import leader_context, put
+from tests.support import builders
 
 
 class InlineExecutor:

@@ -11,10 +11,10 @@ from swarmpy.manager.health.summary import health_of
 from swarmpy.pb.gossip_pb2 import SlowDisk
 from swarmpy.pb.monitoring_pb2 import SEVERITY_CRITICAL, SEVERITY_WARNING
 from swarmpy.pb.types_pb2 import NODE_STATE_DOWN
-from swarmpy.testing import builders
 from tests.manager.fake_quorum import FakeQuorum
 from tests.manager.health.states import snapshot
 from tests.manager.one_manager import LEADER, leader_context
+from tests.support import builders
 
 SLOW, STALLED = SlowDisk(path="/state", write_s=4), SlowDisk(path="/state", write_s=30)
 

@@ -10,9 +10,9 @@ from swarmpy.manager.health.summary import health_of
 from swarmpy.pb.control_pb2 import GetIngressResponse
 from swarmpy.pb.objects_pb2 import Route
 from swarmpy.pb.types_pb2 import PUBLISH_MODE_ROUTED, TASK_STATE_RUNNING
-from swarmpy.testing import builders
 from tests.manager.health.test_history import FakeNodes
 from tests.manager.one_manager import leader_context, put
+from tests.support import builders
 
 
 class HungSite(FakeNodes):

@@ -50,12 +50,12 @@ from swarmpy.pb.types_pb2 import (
 )
 from swarmpy.rpc import call_warnings
 from swarmpy.rpc.transfer_stream import in_background
-from swarmpy.testing import builders
 from tests.agent.test_transfers import Worker
-from tests.images import FakeImageStore, SampleImage, install_docker
 from tests.manager.one_manager import put
 from tests.manager.tenants import SETUP, manifest
 from tests.manager.two_managers import SETTINGS, two_managers
+from tests.support import builders
+from tests.support.images import FakeImageStore, SampleImage, install_docker
 
 pytestmark = pytest.mark.slow
 

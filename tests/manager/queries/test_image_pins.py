@@ -12,8 +12,8 @@ from swarmpy.pb.control_pb2 import (
 from swarmpy.pb.objects_pb2 import Service, Task, TaskStatus
 from swarmpy.pb.specs_pb2 import ServiceSpec
 from swarmpy.pb.types_pb2 import TASK_STATE_ASSIGNED, TASK_STATE_READY
-from swarmpy.testing.builders import service_spec
 from tests.manager.one_manager import leader_context, put
+from tests.support.builders import service_spec
 
 D1, D2 = "sha256:" + "1" * 64, "sha256:" + "2" * 64
 

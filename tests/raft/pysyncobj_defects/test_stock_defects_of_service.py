@@ -19,13 +19,13 @@ from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.errors import InvalidInput, NotLeader, OutcomeUnknown
 from swarmpy.raft.settings import RaftSettings
 from swarmpy.raft.transport.peer_link import PeerLink
-from swarmpy.testing.memory_network import MemoryNetwork
-from swarmpy.testing.memory_peers import MemoryPeerNetwork
-from swarmpy.testing.raft_sim.quorum import Quorum
-from swarmpy.testing.virtual_loop import run
 from tests.raft.cluster import Cluster, RecordingStateMachine, simulate
 from tests.raft.pysyncobj_defects.stock import SUCCESS, Stock, stock_append
 from tests.raft.scripted_member import ScriptedMember, alone
+from tests.support.fakes.network.memory_network import MemoryNetwork
+from tests.support.fakes.network.memory_peers import MemoryPeerNetwork
+from tests.support.fakes.virtual_loop import run
+from tests.support.simulator.raft.quorum import Quorum
 
 
 class TestALeaderThatWasPausedServesNothingStale:

@@ -16,10 +16,10 @@ from pysyncobj.journal import FileJournal
 
 from swarmpy.errors import OutcomeUnknown, StorageCorrupt
 from swarmpy.raft.storage.log import RaftLog
-from swarmpy.testing.faulty_disk import FaultyDisk
 from tests.raft.cluster import DIRECTORY, Cluster, simulate
 from tests.raft.pysyncobj_defects.stock import SUCCESS, Stock
 from tests.raft.scripted_member import ScriptedMember, alone
+from tests.support.fakes.faulty_disk import FaultyDisk
 
 pytestmark = [pytest.mark.filterwarnings("ignore::ResourceWarning"), pytest.mark.slow]
 """Stock leaves files open."""

@@ -26,10 +26,10 @@ from swarmpy.raft.storage.segments import Segments
 from swarmpy.raft.storage.snapshot_file import Snapshot
 from swarmpy.raft.storage.snapshots import SnapshotStore
 from swarmpy.security.data_keys import DataKeys
-from swarmpy.testing.clock import VirtualClock
-from swarmpy.testing.faulty_disk import FaultyDisk
-from swarmpy.testing.virtual_loop import VirtualLoop
 from tests.raft.make_golden import MEMBERS, OldFile, entry, hard_state, old_snapshot
+from tests.support.fakes.clock import VirtualClock
+from tests.support.fakes.faulty_disk import FaultyDisk
+from tests.support.fakes.virtual_loop import VirtualLoop
 
 LOG = Path("/raft/log")
 SNAPSHOTS = Path("/raft/snapshots")

@@ -19,7 +19,6 @@ from swarmpy.raft.storage.encryption import Encryption
 from swarmpy.raft.storage.file_header import read_header
 from swarmpy.raft.storage.records import HEAD_BYTES, RecordKind, encode_record
 from swarmpy.security.data_keys import DataKeys
-from tests.examples import examples
 from tests.raft.make_golden import version_1
 from tests.raft.storage.manager_files import (
     DURABLE,
@@ -38,6 +37,7 @@ from tests.raft.storage.manager_files import (
     whole,
     words_up_to,
 )
+from tests.support.examples import examples
 
 ALL = DURABLE + 1
 OTHER_KEYS = DataKeys({1: bytes(32)})

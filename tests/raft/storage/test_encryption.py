@@ -12,7 +12,6 @@ from swarmpy.raft.settings import RaftSettings
 from swarmpy.raft.storage.encryption import FileCipher
 from swarmpy.raft.storage.file_header import make_header, read_header
 from swarmpy.raft.storage.records import RecordKind, encode_record, intact_records
-from swarmpy.testing.faulty_disk import FaultyDisk
 from tests.raft.cluster import (
     DIRECTORY,
     NO_PREALLOCATION,
@@ -21,6 +20,7 @@ from tests.raft.cluster import (
     make_encryption,
     simulate,
 )
+from tests.support.fakes.faulty_disk import FaultyDisk
 
 CANARY = b"canary-7f3a91c2d4-sings"
 PATH = Path("/log/log-0000000001")

@@ -22,11 +22,11 @@ from swarmpy.raft.storage.records import (
     was_durable,
 )
 from swarmpy.raft.storage.segments import Segments
-from swarmpy.testing.clock import VirtualClock
-from swarmpy.testing.faulty_disk import FaultyDisk
-from swarmpy.testing.virtual_loop import VirtualLoop
-from tests.examples import examples
 from tests.raft.cluster import make_encryption
+from tests.support.examples import examples
+from tests.support.fakes.clock import VirtualClock
+from tests.support.fakes.faulty_disk import FaultyDisk
+from tests.support.fakes.virtual_loop import VirtualLoop
 
 DIRECTORY = Path("/log")
 SEALING = make_encryption(random.Random(1))

@@ -19,12 +19,12 @@ from swarmpy.runtime.storage.btrfs.pool import DATA, Marker
 from swarmpy.runtime.storage.btrfs.pools import GROWTH_CHECK_S, Pools
 from swarmpy.runtime.storage.volume_data.staging import opened
 from swarmpy.system import linux
-from swarmpy.testing.conformance.behaviour import Behaviour, as_shell
-from swarmpy.testing.conformance.runtime import Bench
-from swarmpy.testing.conformance.volume_data import BufferStream, plain_tar, restore
-from swarmpy.testing.conformance.volume_snapshots import SnapshotBench, replicate, stream_of
 from tests.conformance.conftest import IMAGE, docker_host, docker_runtime, engine_pools, node_id
 from tests.runtime.btrfs.make_golden import GOLDEN
+from tests.support.conformance.behaviour import Behaviour, as_shell
+from tests.support.conformance.runtime import Bench
+from tests.support.conformance.volume_data import BufferStream, plain_tar, restore
+from tests.support.conformance.volume_snapshots import SnapshotBench, replicate, stream_of
 
 __all__ = ["docker_host", "docker_runtime", "engine_pools", "node_id"]
 pytestmark = [pytest.mark.slow, pytest.mark.engine]

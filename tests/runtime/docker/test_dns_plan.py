@@ -14,7 +14,7 @@ from swarmpy.runtime.docker.networks import (
     with_resolv_conf,
     with_subdomain,
 )
-from swarmpy.testing.fake_name_server import FakeNameServer
+from tests.support.fakes.name_server import FakeNameServer
 
 NETWORKS = {
     "front": Network(id="front", spec=NetworkSpec(name="front"), subnet="10.1.0.0/24"),

@@ -17,8 +17,8 @@ from swarmpy.runtime.docker import events
 from swarmpy.runtime.docker.client import Engine
 from swarmpy.runtime.docker.events import ExecWatch, wait_for_change
 from swarmpy.runtime.docker.state import has_process, is_running_well
-from swarmpy.testing import virtual_loop
-from swarmpy.testing.clock import VirtualClock
+from tests.support.fakes import virtual_loop
+from tests.support.fakes.clock import VirtualClock
 
 NEVER = float("inf")
 

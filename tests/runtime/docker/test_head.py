@@ -6,7 +6,7 @@ from http.server import BaseHTTPRequestHandler
 import pytest
 
 from swarmpy.runtime.docker.images.head import head_digest, origin_of
-from tests.http_server import serve_http
+from tests.support.servers.http_server import serve_http
 
 DIGEST = "sha256:" + "a" * 64
 LOGIN = {"username": "me", "password": "hush"}

@@ -22,8 +22,8 @@ from swarmpy.pb.types_pb2 import PULL_POLICY_ALWAYS, PULL_POLICY_NEVER
 from swarmpy.runtime.docker.images.registry import DockerImageResolver
 from swarmpy.runtime.docker.runtime import DockerRuntime
 from tests.conformance.conftest import IMAGE, MakeRuntime
-from tests.docker_registry import docker_registry
-from tests.registry import Registry, serving
+from tests.support.servers.docker_registry import docker_registry
+from tests.support.servers.registry import Registry, serving
 
 pytestmark = pytest.mark.engine
 

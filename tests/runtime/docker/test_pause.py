@@ -19,8 +19,8 @@ from swarmpy.interfaces import Dependencies, Runtime
 from swarmpy.pb.objects_pb2 import Task, Volume
 from swarmpy.pb.specs_pb2 import VolumeSpec
 from swarmpy.runtime.docker.runtime import DockerRuntime
-from swarmpy.testing.conformance.behaviour import Behaviour, as_shell
 from tests.conformance.conftest import IMAGE, MakeRuntime
+from tests.support.conformance.behaviour import Behaviour, as_shell
 
 pytestmark = [pytest.mark.slow, pytest.mark.engine]
 

@@ -12,8 +12,8 @@ from swarmpy.pb.objects_pb2 import Network, Task
 from swarmpy.pb.specs_pb2 import ContainerSpec, NetworkSpec, TaskSpec
 from swarmpy.pb.types_pb2 import MOUNT_TYPE_BIND
 from swarmpy.runtime.docker.runtime import DockerRuntime
-from swarmpy.testing.conformance.runtime import options
 from tests.conformance.conftest import IMAGE
+from tests.support.conformance.runtime import options
 
 pytestmark = pytest.mark.engine
 

@@ -11,7 +11,7 @@ from swarmpy.errors import NotFound, PermissionDenied, StorageFull, Unavailable
 from swarmpy.pb.backups_pb2 import RepositoryAccess
 from tests.conformance.test_backup_engine import AT_MS, stream
 from tests.e2e.kubernetes.real_clients import tool
-from tests.pebble import free_ports, wait_for_port
+from tests.support.servers.pebble import free_ports, wait_for_port
 
 pytestmark = pytest.mark.long
 

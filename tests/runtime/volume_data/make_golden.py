@@ -14,8 +14,8 @@ from swarmpy.core.storage.volumes.archive import VERSION
 from swarmpy.runtime.storage.volume_data.archive_writer import write_archive
 from swarmpy.runtime.storage.volume_data.entry import Totals
 from swarmpy.runtime.storage.volume_data.staging import opened
-from swarmpy.testing.conformance.volume_data import export
 from tests.runtime.volume_data.trees import Node, describe, populate
+from tests.support.conformance.volume_data import export
 
 GOLDEN = Path(__file__).with_name("golden")
 

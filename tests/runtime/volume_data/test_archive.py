@@ -22,15 +22,15 @@ from swarmpy.interfaces.volume_data import Staging
 from swarmpy.runtime.storage.volume_data.archive_writer import _headers, write_archive
 from swarmpy.runtime.storage.volume_data.entry import Entry, Totals
 from swarmpy.runtime.storage.volume_data.staging import opened
-from swarmpy.testing.conformance.volume_data import (
+from tests.runtime.volume_data.make_golden import GOLDEN
+from tests.runtime.volume_data.trees import MEBIBYTE, VOLUME, Node, describe, write_sparse
+from tests.support.conformance.volume_data import (
     BufferStream,
     QueueStream,
     export,
     plain_tar,
     restore,
 )
-from tests.runtime.volume_data.make_golden import GOLDEN
-from tests.runtime.volume_data.trees import MEBIBYTE, VOLUME, Node, describe, write_sparse
 
 ALL_METADATA = ("--numeric-owner", "--xattrs", "--xattrs-include=*", "--acls")
 

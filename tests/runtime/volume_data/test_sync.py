@@ -15,8 +15,8 @@ from swarmpy.errors import StorageCorrupt, StorageFull, Unavailable, WrongState
 from swarmpy.runtime.storage.volume_data.manifest import CHUNK_BYTES
 from swarmpy.runtime.storage.volume_data.staging import opened
 from swarmpy.runtime.storage.volume_data.syscalls import timestamps_track_mapped_writes
-from swarmpy.testing.conformance.volume_data import sync_pass
 from tests.runtime.volume_data.trees import MEBIBYTE, VOLUME, describe, write_sparse
+from tests.support.conformance.volume_data import sync_pass
 
 DATA = random.Random(1).randbytes(4 * MEBIBYTE)
 

@@ -8,9 +8,9 @@ from swarmpy.pb import control_pb2 as api
 from swarmpy.pb.restore_points_pb2 import BackupStackRequest
 from swarmpy.pb.stack_restore_pb2 import CancelStackRestoreRequest, RestoreStackRequest
 from swarmpy.rpc.grpc_errors import convert_grpc_errors
-from swarmpy.testing.simulation import Swarm
-from swarmpy.testing.virtual_loop import run
 from tests.simulation.test_backups import BackupSite
+from tests.support.fakes.virtual_loop import run
+from tests.support.simulator.swarm.simulation import Swarm
 
 SETTING = "x-swarmpy: {backup: {schedule: '@yearly'}}"
 FILE = (

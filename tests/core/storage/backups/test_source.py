@@ -2,8 +2,8 @@
 
 from swarmpy.core.storage.backups.source import command_container
 from swarmpy.pb.types_pb2 import TASK_STATE_RUNNING
-from swarmpy.testing import builders
 from tests.core.storage.standby.builders import cluster, mounted
+from tests.support import builders
 
 
 def test_the_command_does_not_run_in_a_one_off_task():

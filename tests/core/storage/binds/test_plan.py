@@ -24,7 +24,7 @@ from swarmpy.pb.binds_pb2 import PATH_STATE_PRESENT as PRESENT
 from swarmpy.pb.findings_pb2 import FINDING_SEVERITY_NOTE
 from swarmpy.pb.objects_pb2 import VOLUME_BINDING_BOUND, Volume
 from swarmpy.pb.types_pb2 import AVAILABILITY_DRAIN
-from swarmpy.testing.builders import node
+from tests.support.builders import node
 
 STABLE = "/var/lib/swarmpy-projects/shop/data"
 GLOBAL = ", deploy: {mode: global}"

@@ -27,7 +27,7 @@ from swarmpy.pb.types_pb2 import (
     NODE_STATE_UNKNOWN,
 )
 from swarmpy.pb.volume_move_pb2 import MOVE_KIND_FAILOVER, MOVE_PHASE_FENCING, VolumeMove
-from swarmpy.testing import builders
+from tests.support import builders
 
 NOW_MS = 10_000_000
 EPOCH = 7

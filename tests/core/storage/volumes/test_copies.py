@@ -6,8 +6,8 @@ from swarmpy.core.storage.volumes.copies import reconcile
 from swarmpy.core.update.progress import DEFAULT_MONITOR_MS
 from swarmpy.pb.types_pb2 import TASK_STATE_RUNNING
 from swarmpy.pb.volume_move_pb2 import COPY_STATE_KEPT, COPY_STATE_OBSOLETE
-from swarmpy.testing import builders
 from tests.core.storage.standby.builders import NOW_MS, cluster, down
+from tests.support import builders
 
 
 def new_states(ready_for_ms, *changes):

@@ -7,8 +7,8 @@ import pytest
 from swarmpy.core.storage.volumes.move_plan import GroupPlacement, placeable_task_ids
 from swarmpy.errors import CannotBePlaced
 from swarmpy.pb.types_pb2 import PUBLISH_MODE_HOST, TAINT_EFFECT_NO_SCHEDULE
-from swarmpy.testing import builders
 from tests.core.storage.standby.builders import cluster, mounted
+from tests.support import builders
 
 
 def test_a_tainted_node_needs_a_toleration_of_every_service():

@@ -1,0 +1,1 @@
+"""A fake for each interface to the outside."""

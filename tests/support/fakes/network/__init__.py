@@ -1,0 +1,1 @@
+"""An in-memory network, with Raft's peers and gRPC on it."""

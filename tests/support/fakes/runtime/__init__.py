@@ -1,0 +1,1 @@
+"""The fake container runtime, with its volumes, snapshots and backups."""

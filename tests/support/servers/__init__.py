@@ -1,0 +1,1 @@
+"""Real and minimal servers that tests run on the local host."""

@@ -1,0 +1,1 @@
+"""Deterministic simulations that run the real code on fakes, from a seed."""
