@@ -1,6 +1,6 @@
 """Protocols for everything outside the process: time, disk, network, containers, other nodes.
 
-Only `daemon/` and `testing/` know the implementations. Each interface has a conformance suite,
+Only `daemon/` and the tests know the implementations. Each interface has a conformance suite,
 which tests/conformance runs on both the real implementation and the fake.
 """
 

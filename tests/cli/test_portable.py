@@ -17,7 +17,8 @@ pytestmark = pytest.mark.slow
 
 BLOCK = """
 import asyncio, getpass, os, pathlib, shutil, subprocess, sys, tarfile  # they check for themselves
-blocked = "fcntl grp pty pwd resource syslog termios tty pyroute2 ngh2 psutil re2 swarmpy.system.linux"
+blocked = "fcntl grp pty pwd resource syslog termios tty pyroute2 ngh2 psutil re2"
+blocked += " swarmpy.system.linux"
 sys.modules.update(dict.fromkeys(blocked.split()))
 del os.fork, os.getuid, os.geteuid
 import select, signal

@@ -1,8 +1,8 @@
-"""Serves the simulated swarm of `swarmpy.testing` on real sockets, for the SDK and the CLI.
+"""Serves the simulated swarm of `tests.support` on real sockets, for the SDK and the CLI.
 
 The manager m1 and the worker w1 are real, and so are their agents. Their containers are those of
-`FakeRuntime`, which `tests/support/fakes/runtime/container.py` describes. The swarm has its own thread,
-and skips the time in which it would be idle: a call returns after the swarm has reacted to it.
+`FakeRuntime`, which `tests/support/fakes/runtime/container.py` describes. The swarm has its own
+thread, and skips the time in which it would be idle: a call returns after the swarm has reacted.
 """
 
 import asyncio

@@ -8,9 +8,9 @@ from swarmpy.daemon.metrics.tls_port import obtain_common_name
 from swarmpy.errors import EngineUnavailable, NoLeader
 from swarmpy.interfaces import Usage
 from swarmpy.pb.local_pb2 import GetStatusResponse
-from swarmpy.testing import builders as b
 from tests.manager.health.test_metrics import samples
 from tests.manager.one_manager import AUTHORITY
+from tests.support import builders as b
 
 
 class PartlyHungRuntime:

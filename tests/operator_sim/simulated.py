@@ -17,7 +17,6 @@ from swarmpy.manager.settings import ManagerSettings
 from swarmpy.pb.dispatcher_pb2 import NodeProbe, PortProbe
 from swarmpy.pb.types_pb2 import NODE_ROLE_UNSPECIFIED
 from swarmpy.rpc.peer import Peer
-from swarmpy.testing import simulation, virtual_loop
 from tests.ingress.counting import CountingIngress
 from tests.operator_sim import sdk_deploy
 from tests.operator_sim.commands import GIT_URL
@@ -34,9 +33,11 @@ from tests.operator_sim.scenario import (
     Scenario,
 )
 from tests.operator_sim.virtual_cli import cli, compact_json, run_program, virtual_clients
+from tests.support.fakes import virtual_loop
 from tests.support.fakes.clock import EPOCH_S
 from tests.support.fakes.network.memory_transport import MemoryTransport
 from tests.support.simulator.story import Broken
+from tests.support.simulator.swarm import simulation
 from tests.support.simulator.swarm.fault_schedule import FaultSchedule
 from tests.support.simulator.swarm.simulated_daemon import API_PORT, CLUSTER_ID
 from tests.support.simulator.swarm.workload_specs import TAINT

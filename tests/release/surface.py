@@ -19,7 +19,7 @@ import typer.main
 
 import swarmpy
 
-PUBLIC_PACKAGES = ("swarmpy.client", "swarmpy.testing")
+PUBLIC_PACKAGES = ("swarmpy.client",)
 PUBLIC_MODULES = ("swarmpy", "swarmpy.errors", "swarmpy.manifest.load")
 PUBLIC_DUNDERS = {
     "__init__", "__call__", "__enter__", "__exit__", "__aenter__", "__aexit__", "__iter__",

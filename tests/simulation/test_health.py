@@ -15,12 +15,12 @@ from swarmpy.manager.queries.service_status import service_statuses
 from swarmpy.manifest.load import load_stack_text
 from swarmpy.pb.types_pb2 import GossipKeyRing
 from swarmpy.rpc import call_warnings
-from swarmpy.testing import simulated_daemon, simulation
 from tests.simulation.test_fallback import writes
 from tests.simulation.test_verdicts import history
 from tests.support.fakes.neighbours import FakeGossip
 from tests.support.fakes.network.memory_transport import MemoryTransport
 from tests.support.fakes.virtual_loop import run
+from tests.support.simulator.swarm import simulated_daemon, simulation
 from tests.support.simulator.swarm.settled import unfinished_work
 
 pytestmark = pytest.mark.slow

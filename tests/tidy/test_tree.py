@@ -57,9 +57,9 @@ def test_no_pattern_has_a_possessive_group() -> None:
 
 
 def test_no_modules_import_each_other() -> None:
-    """This includes imports inside functions and for type checking, except in the simulations."""
+    """This includes imports inside functions and for type checking."""
     graph = grimp.build_graph("swarmpy", cache_dir=None)
-    modules = [name for name in graph.modules if not name.startswith("swarmpy.testing")]
+    modules = graph.modules
     imports = {name: graph.find_modules_directly_imported_by(name) - {name} for name in modules}
     assert len(list(graphlib.TopologicalSorter(imports).static_order())) > 1000
 

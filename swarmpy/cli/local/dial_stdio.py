@@ -1,7 +1,8 @@
 """`swarmpy dial-stdio [SOCKET]`: connects standard input and output to the local node's socket.
 
-Clients run it through ssh for every command (see client/transport/ssh.py), so it must start fast: it imports
-only the standard library. Its name, argument and greeting must keep working for older clients.
+Clients run it through ssh for every command (see client/transport/ssh.py), so it must start fast:
+it imports only the standard library. Its name, argument and greeting must keep working for older
+clients.
 """
 
 import contextlib

@@ -33,10 +33,11 @@ from swarmpy.pb.objects_pb2 import (
 )
 from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_PINNED
 from swarmpy.pb.types_pb2 import TASK_STATE_FAILED, TASK_STATE_REJECTED, TASK_STATE_RUNNING
-from swarmpy.testing import builders, virtual_loop
 from tests.agent.harness import agent_test, task
 from tests.agent.tasks.test_pods import begin
 from tests.simulation import test_retirement, test_verdicts
+from tests.support import builders
+from tests.support.fakes import virtual_loop
 from tests.support.simulator.story import Broken
 from tests.support.simulator.swarm.simulation import Swarm
 

@@ -30,9 +30,9 @@ from swarmpy.pb import types_pb2 as t
 from swarmpy.pb.control_pb2 import ListServicesRequest, ListStacksRequest
 from swarmpy.pb.objects_pb2 import Verdict
 from swarmpy.pb.specs_pb2 import DEPENDENCY_CONDITION_COMPLETED, ServiceSpec
-from swarmpy.testing import builders as b
 from tests.manager.health.states import MINUTE, NOW, changed, snapshot, task
 from tests.manager.one_manager import leader_context, put
+from tests.support import builders as b
 
 ONCE = {"restart": {"condition": t.RESTART_CONDITION_ON_FAILURE}}
 COMPLETED = {"state": t.TASK_STATE_COMPLETE, "desired_state": t.TASK_STATE_COMPLETE, "spec": ONCE}

@@ -4,9 +4,9 @@ from swarmpy.manager.health.snapshot import Snapshot
 from swarmpy.pb.objects_pb2 import Cluster, CronJob, JobStatus
 from swarmpy.pb.types_pb2 import TASK_STATE_RUNNING
 from swarmpy.store.view import View
-from swarmpy.testing import builders as b
 from tests.manager.one_manager import AUTHORITY
 from tests.manager.stopped_clock import EPOCH_S
+from tests.support import builders as b
 
 NOW = int(EPOCH_S * 1000)
 MINUTE = 60_000

@@ -11,9 +11,9 @@ from swarmpy.manager.health.snapshot import take_snapshot
 from swarmpy.manager.health.summary import health_of
 from swarmpy.pb import types_pb2 as t
 from swarmpy.pb.objects_pb2 import TaskStatus
-from swarmpy.testing import builders as b
 from tests.manager.health.states import changed, task, web
 from tests.manager.one_manager import leader_context, put
+from tests.support import builders as b
 
 
 def failed(code=1, error=""):

@@ -15,7 +15,6 @@ from swarmpy.pb.monitoring_pb2 import AuthorizeScrapeRequest
 from swarmpy.pb.objects_pb2 import JOB_STATE_COMPLETE, JOB_STATE_FAILED, ROLLOUT_STATE_ROLLING_BACK
 from swarmpy.pb.types_pb2 import NODE_STATE_DOWN
 from swarmpy.rpc.peer import account_peer
-from swarmpy.testing import builders as b
 from tests.manager.fake_quorum import FakeQuorum
 from tests.manager.health.states import (
     DAY,
@@ -29,6 +28,7 @@ from tests.manager.health.states import (
     web,
 )
 from tests.manager.one_manager import leader_context, put, worker
+from tests.support import builders as b
 from tests.support.monitoring_example import EXAMPLE, rules
 
 

@@ -14,10 +14,10 @@ from swarmpy.manager.health.summary import health_of
 from swarmpy.pb import objects_pb2 as o
 from swarmpy.pb.backups_pb2 import Repository
 from swarmpy.pb.specs_pb2 import CONCURRENCY_POLICY_FORBID
-from swarmpy.testing import builders as b
 from tests.manager.health.states import MINUTE, NOW, changed, cron_job, run, snapshot
 from tests.manager.one_manager import leader_context, put
 from tests.manager.stopped_clock import StoppedClock
+from tests.support import builders as b
 
 HOUR = 60 * MINUTE
 

@@ -11,7 +11,6 @@ from swarmpy.pb import types_pb2 as t
 from swarmpy.pb.monitoring_pb2 import SEVERITY_CRITICAL as CRITICAL
 from swarmpy.pb.monitoring_pb2 import SEVERITY_OK, HealthTotals
 from swarmpy.pb.monitoring_pb2 import SEVERITY_WARNING as WARNING
-from swarmpy.testing import builders as b
 from tests.manager.health.states import (
     DAY,
     MINUTE,
@@ -25,6 +24,7 @@ from tests.manager.health.states import (
 )
 from tests.manager.one_manager import AUTHORITY, put
 from tests.manager.tenants import manifest, tenants
+from tests.support import builders as b
 
 CRASHED = {"task_id": "t0", "restarts": 5, "exit_code": 1, "started_at_ms": 1, "ended_at_ms": 900}
 NO_IMAGE = {"task_id": "t0", "state": t.TASK_STATE_REJECTED, "error": "no image demo:1"}

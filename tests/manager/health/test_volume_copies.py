@@ -13,9 +13,9 @@ from swarmpy.pb.monitoring_pb2 import SEVERITY_WARNING as WARNING
 from swarmpy.pb.objects_pb2 import VOLUME_BINDING_PER_NODE, Volume
 from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_PINNED
 from swarmpy.pb.standby_pb2 import FAILOVER_MODE_AUTO, VOLUME_STORAGE_SUBVOLUME
-from swarmpy.testing import builders as b
 from tests.manager.health.states import DAY, MINUTE, NOW, changed, snapshot
 from tests.manager.health.test_metrics import samples
+from tests.support import builders as b
 
 HOUR = 60 * MINUTE
 MAIN = Repository(name="main", is_default=True)

@@ -222,17 +222,17 @@ class _OpenFile:
     closed: bool = False
 
     def append(self, data: bytes) -> None:
-        self.disk._append(self, data)  # noqa: SLF001 - part of FaultyDisk
+        self.disk._append(self, data)
 
     def sync(self) -> asyncio.Future[None]:
-        sync = self.disk._sync(self, self.end, len(self.inode.data))  # noqa: SLF001
+        sync = self.disk._sync(self, self.end, len(self.inode.data))
         return asyncio.get_running_loop().create_task(sync)
 
     def sync_now(self) -> None:
-        self.disk._make_durable(self, self.end, len(self.inode.data))  # noqa: SLF001
+        self.disk._make_durable(self, self.end, len(self.inode.data))
 
     def trim(self) -> None:
-        self.disk._trim(self)  # noqa: SLF001
+        self.disk._trim(self)
 
     def close(self) -> None:
         self.closed = True

@@ -43,7 +43,7 @@ class FakeGit:
         self.fetches += 1
         commit.subject, files = self._commits[commit.id]
         with tempfile.TemporaryDirectory() as directory:
-            root = Path(directory).resolve()  # noqa: ASYNC240
+            root = Path(directory).resolve()
             for name, text in files.items():
                 (root / name).parent.mkdir(parents=True, exist_ok=True)
                 (root / name).write_text(text, encoding="utf-8")

@@ -1,6 +1,5 @@
 """The storage behind the mounts of a `FakeRuntime`, apart from named volumes. Not public API."""
 # The other fakes keep private what only this module needs.
-# ruff: noqa: SLF001
 
 import hashlib
 import json

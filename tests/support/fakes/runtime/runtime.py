@@ -62,7 +62,7 @@ class FakeRuntime:
     engine = "fake"
     is_rootless = False
 
-    def __init__(  # noqa: PLR0915 - one statement for each test control
+    def __init__(
         self, node_id: str, clock: Clock, *, cpus: float = 4.0, memory_bytes: int = 8 * GIBIBYTE
     ) -> None:
         self.available = True
@@ -314,7 +314,7 @@ class FakeRuntime:
         if current.container_id != container.container_id:
             return True
         if current.exit is not None:
-            fake._recreate()  # noqa: SLF001
+            fake._recreate()
         return current.exit is not None
 
     async def restart(self, task_id: str, container: str) -> Container:
@@ -502,7 +502,7 @@ class FakeRuntime:
         usages = {one: await self.usage(one) for one in task_ids if self._task_containers(one)}
         return {task_id: usage for task_id, usage in usages.items() if usage.pids}
 
-    async def exec(  # noqa: PLR0913
+    async def exec(
         self,
         task_id: str,
         argv: Sequence[str],
@@ -599,7 +599,7 @@ class FakeRuntime:
             for index, spec in enumerate([*task.spec.containers, *task.spec.init_containers])
         ]
         for fake in created:
-            fake._configure(self.settings_of(fake.spec))  # noqa: SLF001
+            fake._configure(self.settings_of(fake.spec))
         return created
 
     async def _start_container(self, task_id: str, name: str) -> None:

@@ -353,7 +353,7 @@ class FakeVolumeData:
 
     @property
     def _paths(self) -> HostPaths:
-        return self._runtime._mounts.host_paths  # noqa: SLF001
+        return self._runtime._mounts.host_paths
 
     def _files(self, key: str) -> Files:
         if key in self._devices or key.startswith("/"):
@@ -400,7 +400,7 @@ def mounted_names(runtime: FakeRuntime, task_id: str) -> list[str]:
     declared = runtime.prepared[task_id].volumes
     sources = dict.fromkeys((*declared, *mounted_volumes(runtime.made[task_id].spec)))
     names = [engine_name(declared[source]) if source in declared else source for source in sources]
-    return list(dict.fromkeys((*names, *runtime._mounts.anonymous_names(task_id))))  # noqa: SLF001
+    return list(dict.fromkeys((*names, *runtime._mounts.anonymous_names(task_id))))
 
 
 def _size(files: Files) -> int:

@@ -6,11 +6,11 @@ from swarmpy.raft.storage.log import RaftLog
 
 
 def log_of(node: RaftNode) -> RaftLog:
-    return node._log  # noqa: SLF001 - see above
+    return node._log
 
 
 def core_of(node: RaftNode) -> Core:
-    return node._member.core  # noqa: SLF001
+    return node._member.core
 
 
 def leads(node: RaftNode) -> bool:
@@ -19,7 +19,7 @@ def leads(node: RaftNode) -> bool:
 
 def snapshot_index(node: RaftNode) -> int:
     """Return the last index in the newest durable snapshot, or 0 if there is none."""
-    return node._store.index  # noqa: SLF001
+    return node._store.index
 
 
 def holds_durably(node: RaftNode, index: int, term: int) -> bool:

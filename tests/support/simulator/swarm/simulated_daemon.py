@@ -188,7 +188,7 @@ class Daemon:
             backup_engine=lambda: host.backup_engine,
             sender=host.sender,
             executor=_run_inline,
-            git_backend=lambda: GitDeployer(self._world._git, _run_inline),  # noqa: SLF001
+            git_backend=lambda: GitDeployer(self._world._git, _run_inline),
         )
         self.store, self.raft, self.manager = store, raft, manager
         server = await transport.serve(f"{host.name}:{API_PORT}", manager.register)

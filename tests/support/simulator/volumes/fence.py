@@ -105,5 +105,5 @@ class MemoryLeasePort:
 
     async def _travel(self, source: str, target: str) -> None:
         await asyncio.sleep(self._network.delay_s(source, target))
-        while not self._network.passes(source, target):  # noqa: ASYNC110  as TCP retransmits
+        while not self._network.passes(source, target):
             await asyncio.sleep(POLL_S)
