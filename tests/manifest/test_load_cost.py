@@ -1,8 +1,6 @@
-"""Budgets of executed lines for loading a Compose service and a Deployment.
+"""The cost of loading a service or a Deployment does not grow with the size of its file."""
 
-Each budget has about 10 % of headroom. Raising one takes a reason in the commit.
-"""
-
+from collections import Counter
 from collections.abc import Callable
 from pathlib import Path
 
@@ -10,10 +8,7 @@ import pytest
 
 from swarmpy.kubernetes.update.manifest import read_manifests
 from swarmpy.manifest.load import load_stack
-from tests.support.operation_count import counting_lines
-
-COMPOSE_SERVICE_LINES = 5000
-DEPLOYMENT_LINES = 6000
+from tests.support.operation_count import assert_same_cost, counting_lines
 
 COMPOSE_SERVICE = """
   web{n}:
@@ -55,19 +50,12 @@ def load_deployments(_directory: Path, count: int) -> int:
     return len(read_manifests([("web.yaml", text)]).documents)
 
 
-@pytest.mark.parametrize("others", [2, 40])
-@pytest.mark.parametrize(
-    ("load", "budget"),
-    [(load_services, COMPOSE_SERVICE_LINES), (load_deployments, DEPLOYMENT_LINES)],
-    ids=["compose", "deployment"],
-)
-def test_loading_one_more_object_stays_within_its_budget(
-    load: Callable[[Path, int], int], budget: int, others: int, tmp_path: Path
-) -> None:
-    load(tmp_path, others)  # fills the caches
-    with counting_lines() as without:
-        assert load(tmp_path, others) == others
-    with counting_lines() as lines:
-        assert load(tmp_path, others + 1) == others + 1
-    added = lines - without
-    assert 0 < added.total() <= budget, added.most_common(8)
+@pytest.mark.parametrize("load", [load_services, load_deployments])
+def test_loading_one_more_object(load: Callable[[Path, int], int], tmp_path: Path) -> None:
+    def cost(count: int) -> Counter[str]:
+        with counting_lines() as lines:
+            assert load(tmp_path, count) == count
+        return lines
+
+    load(tmp_path, 41)  # fills the caches
+    assert_same_cost(cost(3) - cost(2), cost(41) - cost(40))

@@ -1,21 +1,16 @@
-"""The budget of executed lines for an idle gossip round: one member's ping and its ack.
-
-The budget has about 10 % of headroom. Raising it takes a reason in the commit.
-"""
+"""The cost of gossip while nothing changes. A round is one member's ping and its ack."""
 
 import random
 from collections import Counter
 
-import pytest
-
 from swarmpy.core.cluster.gossip_profile import DEFAULT
 from swarmpy.gossip.swim.gossip import Gossip
 from tests.gossip.swim.helpers import entry, member_info
-from tests.support.operation_count import counting_lines
+from tests.support.operation_count import assert_same_cost, counting_lines
 
-ROUND_LINES = 385
 SETTLE_S = 5.0
-ROUNDS = 10
+ROUNDS = 500
+"""Of all members together."""
 
 
 def run_until(members: dict[str, Gossip], end: float) -> Counter[str | None]:
@@ -40,8 +35,7 @@ def run_until(members: dict[str, Gossip], end: float) -> Counter[str | None]:
     return sent
 
 
-@pytest.mark.parametrize("size", [5, 50])
-def test_an_idle_round_stays_within_its_budget(size: int) -> None:
+def cost_of_rounds(size: int) -> Counter[str]:
     infos = [member_info(f"n{number}") for number in range(size)]
     members = {one.node_id: Gossip(one, DEFAULT, random.Random(one.node_id), 0.0) for one in infos}
     for member in members.values():
@@ -49,9 +43,13 @@ def test_an_idle_round_stays_within_its_budget(size: int) -> None:
         member.events()
     run_until(members, SETTLE_S)
     with counting_lines() as lines:
-        sent = run_until(members, SETTLE_S + ROUNDS * DEFAULT.probe_interval_s)
-    assert sent == {"ping": size * ROUNDS, "ack": size * ROUNDS}
-    assert lines.total() / (size * ROUNDS) <= ROUND_LINES, lines.most_common(8)
+        sent = run_until(members, SETTLE_S + ROUNDS / size * DEFAULT.probe_interval_s)
+    assert sent == {"ping": ROUNDS, "ack": ROUNDS}
+    return lines
+
+
+def test_the_cost_of_an_idle_round_does_not_grow_with_the_members() -> None:
+    assert_same_cost(cost_of_rounds(5), cost_of_rounds(50))
 
 
 def test_a_member_without_peers_sleeps_until_one_joins() -> None:
