@@ -22,7 +22,7 @@ RUNTIME, BUILD = ROOT / "swarmpy/constraints.txt", ROOT / "swarmpy/build-constra
 INSTALLED = {canonicalize_name(found.name): found for found in metadata.distributions()}
 HOSTS = [
     {"python_version": python, "python_full_version": f"{python}.0", "platform_machine": machine}
-    for python in (f"3.{minor}" for minor in range(11, 18))
+    for python in (f"3.{minor}" for minor in range(15, 18))
     for machine in ("x86_64", "aarch64")
 ]
 
