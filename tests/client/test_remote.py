@@ -12,7 +12,7 @@ from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER
 from swarmpy.security.certificates import Authority, new_key_and_csr
 from swarmpy.security.node_identity import NodeIdentity
 from tests.client.served import ServedSwarm
-from tests.support.simulator.swarm.simulated_daemon import CLUSTER_ID
+from tests.support.simulator.swarm.machine import CLUSTER_ID
 
 
 def issue(authority: Authority, node_id: str) -> NodeIdentity:

@@ -39,7 +39,7 @@ from tests.support.fakes.network.memory_transport import MemoryTransport
 from tests.support.simulator.story import Broken
 from tests.support.simulator.swarm import simulation
 from tests.support.simulator.swarm.fault_schedule import FaultSchedule
-from tests.support.simulator.swarm.simulated_daemon import API_PORT, CLUSTER_ID
+from tests.support.simulator.swarm.machine import API_PORT, CLUSTER_ID
 from tests.support.simulator.swarm.workload_specs import TAINT
 
 CLIENT_ADDRESS = "10.99.0.1"

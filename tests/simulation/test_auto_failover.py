@@ -21,7 +21,7 @@ from swarmpy.pb.types_pb2 import AVAILABILITY_ACTIVE, AVAILABILITY_PAUSE
 from swarmpy.pb.volume_move_pb2 import MOVE_PHASE_FENCING, FailoverVolumeRequest
 from tests.simulation.standby_scene import Scene, simulate
 from tests.support.simulator.story import Broken
-from tests.support.simulator.swarm.simulated_daemon import STATE_DIR
+from tests.support.simulator.swarm.machine import STATE_DIR
 
 pytestmark = pytest.mark.slow
 

@@ -23,7 +23,7 @@ from tests.simulation.test_auto_failover import (
 from tests.simulation.test_offline_restart import simulate
 from tests.support.fakes.network.memory_transport import MemoryTransport
 from tests.support.fakes.virtual_loop import run
-from tests.support.simulator.swarm.simulated_daemon import API_PORT
+from tests.support.simulator.swarm.machine import API_PORT
 from tests.support.simulator.swarm.simulated_host import SimulatedHost
 from tests.support.simulator.swarm.simulation import Swarm
 

@@ -20,7 +20,8 @@ from tests.simulation.test_verdicts import history
 from tests.support.fakes.neighbours import FakeGossip
 from tests.support.fakes.network.memory_transport import MemoryTransport
 from tests.support.fakes.virtual_loop import run
-from tests.support.simulator.swarm import simulated_daemon, simulation
+from tests.support.simulator.swarm import simulation
+from tests.support.simulator.swarm.machine import API_PORT
 from tests.support.simulator.swarm.settled import unfinished_work
 
 pytestmark = pytest.mark.slow
@@ -59,7 +60,7 @@ class Scene:
         self.run_for = swarm.run_for
         self.warnings = []
         transport = MemoryTransport(swarm.network, simulation.PEOPLE, swarm.hosts["m1"].identity)
-        self.client = Client(Connection([f"m1:{simulated_daemon.API_PORT}"], transport.channel))
+        self.client = Client(Connection([f"m1:{API_PORT}"], transport.channel))
 
     async def deploy(self, *, is_old_client=False, **services):
         text = yaml.safe_dump({"services": services, "volumes": {"data": {}}})

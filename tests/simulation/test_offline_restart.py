@@ -26,9 +26,9 @@ from swarmpy.rpc.grpc_errors import convert_grpc_errors
 from tests.simulation.test_scenarios import running, until_running
 from tests.support.builders import service_spec, stateful_spec, task_spec
 from tests.support.fakes.virtual_loop import run
+from tests.support.simulator.swarm.machine import STATE_DIR
 from tests.support.simulator.swarm.one_at_a_time import DATA, declare_data
 from tests.support.simulator.swarm.settled import unsettled
-from tests.support.simulator.swarm.simulated_daemon import STATE_DIR
 from tests.support.simulator.swarm.simulation import Swarm
 from tests.support.simulator.swarm.workload_specs import TOLERATION
 

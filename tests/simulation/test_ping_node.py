@@ -6,7 +6,7 @@ from swarmpy.daemon.superseded.peers import ping_node
 from swarmpy.pb.dispatcher_pb2 import PingNodeRequest
 from tests.support.fakes.network.memory_transport import MemoryTransport
 from tests.support.fakes.virtual_loop import run
-from tests.support.simulator.swarm.simulated_daemon import API_PORT
+from tests.support.simulator.swarm.machine import API_PORT
 from tests.support.simulator.swarm.simulation import Swarm
 
 pytestmark = pytest.mark.slow

@@ -15,7 +15,7 @@ from tests.simulation.test_scenarios import (
     until_running,
 )
 from tests.support.fakes.network.memory_transport import MemoryTransport
-from tests.support.simulator.swarm.simulated_daemon import API_PORT
+from tests.support.simulator.swarm.machine import API_PORT
 
 pytestmark = pytest.mark.slow
 

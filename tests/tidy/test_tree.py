@@ -58,8 +58,8 @@ def test_no_pattern_has_a_possessive_group() -> None:
 
 def test_no_modules_import_each_other() -> None:
     """This includes imports inside functions and for type checking."""
-    graph = grimp.build_graph("swarmpy", cache_dir=None)
-    modules = graph.modules
+    graph = grimp.build_graph("swarmpy", "tests", cache_dir=None)
+    modules = [name for name in graph.modules if name.startswith(("swarmpy", "tests.support"))]
     imports = {name: graph.find_modules_directly_imported_by(name) - {name} for name in modules}
     assert len(list(graphlib.TopologicalSorter(imports).static_order())) > 1000
 

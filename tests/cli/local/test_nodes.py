@@ -30,7 +30,7 @@ from tests.cli.conftest import Run
 from tests.client.served import ServedSwarm
 from tests.client.specs import web
 from tests.support.builders import stateful_spec
-from tests.support.simulator.swarm.simulated_daemon import RAFT_PORT
+from tests.support.simulator.swarm.machine import RAFT_PORT
 
 DaemonCalls = list[tuple[Any, ...]]
 

@@ -1,21 +1,15 @@
-"""The storage behind the mounts of a `FakeRuntime`, apart from named volumes. Not public API."""
-# The other fakes keep private what only this module needs.
+"""The storage behind the mounts of a `FakeRuntime`, apart from named volumes."""
 
 import hashlib
-import json
 import math
 import posixpath
 from collections.abc import Callable, Collection, Iterator, Mapping, MutableMapping
-from dataclasses import asdict, dataclass, field
-from typing import TYPE_CHECKING, cast
+from typing import cast
 
 from swarmpy.core.model.binds import TIMEZONE_PATH, delivered_mounts
 from swarmpy.core.model.pod import needs_sandbox
 from swarmpy.core.model.slots import SlotId
 from swarmpy.core.model.volumes import engine_name
-from swarmpy.core.storage.binds.delivery import COPIED_RECORD, DIRECTORY, Record, decide, listing
-from swarmpy.core.storage.binds.sources import PROJECTS_DIRECTORY
-from swarmpy.core.storage.binds.tree import PLACEHOLDERS, check_tree
 from swarmpy.core.storage.model import written_targets
 from swarmpy.errors import TaskRefused
 from swarmpy.interfaces import Clock
@@ -23,13 +17,8 @@ from swarmpy.pb.binds_pb2 import (
     PATH_STATE_EMPTY,
     PATH_STATE_MISSING,
     PATH_STATE_PRESENT,
-    PATH_STATE_UNKNOWN,
     Delivery,
-    DeliveryReport,
-    FileTree,
-    FileTreeEntry,
     NewPath,
-    PathState,
 )
 from swarmpy.pb.objects_pb2 import DataChanges, Task
 from swarmpy.pb.specs_pb2 import ContainerSpec
@@ -42,161 +31,9 @@ from swarmpy.runtime.storage.anonymous_volumes import (
 )
 from swarmpy.runtime.storage.file_changes import MAX_NAMED_FILES
 from tests.support.fakes.runtime.container import FakeContainer
-from tests.support.fakes.runtime.volume_data import Files
-
-if TYPE_CHECKING:
-    from tests.support.fakes.runtime.runtime import FakeRuntime
-
-
-class HostPaths:
-    """The host's file system, as a runtime's `directories`, `paths` and `has_other_paths` say."""
-
-    def __init__(self, runtime: FakeRuntime) -> None:
-        self._runtime = runtime
-        self._created: set[str] = set()
-        """Paths that are in both `directories` and `paths`. Deleting either entry deletes both."""
-        self._delivered: dict[str, Record] = {}
-        self._originals: dict[str, FileTree] = {}
-        self.network_paths: set[str] = set()
-        """The mount points of network file systems."""
-        self._assumed: set[str] = set()
-        """Directories that exist because of `has_other_paths`. They have unlisted content."""
-
-    def state(self, path: str) -> PathState.ValueType:
-        self._apply_deletions()
-        runtime, path = self._runtime, posixpath.normpath(path)
-        stated = runtime.paths.get(path)
-        if stated is not None and stated in {PATH_STATE_MISSING, PATH_STATE_UNKNOWN}:
-            return stated
-        files = {name: data for name, data in self._all_files() if _is_within(name, path)}
-        if files.get(path) or any(
-            name != path and posixpath.basename(name) not in PLACEHOLDERS for name in files
-        ):
-            return PATH_STATE_PRESENT
-        if stated is not None:
-            return stated
-        is_listed = path in runtime.directories and path not in self._assumed
-        if runtime.has_other_paths and not (is_listed or path.startswith(PROJECTS_DIRECTORY)):
-            return PATH_STATE_PRESENT
-        exists = files or any(_is_within(other, path) for other in runtime.directories)
-        return PATH_STATE_EMPTY if exists else PATH_STATE_MISSING
-
-    def facts(self, path: str) -> DataFacts:
-        """A path that exists only because of `has_other_paths` is the same on every node."""
-        runtime, state = self._runtime, self.state(path)
-        is_listed = path in runtime.paths or (
-            path in runtime.directories and path not in self._assumed
-        )
-        is_assumed = state == PATH_STATE_PRESENT and runtime.has_other_paths and not is_listed
-        fingerprint = "" if state == PATH_STATE_MISSING else runtime.volume_data._engine_id
-        is_shared = is_assumed or any(_is_within(path, one) for one in self.network_paths)
-        return DataFacts(state=state, shared=is_shared, fingerprint=fingerprint)
-
-    def exists(self, path: str) -> bool:
-        return self.state(path) != PATH_STATE_MISSING
-
-    def create(self, new: NewPath) -> None:
-        """Create a path with its content, unless it exists."""
-        if self.exists(new.path):
-            return
-        check_tree(new.content)
-        path, entries = posixpath.normpath(new.path), new.content.entries
-        files = {entry.path: entry.data for entry in entries if not entry.directory}
-        self._runtime.directories[path], self._runtime.paths[path] = files, PATH_STATE_EMPTY
-        self._created.add(path)
-        self._assumed.discard(path)
-        self._delivered[path] = Record.of_seed(new.content)
-        self._originals[path] = FileTree(entries=entries)
-        for entry in entries[1:]:
-            if entry.directory and not any(_is_within(name, entry.path) for name in files):
-                self._runtime.directories[f"{path}/{entry.path}"] = {}
-
-    def deliver(self, request: Delivery) -> DeliveryReport:
-        path = request.path
-        record = self._delivered.get(path, Record({}))
-        tree = self._originals.get(path) if request.restores_original else request.content
-        entries, files = {one.path: one for one in (tree or FileTree()).entries}, self.files(path)
-        request.files.update(listing(entries.values()))
-        request.kinds.update(request.content.kinds)
-        record.update_kinds(request)
-        changes, report = decide(request, self._delivered.get(path), self._listing(path, record))
-        if not (entries and changes):
-            return report
-        record.begin_changes(request, changes)
-        for name in changes:
-            files.pop(name, None)
-            record.files.pop(name, None)
-            if entry := entries.get(name):
-                record.files[name] = request.files[name]
-                files.update({} if entry.directory else {name: entry.data})
-        return report
-
-    def unwritten(self, path: str) -> set[str]:
-        record = self._delivered.get(path, Record({}))
-        return record.unwritten(self._listing(path, record))
-
-    def _listing(self, path: str, record: Record) -> dict[str, str]:
-        directories = {name: one for name, one in record.files.items() if one.startswith(DIRECTORY)}
-        entries = (FileTreeEntry(path=name, data=data) for name, data in self.files(path).items())
-        return directories | listing(entries)
-
-    def files(self, path: str) -> Files:
-        """Return the files at a path. Those of a missing path are empty and not stored."""
-        directories, path = self._runtime.directories, posixpath.normpath(path)
-        state = self.state(path)
-        if state == PATH_STATE_MISSING:
-            return {}
-        if path not in directories:
-            directories[path] = self._take_from_parents(path)
-            if path in self._runtime.paths:
-                self._created.add(path)
-            elif state == PATH_STATE_PRESENT:
-                self._assumed.add(path)
-        return directories[path]
-
-    def with_record(self, path: str) -> Files:
-        record = self._delivered.get(path)
-        if record is None or not record.files:
-            return dict(self.files(path))
-        return self.files(path) | {COPIED_RECORD: json.dumps(asdict(record)).encode()}
-
-    def replace(self, path: str, files: Files) -> None:
-        self._runtime.directories[path] = files
-        if record := files.pop(COPIED_RECORD, None):
-            self._delivered[path] = Record(**json.loads(record))
-
-    def remove(self, path: str) -> None:
-        for other in [one for one in self._runtime.directories if _is_within(one, path)]:
-            del self._runtime.directories[other]
-
-    def stored(self) -> Iterator[Files]:
-        self._apply_deletions()
-        yield from self._runtime.directories.values()
-
-    def _take_from_parents(self, path: str) -> Files:
-        """Remove and return the files below a path, so that each file is listed only once."""
-        taken = {}
-        for parent, files in self._runtime.directories.items():
-            for name in list(files) if _is_within(path, parent) else ():
-                if _is_within(full := posixpath.join(parent, name), path):
-                    taken[full.removeprefix(path).lstrip("/")] = files.pop(name)
-        return taken
-
-    def _all_files(self) -> Iterator[tuple[str, bytes]]:
-        for path, files in self._runtime.directories.items():
-            for name, data in files.items():
-                yield posixpath.join(path, name) if name else path, data
-
-    def _apply_deletions(self) -> None:
-        directories, paths = self._runtime.directories, self._runtime.paths
-        for path in self._created - (directories.keys() & paths.keys()):
-            directories.pop(path, None)
-            paths.pop(path, None)
-            self._created.remove(path)
-
-
-def _is_within(path: str, directory: str) -> bool:
-    return path == directory or path.startswith(directory.rstrip("/") + "/")
+from tests.support.fakes.runtime.engine import ContainerStorage, EngineState, Files
+from tests.support.fakes.runtime.host_paths import HostPaths
+from tests.support.fakes.runtime.volume_data import FakeVolumeData
 
 
 class SubPath(MutableMapping[str, bytes]):
@@ -226,26 +63,17 @@ class SubPath(MutableMapping[str, bytes]):
 class MemoryRecords:
     """Implements `RecordStore`, and keeps `FakeRuntime.anonymous_slots` up to date."""
 
-    def __init__(self, runtime: FakeRuntime) -> None:
-        self._runtime = runtime
+    def __init__(self, engine: EngineState) -> None:
+        self._engine = engine
         self._records: list[VolumeRecord] = []
 
     def load(self) -> list[VolumeRecord]:
         return list(self._records)
 
     async def save(self, records: list[VolumeRecord]) -> None:
-        self._runtime.anonymous_slots -= {record.slot_id for record in self._records}
-        self._runtime.anonymous_slots |= {record.slot_id for record in records}
+        self._engine.anonymous_slots -= {record.slot_id for record in self._records}
+        self._engine.anonymous_slots |= {record.slot_id for record in records}
         self._records = records
-
-
-@dataclass(slots=True)
-class ContainerStorage:
-    created_at_s: float
-    anonymous: dict[str, str]
-    """Volume names by target."""
-    tmpfs: dict[str, Files] = field(default_factory=dict)
-    """By target."""
 
 
 class MemoryBaseline:
@@ -280,21 +108,28 @@ class FakeMounts:
     """Does for mounts what the Docker Engine does. Implements `VolumeEngine`."""
 
     def __init__(
-        self, runtime: FakeRuntime, node_id: str, clock: Clock, check_available: Callable[[], None]
+        self,
+        engine: EngineState,
+        host_paths: HostPaths,
+        data: FakeVolumeData,
+        node_id: str,
+        clock: Clock,
+        check_available: Callable[[], None],
     ) -> None:
-        self.host_paths = HostPaths(runtime)
-        self._runtime = runtime
+        self.host_paths = host_paths
+        self._data = data
+        self._engine = engine
         self._node_id = node_id
         self._clock = clock
         self._check_available = check_available
-        self._containers: dict[FakeContainer, ContainerStorage] = {}
+        self._containers = engine.container_storage
         self.baselines: dict[str, MemoryBaseline] = {}
         self._volume_count = 0
         self._ephemeral: dict[str, dict[str, Files]] = {}
         """By task id and source."""
         self._sub_paths: dict[tuple[int, str], SubPath] = {}
         """By the `id` of a volume's files, which the view keeps alive, and the sub-path."""
-        self._records = MemoryRecords(runtime)
+        self._records = MemoryRecords(engine)
         self.anonymous_volumes = AnonymousVolumes(self, self._records, clock)
 
     def restart_daemon(self) -> None:
@@ -322,7 +157,7 @@ class FakeMounts:
 
         async def find_targets() -> tuple[str, ...]:
             fake = FakeContainer(task, spec, name, ())
-            fake._configure(self._runtime.settings_of(spec))
+            fake._configure(self._engine.settings_of(spec))
             return fake._anonymous_targets
 
         name = spec.name if needs_sandbox(task.spec) else ""
@@ -350,7 +185,7 @@ class FakeMounts:
             if mount.type == MOUNT_TYPE_BIND and not self._is_omitted(mount):
                 self.host_paths.create(NewPath(path=mount.source))
             elif mount.type == MOUNT_TYPE_VOLUME and mount.source:
-                device = self._runtime.volume_data._device_of(self._engine_name(fake, mount))
+                device = self._data._device_of(self._engine_name(fake, mount))
                 if device and not self.host_paths.exists(device):
                     raise TaskRefused(
                         f"failed to mount local volume: mount {device}: no such file or directory"
@@ -377,7 +212,7 @@ class FakeMounts:
         """Return None if the container has no mount at this path."""
         storage, target = self._containers[fake], posixpath.normpath(target)
         if target in storage.anonymous:
-            return self._runtime.volume_data.create_external(storage.anonymous[target])
+            return self._data.create_external(storage.anonymous[target])
         mounts = (one for one in fake.spec.mounts if posixpath.normpath(one.target) == target)
         if (mount := next(mounts, None)) is None or self._is_omitted(mount):
             return None
@@ -386,7 +221,7 @@ class FakeMounts:
         if mount.type == MOUNT_TYPE_BIND:
             return self.host_paths.files(mount.source)
         if mount.type == MOUNT_TYPE_VOLUME:
-            files = self._runtime.volume_data.mounted(fake.task.id, mount.source)
+            files = self._data.mounted(fake.task.id, mount.source)
         else:
             files = self._ephemeral.setdefault(fake.task.id, {}).setdefault(mount.source, {})
         if not mount.sub_path:
@@ -446,10 +281,6 @@ class FakeMounts:
         live = (one for one in self._containers if one.started_at is None or one.is_running(now))
         return {name for fake in live for name in self._containers[fake].anonymous.values()}
 
-    def anonymous_names(self, task_id: str) -> list[str]:
-        own = (storage for fake, storage in self._containers.items() if fake.task.id == task_id)
-        return [name for storage in own for name in storage.anonymous.values()]
-
     async def remove_slot(self, slot: SlotId) -> None:
         for record in self._records.load():
             if record.slot_id == slot:
@@ -460,7 +291,7 @@ class FakeMounts:
         self._check_available()
         if any(name in storage.anonymous.values() for storage in self._containers.values()):
             return False
-        self._runtime.volume_data.delete(name)
+        self._data.delete(name)
         return True
 
     # --- internals
@@ -468,7 +299,7 @@ class FakeMounts:
     def _facts(self, name: str) -> DataFacts:
         if name.startswith("/"):
             return self.host_paths.facts(name)
-        data = self._runtime.volume_data
+        data = self._data
         if (found := data.stored().get(key := data.key_of(name))) is None:
             return DataFacts(state=PATH_STATE_MISSING)
         return DataFacts(
@@ -483,11 +314,11 @@ class FakeMounts:
     def _new_volume(self) -> str:
         self._volume_count += 1
         name = hashlib.sha256(f"{self._node_id}/{self._volume_count}".encode()).hexdigest()
-        self._runtime.volume_data.create_external(name, name)
+        self._data.create_external(name, name)
         return name
 
     def _engine_name(self, fake: FakeContainer, mount: Mount) -> str:
-        declared = self._runtime.prepared[fake.task.id].volumes.get(mount.source)
+        declared = self._engine.prepared[fake.task.id].volumes.get(mount.source)
         return mount.source if declared is None else engine_name(declared)
 
     def _volumes_of(self, fake: FakeContainer) -> ContainerVolumes | None:

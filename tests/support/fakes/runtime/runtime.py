@@ -1,7 +1,7 @@
 """A fake container runtime that runs on any clock. Labels script each container's behaviour.
 
 Its state belongs to the host. After an agent crash the containers are still running; after a power
-loss (`crash`) they have exited. See fake_container.py for the labels.
+loss (`crash`) they have exited. See container.py for the labels.
 """
 
 import socket
@@ -41,22 +41,22 @@ from swarmpy.pb.dispatcher_pb2 import (
     TerminalSize,
 )
 from swarmpy.pb.objects_pb2 import NodeDescription, Task, Volume
-from swarmpy.pb.specs_pb2 import ContainerSpec
 from swarmpy.pb.storage_pb2 import DataFacts, NodeStorage, StoredImage
 from swarmpy.pb.types_pb2 import Platform, Resources
 from swarmpy.runtime.pause.pauses import Pauses
 from tests.support.fakes.ports import FakePorts
 from tests.support.fakes.runtime.container import SIGKILL_CODE, SIGTERM_CODE, FakeContainer
+from tests.support.fakes.runtime.engine import GIBIBYTE, EngineState
 from tests.support.fakes.runtime.exec import run_fake
+from tests.support.fakes.runtime.host_paths import HostPaths
 from tests.support.fakes.runtime.mounts import FakeMounts
 from tests.support.fakes.runtime.snapshots import FakeVolumeSnapshots
-from tests.support.fakes.runtime.volume_data import FakeVolumeData, mounted_names
+from tests.support.fakes.runtime.volume_data import FakeVolumeData
 
-GIBIBYTE = 1024**3
-QUESTIONS = ("ready", "alive")  # probe commands that fake_container.py implements
+QUESTIONS = ("ready", "alive")  # probe commands that container.py implements
 
 
-class FakeRuntime:
+class FakeRuntime(EngineState):
     """Implements `interfaces.Runtime` for one host."""
 
     engine = "fake"
@@ -65,66 +65,40 @@ class FakeRuntime:
     def __init__(
         self, node_id: str, clock: Clock, *, cpus: float = 4.0, memory_bytes: int = 8 * GIBIBYTE
     ) -> None:
+        super().__init__(node_id, clock)
         self.available = True
         """Tests set it to False to make the engine unavailable."""
         self.starts: Counter[str] = Counter()
         """Start count per task id, or per "TASK/NAME" for the containers of a pod."""
-        self.prepared: dict[str, Dependencies] = {}
-        """The latest dependencies per task id. `made` holds the tasks themselves."""
-        self.made: dict[str, Task] = {}
         self.pull_s = 0.0
         self.missing_images: set[str] = set()
         """`ensure_images` takes `pull_s`, and fails for these images."""
         self.ensured_images: set[str] = set()
-        self.volumes: dict[str, str] = {}
-        """Id -> name of each volume that was created for a container and not removed. An
-        undeclared volume has its name as its id."""
-        self.anonymous_slots: set[SlotId] = set()
-        """The slots that have anonymous volumes here."""
-        self.volume_data = FakeVolumeData(self, self._check_available, node_id)
-        self.volume_snapshots = FakeVolumeSnapshots(self, self._check_available, clock)
-        self.space = DiskSpace("/var/lib/fake", 50 * GIBIBYTE, 100 * GIBIBYTE)
+        host_paths = HostPaths(self)
+        self.volume_data = FakeVolumeData(self, host_paths, self._check_available)
+        self.volume_snapshots = FakeVolumeSnapshots(
+            self, self.volume_data, self.remove, self._check_available, clock
+        )
+        self.volume_data.pools = self.volume_snapshots
         self.images: dict[str, StoredImage] = {}
         """By id. Tests add them; the fake pulls none."""
         self.files: set[str] = set()
         """Ids of the tasks whose configs and secrets are on the host."""
-        self.paths: dict[str, PathState.ValueType] = {}
-        """Host paths that were created, or that a test has set. Files in `directories` make an
-        empty one present."""
-        self.directories: dict[str, dict[str, bytes]] = {}
-        """The files at each normalized host path. A regular file has its content under "".
-
-        A file is listed only under the deepest of these paths that contains it, so a mount of a
-        parent does not show it."""
-        self.has_other_paths = True
-        """Whether all other paths exist, apart from those that a deployment would create."""
         self.pulling: dict[str, str] = {}
         self.on_start: Callable[[Task], None] = lambda _task: None
         """Called just before a container of a task starts."""
-        self.settings_of: Callable[[ContainerSpec], Mapping[str, str]] = lambda _spec: {}
-        """Returns the settings that a new container gets from its image, without the "fake."
-        prefix. Labels and variables take precedence."""
         self._node_id = node_id
-        self._clock = clock
         self._resources = Resources(nano_cpus=round(cpus * 1e9), memory_bytes=memory_bytes)
         self._resources.disk_bytes = self.space.total_bytes
-        self._containers: dict[tuple[str, str], FakeContainer] = {}
-        """By task id and container name, in creation order."""
-        self._mounts = FakeMounts(self, node_id, clock, self._check_available)
+        self._mounts = FakeMounts(
+            self, host_paths, self.volume_data, node_id, clock, self._check_available
+        )
         self._ports = FakePorts()
         self.pauses: Counter[str] = Counter()
         """Pause count per task id."""
-        self._paused_until: dict[str, float] = {}
         self._pauses = Pauses(self._hold, self._volumes_of)
 
     # --- test controls and inspection
-
-    def running(self) -> frozenset[str]:
-        """Return the ids of the tasks that have a running container."""
-        now = self._clock.monotonic()
-        return frozenset(
-            task_id for (task_id, _), fake in self._containers.items() if fake.is_running(now)
-        )
 
     def running_containers(self) -> dict[str, Container]:
         """Return the running containers by id, even if the engine is unavailable."""
@@ -164,9 +138,6 @@ class FakeRuntime:
         for pool in self.volume_snapshots.pools.values():
             found += (*pool.snapshots.values(), *pool.diverged.values())
         return iter(found)
-
-    def is_paused(self, task_id: str) -> bool:
-        return self._clock.monotonic() < self._paused_until.get(task_id, 0.0)
 
     def kill(self, task_id: str, code: int = SIGKILL_CODE, container: str = "") -> None:
         """Kill a container externally, as the kernel might."""
@@ -461,7 +432,7 @@ class FakeRuntime:
             else is_removed_with(volume, found.identity, found.volume_id)
         ):
             return
-        users = [task_id for task_id in self.prepared if name in mounted_names(self, task_id)]
+        users = [task_id for task_id in self.prepared if name in self.mounted_names(task_id)]
         if data.users(name):
             raise WrongState(f"volume {volume.spec.name} is used by a running task")
         for task_id in users:
@@ -550,7 +521,7 @@ class FakeRuntime:
     # --- internals
 
     async def _volumes_of(self, task_id: str) -> Collection[str]:
-        return mounted_names(self, task_id) if task_id in self.prepared else ()
+        return self.mounted_names(task_id) if task_id in self.prepared else ()
 
     @asynccontextmanager
     async def _hold(self, names: frozenset[str], limit_s: float) -> AsyncIterator[Collection[str]]:

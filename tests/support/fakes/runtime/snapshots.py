@@ -2,11 +2,11 @@
 
 import hashlib
 import json
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from swarmpy.core.model.standby import check_snapshot_id
 from swarmpy.core.model.volumes import engine_name
@@ -25,10 +25,8 @@ from swarmpy.interfaces.transfer import TransferStream
 from swarmpy.pb.objects_pb2 import Volume
 from swarmpy.pb.standby_pb2 import PoolUsage
 from swarmpy.pb.storage_pb2 import StoredPool
-from tests.support.fakes.runtime.volume_data import Files, mounted_names, send_message
-
-if TYPE_CHECKING:
-    from tests.support.fakes.runtime.runtime import FakeRuntime
+from tests.support.fakes.runtime.engine import EngineState, Files
+from tests.support.fakes.runtime.volume_data import FakeVolumeData, send_message
 
 ROOT = Path("/var/lib/fake/pools")
 DEFAULT_POOL_BYTES = 1 << 30
@@ -46,7 +44,12 @@ class FakeVolumeSnapshots:
     """Implements `interfaces.VolumeSnapshots` for a `FakeRuntime`. Its state survives a crash."""
 
     def __init__(
-        self, runtime: FakeRuntime, check_available: Callable[[], None], clock: Clock
+        self,
+        engine: EngineState,
+        data: FakeVolumeData,
+        remove_task: Callable[[str], Awaitable[None]],
+        check_available: Callable[[], None],
+        clock: Clock,
     ) -> None:
         self.pools: dict[str, FakePool] = {}
         """By volume id."""
@@ -61,7 +64,9 @@ class FakeVolumeSnapshots:
         self.on_change: Callable[[str, bool], None] = lambda _method, _is_done: None
         """Called before and after each change, with the name of the method. It may raise."""
         self._is_on_btrfs_host = False
-        self._runtime = runtime
+        self._engine = engine
+        self._data = data
+        self._remove_task = remove_task
         self._check_available = check_available
         self._clock = clock
 
@@ -69,12 +74,12 @@ class FakeVolumeSnapshots:
 
     def lose(self, volume_id: str) -> None:
         """Delete a pool with all that it holds, as a replaced disk does."""
-        self._runtime.volume_data.delete(self.live_name(volume_id))
+        self._data.delete(self.live_name(volume_id))
         self.pools.pop(volume_id, None)
 
     def live_name(self, volume_id: str) -> str:
         """Return the engine name of a volume's live subvolume, or "" if it has none here."""
-        name, data = self.pools.get(volume_id, FakePool()).live_name, self._runtime.volume_data
+        name, data = self.pools.get(volume_id, FakePool()).live_name, self._data
         found = data.stored().get(data.key_of(name))
         return name if found is not None and found.is_subvolume else ""
 
@@ -111,7 +116,7 @@ class FakeVolumeSnapshots:
 
     def drop_if_empty(self, volume_id: str) -> None:
         pool = self.pools.get(volume_id, FakePool())
-        staged = self._runtime.volume_data.staging.items()
+        staged = self._data.staging.items()
         is_staged = any(key.volume_id == volume_id and copy.in_pool for key, copy in staged)
         if not (pool.snapshots or pool.diverged or is_staged or self.live_name(volume_id)):
             self.pools.pop(volume_id, None)
@@ -124,7 +129,7 @@ class FakeVolumeSnapshots:
             stated_bytes = volume.spec.standby.pool_bytes
             limit = self.capacity_bytes
             total = (stated_bytes or DEFAULT_POOL_BYTES) if limit is None else limit
-            space = self._runtime.space
+            space = self._engine.space
             if self._is_on_btrfs_host:
                 return PoolUsage(total_bytes=space.total_bytes, free_bytes=space.free_bytes)
             room = host_room_bytes(space.free_bytes, space.total_bytes) if limit is None else 0
@@ -133,7 +138,7 @@ class FakeVolumeSnapshots:
             return PoolUsage(
                 total_bytes=total,
                 free_bytes=max(0, total - self._used_bytes(volume.id)),
-                host_free_bytes=self._runtime.space.free_bytes,
+                host_free_bytes=self._engine.space.free_bytes,
                 can_grow=can_grow(stated_bytes, room),
                 file_bytes=total,
                 room_bytes=room,
@@ -145,7 +150,7 @@ class FakeVolumeSnapshots:
 
     async def create_without_engine(self, volume: Volume, snapshot_id: str) -> None:
         async with self._change("create", volume.id, snapshot_id, needs_engine=False):
-            data = self._runtime.volume_data
+            data = self._data
             found = data.stored().get(data.key_of(engine_name(volume)))
             if found is None or found.identity != volume.identity:
                 raise NotFound(f"volume {volume.spec.name!r} has no subvolume on this node")
@@ -165,7 +170,7 @@ class FakeVolumeSnapshots:
 
     async def directory(self, volume_id: str, snapshot_id: str) -> Path:
         path = ROOT / volume_id / "snapshots" / snapshot_id
-        self._runtime.volume_data.directories[path] = self._snapshot(volume_id, snapshot_id)
+        self._data.directories[path] = self._snapshot(volume_id, snapshot_id)
         return path
 
     async def send(
@@ -213,7 +218,7 @@ class FakeVolumeSnapshots:
     async def promote(self, volume: Volume, snapshot_id: str, failover_id: str) -> None:
         async with self._change("promote", volume.id, snapshot_id, failover_id):
             self._pool(volume.id)
-            data, name = self._runtime.volume_data, engine_name(volume)
+            data, name = self._data, engine_name(volume)
             found = data.stored().get(data.key_of(name))
             if found is not None and found.identity == f"{volume.id}:{failover_id}":
                 return
@@ -224,17 +229,17 @@ class FakeVolumeSnapshots:
 
     async def demote(self, volume: Volume, copy_id: str) -> Path | None:
         async with self._change("demote", volume.id, copy_id):
-            pool, name, runtime = self._pool(volume.id), self.live_name(volume.id), self._runtime
+            pool, name = self._pool(volume.id), self.live_name(volume.id)
             if copy_id not in pool.diverged:
                 if not name:
                     return None
-                if runtime.volume_data.users(name):
+                if self._data.users(name):
                     raise InUse(f"a running container uses volume {volume.spec.name!r}")
-                for task_id in list(runtime.prepared):
-                    if name in mounted_names(runtime, task_id):
-                        await runtime.remove(task_id)
+                for task_id in list(self._engine.prepared):
+                    if name in self._engine.mounted_names(task_id):
+                        await self._remove_task(task_id)
                 pool.diverged[copy_id] = dict(self._live_files(volume.id))
-                runtime.volume_data.delete(name)
+                self._data.delete(name)
             return ROOT / volume.id / "diverged" / copy_id
 
     async def remove_diverged(self, volume_id: str, copy_id: str) -> None:
@@ -260,7 +265,7 @@ class FakeVolumeSnapshots:
                 size_bytes=self.capacity_bytes or DEFAULT_POOL_BYTES,
                 snapshot_at_ms=newest_round_ms(pool.snapshots),
                 engine_volumes=[name] if (name := self.live_name(volume_id)) else [],
-                containers=["task"] if name and self._runtime.volume_data.users(name) else [],
+                containers=["task"] if name and self._data.users(name) else [],
             )
             for volume_id, pool in sorted(self.pools.items())
         ]
@@ -302,7 +307,7 @@ class FakeVolumeSnapshots:
         return files
 
     def _live_files(self, volume_id: str) -> Files:
-        data = self._runtime.volume_data
+        data = self._data
         return data.copies.get(data.key_of(self.live_name(volume_id)), {})
 
     def _used_bytes(self, volume_id: str, *more: Files) -> int:

@@ -9,7 +9,7 @@ from collections import Counter
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any, Protocol
 
 from swarmpy.core.model.standby import is_subvolume
 from swarmpy.core.model.volumes import (
@@ -36,12 +36,19 @@ from swarmpy.interfaces import StoredVolume
 from swarmpy.interfaces.transfer import MAX_FRAME_BYTES, TransferStream
 from swarmpy.interfaces.volume_data import CopyResult, Pause, Progress, Staging, Usage
 from swarmpy.pb.objects_pb2 import Task, Volume
+from tests.support.fakes.runtime.engine import EngineState, Files
+from tests.support.fakes.runtime.host_paths import HostPaths
 
-if TYPE_CHECKING:
-    from tests.support.fakes.runtime.mounts import HostPaths
-    from tests.support.fakes.runtime.runtime import FakeRuntime
 
-Files = dict[str, bytes]
+class Pools(Protocol):
+    """The btrfs pools, in which volumes with a standby are stored."""
+
+    capacity_bytes: int | None
+
+    def ensure(self, volume_id: str) -> object: ...
+    def adopt(self, volume: Volume) -> None: ...
+    def reserve_live(self, volume: Volume) -> None: ...
+    def drop_if_empty(self, volume_id: str) -> None: ...
 
 
 @dataclass(slots=True)
@@ -55,8 +62,11 @@ class StagedFiles:
 class FakeVolumeData:
     """Implements `interfaces.VolumeData` for a `FakeRuntime`. Its state survives a daemon crash."""
 
+    pools: Pools
+    """The runtime sets it once it has created the pools, which need this object."""
+
     def __init__(
-        self, runtime: FakeRuntime, check_available: Callable[[], None], node_id: str = ""
+        self, engine: EngineState, paths: HostPaths, check_available: Callable[[], None]
     ) -> None:
         self.copies: dict[str, Files] = {}
         """By the keys of `FakeRuntime.volumes`. A volume that is not listed here is empty."""
@@ -68,8 +78,8 @@ class FakeVolumeData:
         """How often a volume of each name was created outside the swarm."""
         self._names: dict[str, str] = {}
         """Volume id -> engine name, of the volumes that this node has used."""
-        self._engine_id = node_id
-        self._peers = [runtime]
+        self._paths = paths
+        self._peers = [engine]
         """The runtimes that share this engine."""
         self.staging: dict[Staging, StagedFiles] = {}
         self.directories: dict[Path, Files] = {}
@@ -77,7 +87,7 @@ class FakeVolumeData:
         self.last_pass_s = 0.0
         self.capacity_bytes: int | None = None
         """A staging copy that grows beyond this raises StorageFull."""
-        self._runtime = runtime
+        self._engine = engine
         self._check_available = check_available
 
     # --- test controls and inspection
@@ -92,7 +102,7 @@ class FakeVolumeData:
 
     def mounted(self, task_id: str, source: str) -> Files:
         """Return the files that a prepared task sees in one of its volumes."""
-        declared = self._runtime.prepared[task_id].volumes.get(source)
+        declared = self._engine.prepared[task_id].volumes.get(source)
         return self._files(self.key_of(source if declared is None else engine_name(declared)))
 
     def create_external(
@@ -108,7 +118,7 @@ class FakeVolumeData:
             count = self._external_counts[name]
             self._external_counts[name] += 1
             suffix = f"/{count}" if count else ""
-            identity = f"{EXTERNAL_IDENTITY}{self._engine_id}/{creator}{suffix}"
+            identity = f"{EXTERNAL_IDENTITY}{self._engine.engine_id}/{creator}{suffix}"
             stored = StoredVolume(name, identity, is_local=not options)
             self._create(name, name, stored, options or {})
         return self._files(self.key_of(name))
@@ -116,22 +126,23 @@ class FakeVolumeData:
     def delete(self, name: str) -> None:
         """Delete the volume with this engine name, as `docker volume prune` does."""
         key = self.key_of(name)
-        for entries in (self._runtime.volumes, self.copies, self._stored, self._devices):
+        for entries in (self._engine.volumes, self.copies, self._stored, self._devices):
             entries.pop(key, None)
 
     def share_engine(self, other: FakeVolumeData) -> None:
         """Use the volumes of another node from now on, as in `swarmpy dev`."""
-        self._runtime.volumes, self.copies = other._runtime.volumes, other.copies
-        self._stored, self._engine_id, self._peers = other._stored, other._engine_id, other._peers
+        self._engine.volumes, self.copies = other._engine.volumes, other.copies
+        self._stored, self._peers = other._stored, other._peers
+        self._engine.engine_id = other._engine.engine_id
         self._devices, self._external_counts = other._devices, other._external_counts
-        self._runtime.directories = other._runtime.directories
-        self._peers.append(self._runtime)
+        self._engine.directories = other._engine.directories
+        self._peers.append(self._engine)
 
     def append(self, task_id: str, path: str, data: bytes) -> bool:
         """Append to a file in each volume of a task. Return False if it is stopped or paused."""
-        if task_id not in self._runtime.running() or self._runtime.is_paused(task_id):
+        if task_id not in self._engine.running() or self._engine.is_paused(task_id):
             return False
-        for name in mounted_names(self._runtime, task_id):
+        for name in self._engine.mounted_names(task_id):
             files = self._files(self.key_of(name))
             files[path] = files.get(path, b"") + data
         return True
@@ -142,8 +153,8 @@ class FakeVolumeData:
         """Return the volumes by their keys in `FakeRuntime.volumes`."""
         return {
             key: self._stored.get(key)
-            or StoredVolume(f"{name}.{key}", f"{self._engine_id}/{key}", key)
-            for key, name in self._runtime.volumes.items()
+            or StoredVolume(f"{name}.{key}", f"{self._engine.engine_id}/{key}", key)
+            for key, name in self._engine.volumes.items()
         }
 
     def key_of(self, name: str) -> str:
@@ -153,7 +164,7 @@ class FakeVolumeData:
     def create_for(self, task: Task, volumes: Mapping[str, Volume]) -> None:
         """Create the volumes of a task that do not exist."""
         for volume in volumes.values():
-            self._runtime.volume_snapshots.adopt(volume)
+            self.pools.adopt(volume)
             if is_subvolume(volume) and volume.identity and not self.key_of(engine_name(volume)):
                 raise TaskRefused(f"the data of volume {volume.spec.name!r} is not on this node")
             try:
@@ -171,19 +182,19 @@ class FakeVolumeData:
         """
         name = engine_name(volume)
         if in_pool and not self.key_of(name):
-            self._runtime.volume_snapshots.reserve_live(volume)
+            self.pools.reserve_live(volume)
         self._names[volume.id] = name
         identity, is_local = f"{volume.id}:{creator}", not nonlocal_data_reason(volume.spec)
         stored = StoredVolume(name, identity, volume.id, is_local=is_local, is_subvolume=in_pool)
-        key = name if volume.id in self._runtime.volumes else volume.id
+        key = name if volume.id in self._engine.volumes else volume.id
         return self._create(key, volume.spec.name, stored, volume.spec.options)
 
-    def users(self, name: str) -> list[FakeRuntime]:
+    def users(self, name: str) -> list[EngineState]:
         """Return the runtimes with a running task that mounts the volume."""
         return [
             peer
             for peer in self._peers
-            if any(name in mounted_names(peer, task_id) for task_id in peer.running())
+            if any(name in peer.mounted_names(task_id) for task_id in peer.running())
         ]
 
     # --- VolumeData
@@ -200,7 +211,7 @@ class FakeVolumeData:
 
     async def location(self, volume: Volume) -> bytes:
         self._check_local(volume)
-        return self._engine_id.encode() if self._exists(volume) else b""
+        return self._engine.engine_id.encode() if self._exists(volume) else b""
 
     async def in_use(self, volume: Volume) -> bool:
         self._check_available()
@@ -323,7 +334,7 @@ class FakeVolumeData:
         self._check_available()
         copy = self.staging.pop(staging, None)
         if copy is not None and copy.in_pool:
-            self._runtime.volume_snapshots.drop_if_empty(staging.volume_id)
+            self.pools.drop_if_empty(staging.volume_id)
 
     async def staged(self) -> list[Staging]:
         self._check_available()
@@ -351,10 +362,6 @@ class FakeVolumeData:
         path = volume.host_path.path
         return self._paths.exists(path) if path else bool(self.key_of(engine_name(volume)))
 
-    @property
-    def _paths(self) -> HostPaths:
-        return self._runtime._mounts.host_paths
-
     def _files(self, key: str) -> Files:
         if key in self._devices or key.startswith("/"):
             return self._paths.files(self._devices.get(key, key))
@@ -368,7 +375,7 @@ class FakeVolumeData:
         """Return the key of the volume with that engine name, which is created if necessary."""
         if existing := self.key_of(stored.name):
             return existing
-        self._runtime.volumes[key], self._stored[key] = name, stored
+        self._engine.volumes[key], self._stored[key] = name, stored
         self.copies.pop(key, None)
         self._devices.pop(key, None)
         if not {"bind", "rbind"}.isdisjoint(options.get("o", "").split(",")):
@@ -379,8 +386,8 @@ class FakeVolumeData:
         self._check_local(volume)
         found = self.stored().get(self.key_of(engine_name(volume)))
         if in_pool := is_subvolume(volume) if found is None else found.is_subvolume:
-            self._runtime.volume_snapshots.adopt(volume)
-            self._runtime.volume_snapshots.ensure(volume.id)
+            self.pools.adopt(volume)
+            self.pools.ensure(volume.id)
         copy = self.staging.setdefault(Staging(volume.id, staging_id), StagedFiles(in_pool=in_pool))
         if copy.is_committed:
             raise WrongState("the staging copy is already committed")
@@ -388,19 +395,11 @@ class FakeVolumeData:
         return copy
 
     def _check_space(self, volume: Volume, copy: StagedFiles) -> None:
-        in_pool = self._runtime.volume_snapshots.capacity_bytes if copy.in_pool else None
+        in_pool = self.pools.capacity_bytes if copy.in_pool else None
         limits = (limit for limit in (self.capacity_bytes, in_pool) if limit is not None)
         if any(_size(copy.files) > limit for limit in limits):
             copy.files.clear()
             raise StorageFull(f"cannot write volume {volume.spec.name!r}: No space left on device")
-
-
-def mounted_names(runtime: FakeRuntime, task_id: str) -> list[str]:
-    """Return the engine names of a prepared task's volumes."""
-    declared = runtime.prepared[task_id].volumes
-    sources = dict.fromkeys((*declared, *mounted_volumes(runtime.made[task_id].spec)))
-    names = [engine_name(declared[source]) if source in declared else source for source in sources]
-    return list(dict.fromkeys((*names, *runtime._mounts.anonymous_names(task_id))))
 
 
 def _size(files: Files) -> int:

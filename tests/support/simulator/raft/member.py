@@ -4,7 +4,6 @@ import asyncio
 import random
 from collections.abc import Awaitable, Callable
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from swarmpy.errors import StorageCorrupt, SwarmPyError, Unavailable
 from swarmpy.raft.node import RaftNode
@@ -13,12 +12,9 @@ from swarmpy.raft.storage.encryption import Encryption
 from swarmpy.security.data_keys import DataKeys
 from tests.support.fakes.faulty_disk import FaultyDisk
 from tests.support.simulator.raft.clock import DriftingClock
+from tests.support.simulator.raft.environment import Environment
 from tests.support.simulator.raft.peers import HostilePeers
 from tests.support.simulator.raft.registers import Registers
-
-if TYPE_CHECKING:
-    from tests.support.simulator.raft.quorum import Quorum
-
 
 DIRECTORY = Path("/raft")
 CLUSTER_ID = "simulated"
@@ -52,23 +48,23 @@ SETTINGS = RaftSettings(
 class SimulatedMember:
     """A member whose disk and clock survive its crashes."""
 
-    def __init__(self, name: str, quorum: Quorum) -> None:
+    def __init__(self, name: str, environment: Environment) -> None:
         self.name = name
         self.address = f"{name}:4242"
         self.node: RaftNode | None = None
         """The most recent node. It is kept while the member is down."""
         self.machine: Registers
         self.clock = DriftingClock(asyncio.get_running_loop())
-        self.disk = FaultyDisk(quorum.rng(f"disk {name}"), self.clock, SYNC_S)
+        self.disk = FaultyDisk(environment.rng(f"disk {name}"), self.clock, SYNC_S)
         self.disk.garbles = True
-        rng = quorum.rng(f"sealing {name}")
+        rng = environment.rng(f"sealing {name}")
         self.encryption = Encryption(CLUSTER_ID, DataKeys.create(rng), rng)
         self.may_fail = False
         """Set while its disk is failing, when an exit is expected."""
         self.is_lost = False
         """Set once its disk is permanently corrupt. It must never start again."""
-        self._quorum = quorum
-        self._rng = quorum.rng(f"member {name}")
+        self._environment = environment
+        self._rng = environment.rng(f"member {name}")
         self._peers: HostilePeers
         self._running: asyncio.Task[None] | None = None
         self._serving: dict[asyncio.Task[object], None] = {}
@@ -92,11 +88,11 @@ class SimulatedMember:
         """
         assert not self.is_up
         assert not self.is_lost
-        before, judge = self.node, self._quorum.judge
+        before, judge = self.node, self._environment.judge
         self.machine = Registers(
             lambda index, entry, digest: judge.changed(self.name, index, entry, digest)
         )
-        self._peers = HostilePeers(self._quorum.network, self.name, self._before_send)
+        self._peers = HostilePeers(self._environment.network, self.name, self._before_send)
         node = RaftNode(
             self.name,
             self.machine,
@@ -118,7 +114,7 @@ class SimulatedMember:
         self.node = node
         self._running = asyncio.get_running_loop().create_task(self._run(node))
         self._running.add_done_callback(self._on_exit)
-        self._quorum.story.tell("START", member=self.name)
+        self._environment.story.tell("START", member=self.name)
 
     async def crash(self) -> None:
         """Simulate a power loss, which drops or garbles unsynced data."""
@@ -134,7 +130,7 @@ class SimulatedMember:
         running, self._running = self._running, None
         if running is None or self.node is None:
             return
-        self._quorum.story.tell("DOWN", member=self.name)
+        self._environment.story.tell("DOWN", member=self.name)
         tasks = [running, *self._serving]
         for task in tasks:
             task.cancel()
@@ -159,7 +155,7 @@ class SimulatedMember:
 
         If the process exits, the task is cancelled and the outcome is unknown.
         """
-        task = self._quorum.tasks.create_task(self._serve(work))
+        task = self._environment.tasks.create_task(self._serve(work))
         self._serving[task] = None
         task.add_done_callback(lambda done: self._serving.pop(done, None))
         return task
@@ -178,18 +174,18 @@ class SimulatedMember:
         try:
             await node.run()
         except StorageCorrupt as error:
-            self._quorum.story.tell("DIED", member=self.name, error=str(error))
+            self._environment.story.tell("DIED", member=self.name, error=str(error))
             if not self.may_fail:
-                self._quorum.story.blame(f"{self.name} exited: {error}")
+                self._environment.story.blame(f"{self.name} exited: {error}")
 
     def _on_exit(self, running: asyncio.Task[None]) -> None:
         error = None if running.cancelled() else running.exception()
         if error is not None:
-            self._quorum.story.blame_error(f"{self.name} crashed", error)
+            self._environment.story.blame_error(f"{self.name} crashed", error)
 
     def _before_send(self) -> None:
         if self.node is not None:
-            self._quorum.judge.spoke(self.name, self.node)
+            self._environment.judge.spoke(self.name, self.node)
 
 
 class Unreachable(Unavailable):

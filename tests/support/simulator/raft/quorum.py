@@ -1,16 +1,13 @@
 """A simulated Raft cluster: its members, their network and the safety checker."""
 
 import asyncio
-import random
 
 from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.errors import StorageCorrupt
 from swarmpy.raft.node import RaftNode
 from tests.support.simulator.raft.anatomy import core_of
-from tests.support.simulator.raft.judge import Judge
+from tests.support.simulator.raft.environment import Environment, random_stream
 from tests.support.simulator.raft.member import SYNC_S, SimulatedMember
-from tests.support.simulator.raft.network import HostileNetwork
-from tests.support.simulator.story import Story
 
 SIZES = (3, 3, 5)
 LOOK_S = 0.25
@@ -20,18 +17,14 @@ SETTLE_S = 15.0
 """Time allowed to converge after faults end: several failed elections plus log catch-up."""
 
 
-class Quorum:
+class Quorum(Environment):
     """The initial members are m1, m2, ... In half of the seeds the membership changes."""
 
     def __init__(self, seed: int, tasks: TaskGroup) -> None:
-        self.seed = seed
-        rng = self.rng("quorum")
+        rng = random_stream(seed, "quorum")
         self.changes_members = rng.random() < 0.5
         in_order = rng.random() < 0.5
-        self.tasks = tasks
-        self.story = Story(asyncio.get_running_loop())
-        self.judge = Judge(self.story)
-        self.network = HostileNetwork(self.rng("network"), in_order=in_order)
+        super().__init__(seed, tasks, in_order=in_order)
         self.members: dict[str, SimulatedMember] = {}
         self.gone: dict[str, SimulatedMember] = {}
         """Members that were removed and stopped."""
@@ -39,10 +32,6 @@ class Quorum:
         """A member whose disk is lost, and that is to be removed."""
         self._size = rng.choice(SIZES)
         self.story.tell("QUORUM", seed=seed, size=self._size, in_order=in_order)
-
-    def rng(self, purpose: str) -> random.Random:
-        """Return an independent RNG stream, so that components do not affect each other."""
-        return random.Random(f"{self.seed}/raft/{purpose}")
 
     def add(self) -> SimulatedMember:
         """Create a member without starting it. Names are never reused."""

@@ -13,7 +13,7 @@ from swarmpy.pb.volume_move_pb2 import (
     MOVE_PHASE_STOPPING,
     MOVE_PHASE_SYNCING,
 )
-from tests.support.simulator.swarm.simulated_host import SYNC_S
+from tests.support.simulator.swarm.machine import SYNC_S
 
 if TYPE_CHECKING:
     from tests.support.simulator.swarm.simulation import Swarm

@@ -15,7 +15,7 @@ from swarmpy.pb.specs_pb2 import NodeSpec
 from swarmpy.pb.types_pb2 import AVAILABILITY_ACTIVE, NODE_STATE_UNKNOWN
 from swarmpy.security.keys import pem_of_key
 from swarmpy.store.store import Store
-from tests.support.simulator.swarm.simulated_daemon import CLUSTER_ID
+from tests.support.simulator.swarm.machine import CLUSTER_ID
 from tests.support.simulator.swarm.workload_specs import TAINT
 
 if TYPE_CHECKING:

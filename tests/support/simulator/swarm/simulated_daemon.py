@@ -3,8 +3,6 @@
 import asyncio
 import contextlib
 from collections.abc import Callable, Sequence
-from pathlib import Path
-from typing import TYPE_CHECKING
 
 from swarmpy.agent.agent import Agent
 from swarmpy.agent.network.listeners import EVERY_ROLE, NodeListeners
@@ -28,15 +26,9 @@ from tests.support.builders import seal
 from tests.support.fakes.neighbours import FakeGossip, FakeNeighbours
 from tests.support.fakes.network.memory_peers import MemoryPeerNetwork
 from tests.support.fakes.network.memory_transport import MemoryTransport
+from tests.support.simulator.swarm.machine import API_PORT, RAFT_PORT, STATE_DIR, Machine
 from tests.support.simulator.world import World
 
-if TYPE_CHECKING:
-    from tests.support.simulator.swarm.simulated_host import SimulatedHost
-
-CLUSTER_ID = "simulated"
-STATE_DIR = Path("/var/lib/swarmpy")
-RAFT_PORT = 4242
-API_PORT = 4243
 RAFT_SETTINGS = RaftSettings(
     tick_s=0.25,
     heartbeat_s=0.25,
@@ -46,7 +38,7 @@ RAFT_SETTINGS = RaftSettings(
     log_ahead_bytes=200,
 )
 """Snapshots and segments are small so that a one-minute run creates many of each. Heartbeats are
-infrequent because raft_sim covers Raft's behaviour under faults.
+infrequent because the Raft simulation covers Raft's behaviour under faults.
 """
 ASK_AGAIN_S = 1.0
 CALL_S = 20.0
@@ -61,7 +53,7 @@ async def _run_inline[T](work: Callable[[], T]) -> T:
 class Daemon:
     """One run of a node's daemon. It is created at each boot and keeps no state afterwards."""
 
-    def __init__(self, host: SimulatedHost, world: World, boot: int) -> None:
+    def __init__(self, host: Machine, world: World, boot: int) -> None:
         self._host = host
         self._world = world
         self._boot = boot
@@ -72,7 +64,7 @@ class Daemon:
         self.raft: RaftNode | None = None
         self.manager: Manager | None = None
         self._neighbours = FakeNeighbours(FakeGossip(host.clock), host.name, f"{host.name}:7947")
-        """It has no keys and is therefore inactive. gossip_sim simulates gossip separately."""
+        """It has no keys and is therefore inactive. Gossip has its own simulation."""
         self.running_agent: Agent | None = None
         self._known_managers = [f"{name}:{API_PORT}" for name in world.managers]
 

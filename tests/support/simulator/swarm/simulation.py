@@ -27,7 +27,7 @@ from tests.support.fakes.network.memory_transport import MemoryTransport
 from tests.support.simulator.story import Broken, Story
 from tests.support.simulator.swarm.first_rows import write_first_rows, write_node_row
 from tests.support.simulator.swarm.invariants import Invariants
-from tests.support.simulator.swarm.simulated_daemon import API_PORT
+from tests.support.simulator.swarm.machine import API_PORT
 from tests.support.simulator.swarm.simulated_host import SimulatedHost
 from tests.support.simulator.world import World
 

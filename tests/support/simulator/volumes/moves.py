@@ -1,6 +1,6 @@
 """A workload that writes to a volume while it is moved, and the invariants of moves.
 
-One task writes a journal (volume_sim/journal.py). In addition to the journal's invariants, at most
+One task writes a journal (journal.py). In addition to the journal's invariants, at most
 one task has the volume at any time, and once the swarm has settled its node has the only copy.
 """
 
