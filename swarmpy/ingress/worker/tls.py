@@ -12,6 +12,7 @@ from functools import lru_cache
 from typing import Final
 
 from swarmpy.pb.http_pb2 import ServerCertificate
+from swarmpy.security.private_cas import default_context
 from swarmpy.security.tls_context import load_certificate
 
 CHALLENGE: Final = "acme-tls/1"
@@ -177,7 +178,7 @@ class UpstreamTls:
 
 @lru_cache(CLIENT_CONTEXTS_MAX)
 def _client_context(ca_pem: str | None, protocol: str, *, checks_name: bool) -> ssl.SSLContext:
-    context = ssl.create_default_context() if ca_pem is None else _task_context(ca_pem)
+    context = default_context() if ca_pem is None else _task_context(ca_pem)
     context.check_hostname = checks_name and context.verify_mode == ssl.CERT_REQUIRED
     context.set_alpn_protocols([protocol])
     return context

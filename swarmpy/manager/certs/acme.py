@@ -37,6 +37,7 @@ from swarmpy.pb.http_pb2 import ServerCertificate
 from swarmpy.pb.specs_pb2 import AcmeExternalAccount, AcmeSettings
 from swarmpy.security.host_certificate import challenge_certificate
 from swarmpy.security.keys import read_key
+from swarmpy.security.private_cas import relax_libraries
 from swarmpy.system.linux import memory_file
 
 REQUEST_TIMEOUT_S: Final = 20
@@ -194,6 +195,7 @@ class AcmeAccount:
     @contextlib.contextmanager
     def _connected(self) -> Iterator[tuple[ClientV2, _Network]]:
         """Yield a client, and convert errors in the block to OrderFailed."""
+        relax_libraries()
         settings = self._settings
         net = _Network(self._key, alg=ES256, user_agent="swarmpy", timeout=REQUEST_TIMEOUT_S)
         try:

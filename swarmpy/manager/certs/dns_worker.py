@@ -35,6 +35,7 @@ from swarmpy.core.routes.hosts.dns_challenge import server_address
 from swarmpy.core.routes.hosts.dns_providers import DELEGATE, UNSAFE, refusal
 from swarmpy.errors import InvalidInput, SwarmPyError, Unavailable
 from swarmpy.manager.certs.dns_corrections import change_value
+from swarmpy.security.private_cas import relax_libraries
 
 RFC_2136: Final = "rfc2136"
 UNUSABLE: Final = frozenset({"auto", "localzone", "ddns"})
@@ -125,6 +126,7 @@ def _check_rfc_2136(given: Mapping[str, str]) -> None:
 
 def change_record(request: Mapping[str, Any], zone: str, name: str, value: str) -> None:
     """Create or delete a TXT record. Raises SwarmPyError."""
+    relax_libraries()
     provider_name, operation = request["provider"], request["operation"]
     options = provider_options(provider_name, request["options"])
     config = {

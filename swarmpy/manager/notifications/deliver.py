@@ -20,6 +20,8 @@ from contextlib import redirect_stdout
 from typing import Any, Final
 from urllib.parse import unquote
 
+from swarmpy.security.private_cas import relax_libraries
+
 LIFETIME_S: Final = 120
 """Ends a process whose daemon was killed."""
 PING_TIMEOUT_S: Final = 10
@@ -211,6 +213,7 @@ def ping(url: str) -> None:
 
 
 def handle(request: dict[str, Any]) -> dict[str, Any]:
+    relax_libraries()
     try:
         if request["action"] == "ping":
             ping(request["url"])

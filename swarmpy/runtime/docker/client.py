@@ -26,7 +26,7 @@ from docker.errors import APIError, DockerException
 from docker.transport import UnixHTTPAdapter
 from docker.utils import kwargs_from_env
 from requests import PreparedRequest, Response
-from requests.adapters import BaseAdapter
+from requests.adapters import BaseAdapter, HTTPAdapter
 from requests.exceptions import RequestException, Timeout
 
 from swarmpy.concurrency.task_group import shielded, uninterrupted
@@ -34,6 +34,7 @@ from swarmpy.errors import EngineUnavailable, SwarmPyError, TaskRefused
 from swarmpy.runtime.docker.repeated_errors import RepeatedErrors
 from swarmpy.runtime.engine_address import engine_address
 from swarmpy.runtime.id_mapping import UNMAPPED, IdMapping, engine_mapping
+from swarmpy.security.private_cas import default_context
 
 ENGINE_ERRORS = (DockerException, OSError)
 PING_TIMEOUT_S = 5
@@ -52,11 +53,17 @@ class _DirectClient(APIClient):
     It ignores proxy variables and .netrc, also for the request that its constructor sends.
     """
 
+    def __init__(self, base_url: str, **options: Any) -> None:
+        self._tls_context = engine_tls(base_url)
+        super().__init__(base_url, **options)
+
     def mount(self, prefix: str, adapter: BaseAdapter) -> None:
         if isinstance(adapter, UnixHTTPAdapter):
             adapter = _SinglePoolAdapter(
                 adapter.socket_path, adapter.timeout, max_pool_size=adapter.max_pool_size
             )
+        elif prefix == "https://" and isinstance(adapter, HTTPAdapter):
+            adapter.poolmanager.connection_pool_kw["ssl_context"] = self._tls_context
         super().mount(prefix, adapter)
 
     def send(self, request: PreparedRequest, **options: Any) -> Response:
@@ -236,7 +243,7 @@ def engine_tls(url: str) -> ssl.SSLContext | None:
     settings = kwargs_from_env().get("tls") if url and not url.startswith("unix:") else None
     if not settings:
         return None
-    context = ssl.create_default_context(cafile=settings.ca_cert)
+    context = default_context(cafile=settings.ca_cert if settings.verify else None)
     if not settings.verify:
         context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
     if settings.cert:

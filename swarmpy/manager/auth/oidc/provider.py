@@ -28,6 +28,7 @@ from swarmpy.core.auth import sso
 from swarmpy.core.auth.audit import printable
 from swarmpy.errors import InvalidInput, PermissionDenied, WrongState
 from swarmpy.pb.sso_pb2 import SsoSettings
+from swarmpy.security.private_cas import default_context, relax_libraries
 
 REQUEST_TIMEOUT_S: Final = 5.0
 RESPONSE_MAX_BYTES: Final = 1 << 20
@@ -50,6 +51,7 @@ def connected(settings: SsoSettings) -> Iterator[Provider]:
         WrongState: the provider is down, or cannot be used with these settings.
         InvalidInput: the CA certificates are malformed.
     """
+    relax_libraries()  # for a proxy with TLS
     adapter = _Adapter(settings.ca_certificates_pem)
     session = OAuth2Session(
         settings.client_id,
@@ -186,7 +188,7 @@ class _Adapter(HTTPAdapter):
     @cached_property
     def _tls(self) -> ssl.SSLContext:
         try:
-            return ssl.create_default_context(cadata=self._roots_pem.decode() or None)
+            return default_context(cadata=self._roots_pem.decode() or None)
         except (ssl.SSLError, ValueError, TypeError) as error:
             raise InvalidInput(
                 "invalid CA certificates: expected PEM",

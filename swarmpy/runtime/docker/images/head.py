@@ -12,6 +12,7 @@ from collections.abc import Mapping
 import requests
 
 from swarmpy.core.container.images import DOCKER_HUB, canonical_repository, repository_of
+from swarmpy.security.private_cas import relax_libraries
 
 HEAD_TIMEOUT_S = 3.0
 TOKEN_MAX_BYTES = 64 << 10
@@ -32,6 +33,7 @@ def origin_of(registry: str) -> str:
 
 def head_digest(image: str, login: Mapping[str, str]) -> str:
     """Return the digest of an image's tag, or "" after any failure. No redirect is followed."""
+    relax_libraries()
     try:
         with requests.Session() as session:
             session.trust_env = False  # no login from ~/.netrc
