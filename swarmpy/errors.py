@@ -87,10 +87,6 @@ class StateConflict(SwarmPyError):
     grpc_status = "FAILED_PRECONDITION"
 
 
-Clash = StateConflict
-"""Its name in releases up to 0.2."""
-
-
 class Conflict(StateConflict):
     grpc_status = "ABORTED"
 
@@ -208,7 +204,7 @@ class Locked(WrongState):
 
 
 def wire_name(cls: type[SwarmPyError]) -> str:
-    """Return the name by which clients and nodes of every release know an error class."""
+    """Return the name of an error class in RPC errors and stored rows. It must never change."""
     return "Clash" if cls is StateConflict else cls.__name__
 
 

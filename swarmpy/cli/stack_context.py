@@ -4,7 +4,8 @@ import os
 
 from swarmpy.cli.default_file import default_file
 from swarmpy.cli.output import render
-from swarmpy.client.transport.address import DEFAULT_CONTEXT, contexts_file, selected_context
+from swarmpy.client.transport.address import selected_context
+from swarmpy.client.transport.targets import DEFAULT_CONTEXT, contexts_file
 from swarmpy.errors import InvalidInput
 
 

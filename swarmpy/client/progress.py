@@ -13,7 +13,6 @@ from swarmpy.pb.types_pb2 import TaskState
 
 BEFORE = "before: "
 """Prefix of a task's reason when it is the failure of the task's predecessor."""
-_IN_PROGRESS = {ROLLOUT_STATE_UPDATING, ROLLOUT_STATE_ROLLING_BACK}
 _COUNT_LABELS = {
     ROLLOUT_STATE_UPDATING: "updated",
     ROLLOUT_STATE_PAUSED: "updated",
@@ -69,13 +68,13 @@ class ServiceProgress:
     """The dependencies that keep the requested version from starting."""
     dependency_failure: str = ""
     """Why one of them will not reach its condition without a correction."""
-    unplaceable: str = field(default="", kw_only=True)
+    unplaceable: str = ""
     """Why the update has ended before it stopped a task: the new one has no node."""
-    is_stalled: bool = field(default=False, kw_only=True)
+    is_stalled: bool = False
     """Whether the paused update continues by itself once its obstacle is gone."""
-    is_skipped: bool = field(default=False, kw_only=True)
+    is_skipped: bool = False
     """Whether it is a migration that a rollback restored. It counts as completed without a run."""
-    rollback_command: str = field(default="", kw_only=True, compare=False)
+    rollback_command: str = field(default="", compare=False)
     """The command that undoes its current version."""
     has_outdated: bool = field(default=False, compare=False)
     """Whether tasks of an earlier version are still there."""

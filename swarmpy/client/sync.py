@@ -317,7 +317,6 @@ class SyncClient:
     remove_pushed_image = _blocking(Client.remove_pushed_image)
     resolve_images = _blocking(Client.resolve_images)
     resolve_stack_images = _blocking(Client.resolve_stack_images)
-    return_stack = _blocking(Client.return_stack)
     stacks = _blocking(Client.stacks)
     stack = _blocking(Client.stack)
     remove_stack = _blocking(Client.remove_stack)

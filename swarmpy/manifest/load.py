@@ -77,8 +77,6 @@ class LoadedStack:
     bind_sources: Sequence[BindSource] = ()
     """Pass this to the client, so that missing directories are created and project files travel."""
     is_named_after_directory: bool = False
-    unset_variables: frozenset[str] = frozenset()
-    """The `warnings` about variables that are not set."""
     findings: Sequence[Finding] = ()
     """The `warnings` as data, one for each place. Those that `spec.silence` lists are included."""
     rollback_on_failure: bool = True
@@ -408,7 +406,6 @@ def _read(
         frozenset(warnings).difference(shown),
         binds,
         rollback_on_failure=not context.pausing,
-        unset_variables=frozenset(problems.unset_variables),
         findings=problems.findings,
         contexts=context.allowed_contexts,
         profiles=context.profiles,

@@ -1,14 +1,12 @@
-"""`kubectl cp` on a Python without extraction filters."""
+"""`kubectl cp` writes only below its destination."""
 
 import io
 import tarfile
 
 import pytest
 
-from swarmpy.cli.kubectl.debug.cp import extract_plain
+from swarmpy.cli.kubectl.debug import cp
 from swarmpy.errors import InvalidInput
-
-pytestmark = pytest.mark.filterwarnings("ignore::DeprecationWarning")
 
 
 def extract(destination, name, **attributes):
@@ -18,7 +16,7 @@ def extract(destination, name, **attributes):
     with tarfile.open(fileobj=data, mode="w") as archive:
         archive.addfile(member, io.BytesIO(b"text"))
     with tarfile.open(fileobj=io.BytesIO(data.getvalue())) as archive:
-        extract_plain(archive, archive.next(), destination)
+        cp.extract(archive, archive.next(), destination)
 
 
 def test_a_file_loses_its_setuid_bit(tmp_path):
@@ -27,9 +25,9 @@ def test_a_file_loses_its_setuid_bit(tmp_path):
     assert (tmp_path / "out/run").stat().st_mode & 0o7777 == 0o755
 
 
-def test_links_are_skipped_and_other_paths_are_refused(tmp_path, capsys):
-    extract(tmp_path / "out", "out/link", type=tarfile.SYMTYPE, linkname="elsewhere")
-    assert "skipped 'out/link'" in capsys.readouterr().err
+def test_links_and_paths_that_lead_outside_are_refused(tmp_path):
+    with pytest.raises(InvalidInput, match="out/link"):
+        extract(tmp_path / "out", "out/link", type=tarfile.SYMTYPE, linkname="/elsewhere")
     with pytest.raises(InvalidInput, match="outside"):
         extract(tmp_path / "out", "out/../other", size=4)
     assert list(tmp_path.iterdir()) == []

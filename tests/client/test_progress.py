@@ -7,7 +7,8 @@ import pytest
 from swarmpy.client.progress import Progress, ServiceProgress
 from swarmpy.client.streams import Changes
 from swarmpy.client.watch.cache import ObjectCache
-from swarmpy.client.watch.progress import service_progress
+from swarmpy.client.watch.progress import progress_of
+from swarmpy.core.status.replicas import Replicas
 from swarmpy.pb.control_pb2 import RemovedRow
 from swarmpy.pb.objects_pb2 import (
     ROLLOUT_STATE_COMPLETED,
@@ -235,7 +236,7 @@ CASES = {
 }
 
 
-def progress_of(row: Case, asked_spec_version: int = 2) -> ServiceProgress:
+def row_progress(row: Case, asked_spec_version: int = 2) -> ServiceProgress:
     service = Service(
         id="s1",
         spec_version=2,
@@ -270,9 +271,8 @@ def progress_of(row: Case, asked_spec_version: int = 2) -> ServiceProgress:
         for number, task in enumerate(row.tasks)
     ]
     cache.take(Changes(REQUEST_VERSION, True, (service, down, *tasks), ()))
-    return service_progress(
-        service,
-        cache,
+    return progress_of(
+        Replicas(service, cache.tasks_of(service.id), cache.tables["nodes"]),
         since_version=REQUEST_VERSION,
         asked_spec_version=asked_spec_version,
     )
@@ -280,7 +280,7 @@ def progress_of(row: Case, asked_spec_version: int = 2) -> ServiceProgress:
 
 @pytest.mark.parametrize("row", CASES.values(), ids=CASES)
 def test_service_progress(row: Case) -> None:
-    progress = progress_of(row)
+    progress = row_progress(row)
     assert (progress.running, progress.failing, progress.unplaced, progress.done) == (
         row.running,
         row.failing,
@@ -291,14 +291,14 @@ def test_service_progress(row: Case) -> None:
 
 def test_a_rollback_is_a_failure_only_if_another_spec_was_requested() -> None:
     row = Case(replicas(1), [TaskCase(1, RUNNING)], rollout=ROLLOUT_STATE_ROLLED_BACK)
-    requested, unrequested = progress_of(row), progress_of(row, asked_spec_version=1)
+    requested, unrequested = row_progress(row), progress_of(row, asked_spec_version=1)
     assert (requested.done, requested.undone) == (True, False)
     assert (unrequested.done, unrequested.undone) == (False, True)
 
 
 def test_overall_progress_is_done_or_stuck_only_when_every_service_is() -> None:
     done, stuck, moving = (
-        progress_of(CASES[name]) for name in ("all run", "all unschedulable", "one starts")
+        row_progress(CASES[name]) for name in ("all run", "all unschedulable", "one starts")
     )
     assert Progress((done, done)).done
     assert not Progress((done, stuck)).done

@@ -159,9 +159,6 @@ def _paragraphs() -> Iterator[str]:
         for name in [x for x in left if left[x].__module__.split(".")[-1] in modules.split()]:
             method = left.pop(name)
             yield f"### `{'SyncClient.run' if name == 'run' else name}`"
-            if method.__name__ != name:
-                yield f"Another name of [`{method.__name__}`](#{method.__name__})."
-                continue
             yield f"```python\n{_signature(name, method)}\n```"
             yield _doc(method)
             if used := _types_in(_annotations(method).values(), method.__module__):

@@ -9,7 +9,6 @@ import pytest
 import structlog
 
 from swarmpy.errors import (
-    Clash,
     Conflict,
     DaemonUnreachable,
     InvalidManifest,
@@ -218,4 +217,4 @@ def test_a_stream_closed_during_a_write_is_retryable() -> None:
 
 def test_a_renamed_error_keeps_its_released_name_on_the_wire() -> None:
     assert wire_name(StateConflict) == "Clash"
-    assert error_classes()["Clash"] is StateConflict is Clash
+    assert error_classes()["Clash"] is StateConflict

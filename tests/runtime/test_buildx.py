@@ -4,7 +4,6 @@ import pytest
 
 from swarmpy.client.push import image_export as _image_export
 from swarmpy.client.push.image_export import LocalImage, skippable_layers
-from swarmpy.client.push.image_upload import exported
 from swarmpy.core.container.images import ImageBuild
 from swarmpy.errors import ImageMissing
 from swarmpy.pb.objects_pb2 import Node
@@ -49,7 +48,8 @@ async def test_of_several_platforms_that_of_the_nodes_is_exported(engine, buildx
     for architecture, expected in (("s390x", "s390x"), ("mips", builder.native.split("/")[1])):
         platform = {"os": "linux", "architecture": architecture}
         node = Node(description={"engine": "docker", "platform": platform})
-        async with exported("shop-web", [node]) as (archive, _):
+        image = await LocalImage.inspect("shop-web", [node])
+        async with image.export() as (archive, _):
             assert archive.config.platform.architecture == expected
 
 

@@ -181,8 +181,8 @@ async def test_only_an_earlier_version_is_a_risk_for_changed_data(client, swarm)
         assert await risks(old) == ["OldVersionOnChangedData"]
     assert await risks(bad) == await risks(app(3, data=True)) == []
     with pytest.raises(StateConflict, match="OldVersionOnChangedData"):
-        await client.return_stack("shop", 1, fail_on="risk")
-    await client.wait_done(await client.return_stack("shop", 1))
+        await client.rollback_stack("shop", 1, fail_on="risk")
+    await client.wait_done(await client.rollback_stack("shop", 1))
     assert serving(swarm) == ["web:1"]
     assert await risks(app(1, data=True)) == []
 

@@ -161,7 +161,7 @@ async def test_a_spec_from_an_earlier_release_keeps_the_policy(scene, command):
     if command == "old client":
         await scene.deploy(web=service(), is_old_client=True)
     elif command == "stack rollback":
-        await scene.client.return_stack("shop")
+        await scene.client.rollback_stack("shop")
     elif command == "service rollback":
         await scene.client.rollback("shop_web")
     await scene.run_for(20)

@@ -220,12 +220,12 @@ async def test_a_revision_that_was_rolled_back_must_be_named(client, swarm):
     for version in (1, 2, 3):
         await release(client, app(version))
     for image in ("web:2", "web:1"):
-        await client.wait_done(await client.return_stack("shop"))
+        await client.wait_done(await client.rollback_stack("shop"))
         assert serving(swarm) == [image]
     with pytest.raises(NotFound):
-        await client.return_stack("shop")
+        await client.rollback_stack("shop")
     assert [x.number for x in await client.stack_revisions("shop") if x.rolled_back] == [2, 3, 4]
-    await client.wait_done(await client.return_stack("shop", 3))
+    await client.wait_done(await client.rollback_stack("shop", 3))
     assert (serving(swarm), (await client.last_good_revision("shop")).number) == (["web:3"], 5)
 
 
@@ -253,7 +253,7 @@ async def test_the_remedy_for_a_service_that_stays_down_restores_the_whole_relea
     with call_warnings.handled_by(warnings.append):
         assert "it must match shop_web" in await fail(client, *services(2, life_s=0.1))
     assert any(text.endswith("run: swarmpy stack rollback shop") for text in warnings)
-    await client.wait_done(await client.return_stack("shop"))
+    await client.wait_done(await client.rollback_stack("shop"))
     assert (versions(swarm), problems(swarm)) == (["web:1", "worker:1"], [])
 
 

@@ -10,7 +10,8 @@ from swarmpy import SyncClient
 from swarmpy.cli.output.findings import FindingPrinter
 from swarmpy.client.deploy.checkout import read_checkout
 from swarmpy.client.deploy.deployment import require_context
-from swarmpy.client.transport.address import DEFAULT_CONTEXT, selected_context
+from swarmpy.client.transport.address import selected_context
+from swarmpy.client.transport.targets import DEFAULT_CONTEXT
 from swarmpy.core.findings.catalogue.origin import STACK_NAMED_LIKE_SERVICE
 from swarmpy.errors import InvalidInput, NotFound, PermissionDenied, SwarmPyError
 from swarmpy.pb.findings_pb2 import Finding

@@ -52,12 +52,6 @@ COLUMN_ALIASES = {
     "engineversion": "engine",
     "createdat": "age",
     "name": "hostname",
-    # Headers of earlier versions, which scripts may still use.
-    "running": "replicas",
-    "why": "message",
-    "trouble": "message",
-    "took": "duration",
-    "out": "ejected",
 }
 """Alternative column name, mostly Docker's -> header. Used if no header has the given name."""
 

@@ -257,8 +257,6 @@ class StackCalls(Calls):
         )
         return await self._deployment(request, fail_on, on_finding).run(migration_timeout_s)
 
-    return_stack = rollback_stack
-
     async def stacks(self) -> list[StackSummary]:
         """List all stacks with their service and task counts."""
         response = await self._connection.read(lambda c: c.ListStacks, ListStacksRequest())

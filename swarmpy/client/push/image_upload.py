@@ -1,12 +1,11 @@
 """Uploads the layers of an exported image that the swarm lacks."""
 
 import asyncio
-from collections.abc import AsyncIterator, Callable, Iterable
-from contextlib import aclosing, asynccontextmanager, suppress
+from collections.abc import AsyncIterator, Callable
+from contextlib import aclosing, suppress
 
 import grpc
 
-from swarmpy.client.push.image_export import LocalImage
 from swarmpy.client.transport.connection import Connection
 from swarmpy.errors import (
     DaemonUnreachable,
@@ -23,14 +22,6 @@ from swarmpy.pb.images_pb2 import (
     PushImageResult,
     PushImageStart,
 )
-from swarmpy.pb.objects_pb2 import Node
-
-
-@asynccontextmanager
-async def exported(image: str, nodes: Iterable[Node] = ()) -> AsyncIterator[tuple[ImageFiles, str]]:
-    """Provide a local image in temporary files, and its random tag. See `LocalImage.export`."""
-    async with (await LocalImage.inspect(image, nodes)).export() as (files, offer):
-        yield files, offer.engine_tag
 
 
 async def push_without_layers(

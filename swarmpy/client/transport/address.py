@@ -1,49 +1,19 @@
-"""Selects the context or address that a client connects to if none is given.
-
-It also exports the names of targets.py, which were released here.
-"""
+"""Selects the context or address that a client connects to if none is given."""
 
 import os
 from typing import TYPE_CHECKING
 
 from swarmpy.client.transport.targets import (
-    ADDRESSES_LIMIT,
-    API_PORT,
     DEFAULT_CONTEXT,
-    SSH,
-    SYSTEM_SOCKET,
-    UNIX,
     LocalSocket,
     Managers,
-    SshAddress,
     SshManagers,
     contexts_file,
-    default_socket,
-    is_root,
     resolve,
 )
 
 if TYPE_CHECKING:
     from swarmpy.client.transport.contexts import Context
-
-__all__ = [
-    "ADDRESSES_LIMIT",
-    "API_PORT",
-    "DEFAULT_CONTEXT",
-    "SSH",
-    "SYSTEM_SOCKET",
-    "UNIX",
-    "LocalSocket",
-    "Managers",
-    "SshAddress",
-    "SshManagers",
-    "contexts_file",
-    "default_socket",
-    "is_root",
-    "resolve",
-    "selected_context",
-    "selected_target",
-]
 
 
 def selected_context(name: str | None = None) -> Context | None:

@@ -3,11 +3,8 @@
 from pathlib import Path
 
 from swarmpy.errors import InvalidInput, SwarmPyError
-from swarmpy.security import identity_file
 from swarmpy.security.node_identity import ADMIN_REMEDY, IDENTITY_FILE, NodeIdentity, StoredIdentity
 
-PEM_BLOCK = identity_file.PEM_BLOCK
-"""Part of the released SDK."""
 FILE_BYTES = 64 * 1024
 
 

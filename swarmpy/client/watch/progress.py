@@ -3,12 +3,10 @@
 from collections.abc import Mapping
 
 from swarmpy.client.progress import (
-    _IN_PROGRESS,
     BEFORE,
     ServiceProgress,
     TaskProgress,
 )
-from swarmpy.client.watch.cache import ObjectCache
 from swarmpy.core.findings.causes import warnings_of
 from swarmpy.core.model.events import (
     describe_failing_check,
@@ -34,28 +32,21 @@ from swarmpy.pb.objects_pb2 import (
     ROLLOUT_STATE_NONE,
     ROLLOUT_STATE_PAUSED,
     ROLLOUT_STATE_ROLLED_BACK,
+    ROLLOUT_STATE_ROLLING_BACK,
+    ROLLOUT_STATE_UPDATING,
     DependencyStatus,
     Node,
-    Service,
 )
-
-
-def service_progress(
-    service: Service, picture: ObjectCache, *, since_version: int, asked_spec_version: int
-) -> ServiceProgress:
-    """Return the progress of `service`.
-
-    Failures up to `since_version` are ignored. A rollback counts as a failure only if it replaced
-    the requested spec, whose version is `asked_spec_version`.
-    """
-    replicas = Replicas(service, picture.tasks_of(service.id), picture.tables["nodes"])
-    return progress_of(replicas, since_version=since_version, asked_spec_version=asked_spec_version)
 
 
 def progress_of(
     replicas: Replicas, *, since_version: int, asked_spec_version: int
 ) -> ServiceProgress:
-    """Return the same as `service_progress`, for replicas that are already counted."""
+    """Return the progress of a service.
+
+    Failures up to `since_version` are ignored. A rollback counts as a failure only if it replaced
+    the requested spec, whose version is `asked_spec_version`.
+    """
     service, rollout = replicas.service, replicas.service.rollout
     updated = [replica for replica in replicas.slots if replica.is_updated]
     ready = sum(replica.state is ReplicaState.READY for replica in updated)
@@ -125,12 +116,12 @@ def _failing(replicas: Replicas, since_version: int) -> str:
     if is_job(service):
         is_failed = recorded_job_status(service).state == JOB_STATE_FAILED
         return service.job.message if is_failed else ""
-    if service.rollout.state in _IN_PROGRESS:
+    if service.rollout.state in {ROLLOUT_STATE_UPDATING, ROLLOUT_STATE_ROLLING_BACK}:
         return ""
-    return next(filter(None, (failure_since(item, since_version) for item in replicas.slots)), "")
+    return next(filter(None, (_failure_since(item, since_version) for item in replicas.slots)), "")
 
 
-def failure_since(replica: Replica, version: int) -> str:
+def _failure_since(replica: Replica, version: int) -> str:
     """Return why a replica fails a wait that began at a store version, or ""."""
     crashes = [] if replica.is_converged else replica.crashes()
     return replica.failure([task for task in crashes if task.version > version])

@@ -22,7 +22,6 @@ def shop(run: Run) -> Run:
     [
         ("{{.Name}}", "shop_db\nshop_web\n"),
         ("{{.Name}}: {{ .Replicas }}", "shop_db: 2/2\nshop_web: 2/2\n"),
-        ("{{.Running}}", "2/2\n2/2\n"),  # the column's former header
         (r"{{.Name}}\t{{.Mode}}", "shop_db\treplicated\nshop_web\treplicated\n"),
         (
             r"table {{.Name}}\t{{.Mode}}",

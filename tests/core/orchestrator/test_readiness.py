@@ -6,11 +6,12 @@ import math
 
 import pytest
 
-from swarmpy.client.slots import slots_of
+from swarmpy.client.watch.progress import progress_of
 from swarmpy.core.model.task import readiness_since_ms
 from swarmpy.core.network.endpoints import service_endpoints
 from swarmpy.core.network.gossip_endpoints import endpoint_of
 from swarmpy.core.orchestrator.depends_on import unmet_dependencies
+from swarmpy.core.status.replicas import Replicas
 from swarmpy.pb.objects_pb2 import (
     ROLLOUT_STATE_COMPLETED,
     ROLLOUT_STATE_PAUSED,
@@ -135,8 +136,10 @@ def test_a_crash_looping_pod_fails_its_update_before_the_deadline() -> None:
         )
     cluster.settle(1000)
     assert cluster.service().rollout.state == ROLLOUT_STATE_PAUSED
-    slots = slots_of(cluster.service(), cluster.tasks())
-    assert [slot.unhealthy(0) for slot in slots] == [f"web.{new.slot}: back-off 20 s"]
+    service = cluster.service()
+    replicas = Replicas(service, cluster.tasks(), {})
+    progress = progress_of(replicas, since_version=0, asked_spec_version=service.spec_version)
+    assert progress.failing == f"web.{new.slot}: back-off 20 s"
 
 
 # --- routes and dependencies

@@ -9,7 +9,7 @@ from swarmpy.cli.flags.base import ListFlags
 from swarmpy.cli.output.services import show_services
 from swarmpy.client.streams import Changes
 from swarmpy.client.watch.cache import ObjectCache
-from swarmpy.client.watch.progress import progress_of, service_progress
+from swarmpy.client.watch.progress import progress_of
 from swarmpy.core.model.service import is_job
 from swarmpy.core.scheduler.explain import ExplainInput, explain_service
 from swarmpy.core.stack.outcome import evaluate_outcome
@@ -232,7 +232,9 @@ def test_dashboard(case):
 
 
 def test_waiting(case):
-    progress = service_progress(case.service, case.cache(), since_version=-1, asked_spec_version=1)
+    cache = case.cache()
+    replicas = Replicas(case.service, cache.tasks_of(case.service.id), cache.tables["nodes"])
+    progress = progress_of(replicas, since_version=-1, asked_spec_version=1)
     assert (progress.running, progress.wanted, progress.completed) == (*shown(case), case.counts[2])
     assert progress.done == (case.deployment == "done")
     assert bool(progress.failing) == (case.deployment == "fails")

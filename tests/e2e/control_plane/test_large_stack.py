@@ -41,7 +41,7 @@ def test_a_large_stack_is_deployed_rolled_back_and_caught_up_with(swarm: Loopbac
         swarm.stop(3)
         deploy(swarm, 2, version=2)
         swarm.start(3)
-        client.return_stack("big", 1)
+        client.rollback_stack("big", 1)
         swarm.until_ready(1, managers=3, nodes=3)
         assert leader_of(client) == 1
     swarm.stop(2)  # from here on, a commit needs the manager that missed a deployment

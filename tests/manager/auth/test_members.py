@@ -88,7 +88,7 @@ async def test_a_member_plans_deploys_updates_and_rolls_back(swarm):
     assert {change.kind for change in planned.changes} == kinds
     await ed.deploy(whole(), check_index=planned.index)
     await ed.deploy(whole(image="hello:2"))
-    await ed.return_stack("a", 1)
+    await ed.rollback_stack("a", 1)
     assert swarm.service("a_web").spec.task.containers[0].image == "hello:1"
     history = await ed.stack_revisions("a")
     assert [row.deployed_by for row in history] == ["system:serviceaccount:a:ed"] * 3
@@ -362,7 +362,7 @@ async def test_a_rollback_is_admitted_like_the_file_of_its_revision(swarm):
     await swarm.admin.deploy(plain)
     await swarm.admin.apply_objects(namespace("a", {ENFORCE_LABEL: "baseline"}))
     for number, case in enumerate(("secret", "privileged", "role binding"), 1):
-        await assert_denied(swarm, swarm.ed.return_stack("a", number), OUTSIDE[case][1])
+        await assert_denied(swarm, swarm.ed.rollback_stack("a", number), OUTSIDE[case][1])
 
 
 async def test_an_object_that_an_administrator_has_named_can_be_deployed_again(swarm):

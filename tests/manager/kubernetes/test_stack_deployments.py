@@ -52,7 +52,7 @@ async def test_deployments_plans_and_rollbacks_keep_the_access_of_a_team():
             await swarm.admin.plan_stack(compose("demo:1")),
             await swarm.admin.deploy(compose("demo:1")),
             await swarm.admin.deploy(compose("demo:2")),
-            await swarm.admin.return_stack("a", 1),
+            await swarm.admin.rollback_stack("a", 1),
             await swarm.admin.deploy(StackSpec(name="a")),
         ):
             removed = {change.kind for change in response.changes if change.action == "removed"}

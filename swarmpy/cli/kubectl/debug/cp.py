@@ -11,7 +11,6 @@ from swarmpy import SyncClient
 from swarmpy.cli.kubectl.flags import DEFAULT_NAMESPACE, NamespaceOption
 from swarmpy.cli.kubectl.objects import find_pods
 from swarmpy.cli.kubectl.verb import Verb, verb
-from swarmpy.cli.output import render
 from swarmpy.cli.task_lookup import find_native, in_project, pick_task
 from swarmpy.errors import InvalidInput, NotFound, PermissionDenied, TaskRefused
 from swarmpy.kubernetes.encode.selectors import Selection
@@ -103,26 +102,18 @@ def _download(client: SyncClient, task: str, container: str, path: str, target: 
     with tarfile.open(fileobj=io.BytesIO(tar_data)) as archive:
         for member in archive:
             member.name = (destination.name + member.name.removeprefix(name)).lstrip("/")
-            if hasattr(tarfile, "data_filter"):
-                archive.extract(member, destination.parent, filter="data")
-            else:
-                extract_plain(archive, member, destination)
+            extract(archive, member, destination)
 
 
-def extract_plain(archive: tarfile.TarFile, member: tarfile.TarInfo, destination: Path) -> None:
-    """Extract a file or directory beside `destination`, and skip anything else with a warning.
-
-    Python has no extraction filters before 3.11.4, and Debian 12 has 3.11.2.
-    """
+def extract(archive: tarfile.TarFile, member: tarfile.TarInfo, destination: Path) -> None:
+    """Extract a member whose name starts with that of `destination`. Raises InvalidInput."""
     path = (destination.parent / member.name).resolve()
     if not path.is_relative_to(destination.resolve()):
         raise InvalidInput(f"the container sent {member.name!r}, which is outside {destination}")
-    if not (member.isfile() or member.isdir()):
-        render.warn(f"skipped {member.name!r}: copying links and devices needs Python 3.11.4")
-        return
-    archive.extract(member, destination.parent, set_attrs=False)
-    if member.isfile():
-        path.chmod(member.mode & 0o755 | 0o600)
+    try:
+        archive.extract(member, destination.parent, filter="data")
+    except tarfile.FilterError as error:
+        raise InvalidInput(f"cannot copy from the container: {error}") from None
 
 
 def _upload(client: SyncClient, task: str, container: str, source: Path, path: str) -> None:
