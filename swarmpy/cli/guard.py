@@ -15,7 +15,7 @@ from swarmpy.cli.questions import Questions
 from swarmpy.cli.stack_context import check_context
 from swarmpy.client.transport.preview import effects_of
 from swarmpy.core.findings.finding import identities
-from swarmpy.errors import StateConflict, SwarmPyError, WrongState
+from swarmpy.errors import StateConflict, SwarmPyError
 from swarmpy.pb.effects_pb2 import (
     EFFECT_KIND_DELETES_DATA,
     EFFECT_KIND_DELETES_VALUE,
@@ -25,13 +25,9 @@ from swarmpy.pb.effects_pb2 import (
     Effect,
 )
 from swarmpy.rpc.call_warnings import reported_to
-from swarmpy.rpc.grpc_errors import UNSUPPORTED_CALL
 
 if TYPE_CHECKING:
     from swarmpy.client.deploy.deployment import Deployment
-
-type Estimate = Callable[[], Iterable[Effect]]
-"""Returns the effects of a command as far as the client can tell, for a manager of release 0.6."""
 
 _DELETIONS = {EFFECT_KIND_DELETES_DATA, EFFECT_KIND_DELETES_VALUE}
 _VERBS = {
@@ -72,39 +68,32 @@ class Guard:
         self._confirmed_effects: list[Effect] = []
         self._confirmed_findings = identities(())
 
-    def run[R](self, call: Callable[[], R], estimate: Estimate = tuple) -> R:
+    def run[R](self, call: Callable[[], R]) -> R:
         """Make an SDK call, after a question if it needs one. Raises as `confirm`."""
-        self.confirm(self.effects(call, estimate))
+        self.confirm(self.effects(call))
         return call()
 
-    def each[T, R](
-        self, call: Callable[[T], R], targets: Sequence[T], estimate: Estimate = tuple
-    ) -> Iterator[tuple[T, R]]:
+    def each[T, R](self, call: Callable[[T], R], targets: Sequence[T]) -> Iterator[tuple[T, R]]:
         """Ask once about all targets. Then make the call for each, and yield it with its result."""
         effects: list[Effect] = []
         unknown: list[T] = []
         for target in targets:
             try:
-                effects += self.effects(partial(call, target), estimate)
+                effects += self.effects(partial(call, target))
             except SwarmPyError:  # the call may succeed after those for the earlier targets
                 unknown.append(target)
         self.confirm(effects)
         for target in targets:
             if target in unknown:
-                self.confirm(self.effects(partial(call, target), estimate))
+                self.confirm(self.effects(partial(call, target)))
             yield target, call(target)
 
-    def effects(self, call: Callable[[], object], estimate: Estimate = tuple) -> list[Effect]:
+    def effects(self, call: Callable[[], object]) -> list[Effect]:
         """Return what an SDK call would do, or nothing without a terminal. Raises its errors."""
         if not self.questions.can_ask:
             return []
-        try:
-            with reported_to(lambda _finding: None):  # the call itself reports them
-                return effects_of(call)
-        except WrongState as error:
-            if UNSUPPORTED_CALL not in error.fields:
-                raise
-        return list(estimate())
+        with reported_to(lambda _finding: None):  # the call itself reports them
+            return effects_of(call)
 
     def confirm(self, effects: Iterable[Effect]) -> None:
         """Ask if the effects need it. Raises StateConflict if the answer is no."""

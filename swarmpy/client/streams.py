@@ -66,5 +66,5 @@ class Changes:
     access_changed: bool = False
     """With `replay`: whether the commit changes accounts, roles or role bindings."""
     cluster_id: str = ""
-    """Set with `resync`, unless the manager is too old."""
+    """Set with `resync`."""
     cluster_created_at_ms: int = 0

@@ -25,8 +25,6 @@ class Permissions:
         await self.load()
         if self._is_unrestricted:
             return True
-        if not self._digest:  # the leader is too old to list rules
-            return (await self._client.check_access(question)).allowed
         namespace = question.namespace
         if namespace not in self._rules:
             self._rules[namespace] = await self._client.access_rules(namespace)

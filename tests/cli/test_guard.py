@@ -10,8 +10,6 @@ import typer.main
 from swarmpy import SyncClient
 from swarmpy.cli.guard import decide
 from swarmpy.cli.main import app
-from swarmpy.errors import WrongState
-from swarmpy.manager.effects.api import Effects
 from swarmpy.pb.effects_pb2 import (
     EFFECT_KIND_DELETES_DATA,
     EFFECT_KIND_DELETES_VALUE,
@@ -21,7 +19,6 @@ from swarmpy.pb.effects_pb2 import (
     Effect,
 )
 from swarmpy.pb.standby_pb2 import DivergedCopy
-from swarmpy.rpc.grpc_errors import UNSUPPORTED_CALL
 from tests.cli.guarded_commands import ASKS, ASKS_ELSEWHERE, NEVER_ASKS
 from tests.support.person import Person
 
@@ -256,18 +253,6 @@ def test_silence_keeps_the_data_that_an_upload_or_a_prune_would_replace(shell, s
     assert "the diverged copy" in shell("volume prune-diverged shop_data", code=6).stderr
     assert not swarm.find("volumes", "shop_data").standby.diverged[0].obsolete
     assert "the current data" in shell("volume restore shop_data old.tar --force", code=6).stderr
-
-
-def test_an_older_manager_still_gets_the_questions_of_its_release(shell, person, monkeypatch):
-    def unsupported(*_arguments):
-        raise WrongState("the node does not support this call", fields={UNSUPPORTED_CALL: "true"})
-
-    deploy(shell, SHOP + GUARD)
-    monkeypatch.setattr(Effects, "_method_for", unsupported)
-    shell("stack rm shop --volumes", code=6)
-    shell("stack env set shop PASSWORD=two", code=6)
-    shell("stack stop shop -d")
-    assert person.silent_answers == [False, False]
 
 
 def test_a_stop_a_start_and_a_removal_name_their_user(shell):

@@ -78,7 +78,6 @@ async def redeploy(client, swarm, *, age_s=40, crashed=False, **options):
         ("stable", False),
         ("updated", True),
         ("recent", True),
-        ("older leader", True),
         ("crashed", True),
     ],
 )
@@ -90,8 +89,6 @@ async def test_only_an_unchanged_and_stable_stack_is_not_watched_again(
     response = await redeploy(client, swarm, age_s=age_s, crashed=case == "crashed")
     if case == "updated":
         response.changes[0].action = "updated"
-    if case == "older leader":
-        response.ClearField("deployed_at_ms")
     response.ClearField("revision")  # so that the removal is an error whatever the history says
     waiting = client.wait(response, steady_s=20)
     assert (await anext(waiting)).done

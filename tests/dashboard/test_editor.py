@@ -22,7 +22,6 @@ from swarmpy.errors import (
     WrongState,
 )
 from swarmpy.manifest.load import load_stack
-from swarmpy.pb.control_pb2 import DeployStackResponse
 from swarmpy.pb.specs_pb2 import StackSpec
 from swarmpy.rpc.call_warnings import reported_to
 from tests.dashboard.tab import open_tab
@@ -217,16 +216,6 @@ async def test_only_a_stacks_own_content_can_be_kept() -> None:
         spec = StackSpec(name="shop", secrets=[{"name": "b_pw"}])
         with pytest.raises(NotFound, match="has no secret 'b_pw'"):
             await swarm.admin.deploy(spec, keep_content=[("secret", "b_pw")])
-
-
-async def test_a_leader_that_would_store_empty_secrets_gets_no_write() -> None:
-    class OldLeader:
-        async def read(self, _method, request) -> DeployStackResponse:
-            assert request.dry_run
-            return DeployStackResponse()
-
-    with pytest.raises(WrongState, match="older version"):
-        await editor.Client(OldLeader()).deploy(StackSpec(), keep_content=[("secret", "a")])
 
 
 async def test_a_plan_hides_environment_values_until_they_are_requested() -> None:

@@ -23,14 +23,6 @@ async def test_a_range_has_means_and_peaks_and_a_null_for_each_gap():
         assert (await tab.open("graphs", service="b_web", range="year"))["kind"] == "InvalidInput"
 
 
-async def test_an_old_leader_has_only_the_hour():
-    async with tenants() as swarm, open_tab(swarm.admin) as tab:
-        assert (await tab.open("graphs", service="b_web"))["values"] == {}
-        assert (
-            "metric-ranges" in (await tab.open("graphs", service="b_web", range="day"))["message"]
-        )
-
-
 async def test_deployments_rollbacks_and_problems_are_marked():
     async with tenants() as swarm:
         service = swarm.service("b_web")

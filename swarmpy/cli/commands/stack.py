@@ -1,7 +1,6 @@
 """`swarmpy stack`: lists, stops, rolls back and removes stacks."""
 
 import json
-from collections.abc import Iterator
 from functools import partial
 from typing import Annotated
 
@@ -49,7 +48,6 @@ from swarmpy.cli.output.volumes import (
     volumes_of_stack,
 )
 from swarmpy.cli.stack_context import check_context
-from swarmpy.core.model.guard import effect_on
 from swarmpy.core.model.service import (
     phase,
 )
@@ -57,7 +55,6 @@ from swarmpy.core.stack.history import describe_outcome, history_lines
 from swarmpy.core.stack.masking import mask_revisions
 from swarmpy.core.stack.origin import describe_commit, describe_origin, running_revision
 from swarmpy.pb.control_pb2 import RemoveStackResponse, StackSummary
-from swarmpy.pb.effects_pb2 import EFFECT_KIND_DELETES_DATA, EFFECT_KIND_REMOVES, Effect
 from swarmpy.pb.objects_pb2 import REVISION_OUTCOME_UNKNOWN, RevisionOutcome, StackRevision, Volume
 
 app = group_app(
@@ -196,8 +193,7 @@ def rm(
             rows = volumes_of_stack(client, stack) if volumes else []
             return rows, client.remove_stack(stack, volumes=volumes)
 
-        estimate = partial(_estimate_removal, client, stacks, volumes=volumes)
-        for stack, (rows, response) in guard.each(remove, stacks, estimate):
+        for stack, (rows, response) in guard.each(remove, stacks):
             render.echo(stack)
             for note in (*response.volume_notes, *response.bind_notes):
                 render.note(note)
@@ -212,13 +208,6 @@ def rm(
                 render.note(f"keeping {', '.join(names)}; {remedy}")
         if not flags.detach:
             client.wait_gone(stacks=stacks, timeout_s=flags.timeout)
-
-
-def _estimate_removal(client: SyncClient, stacks: list[str], *, volumes: bool) -> Iterator[Effect]:
-    for stack in (row.stack for row in client.stacks() if row.stack.name in stacks):
-        yield effect_on(EFFECT_KIND_REMOVES, "its services", stack)
-        if volumes:
-            yield effect_on(EFFECT_KIND_DELETES_DATA, "the data of its volumes", stack)
 
 
 _REVISION_COLUMNS: Columns[StackRevision] = {

@@ -37,7 +37,7 @@ from swarmpy.cli.guard import Guard
 from swarmpy.cli.lazy import command_app
 from swarmpy.cli.output import render
 from swarmpy.cli.output.changes import show_changes, show_deployed
-from swarmpy.cli.output.findings import FindingPrinter, older_notes
+from swarmpy.cli.output.findings import FindingPrinter
 from swarmpy.cli.output.plan import exit_1_on_error, finish_plan, show_plan
 from swarmpy.cli.output.progress import undo_command, wait
 from swarmpy.cli.output.volumes import (
@@ -55,7 +55,6 @@ from swarmpy.errors import (
     NotFound,
     PermissionDenied,
     SwarmPyError,
-    WrongState,
 )
 from swarmpy.pb.control_pb2 import (
     DeployStackRequest,
@@ -235,7 +234,7 @@ class _Swarm:
     def _explain(self, error: InvalidManifest) -> None:
         """The files may be invalid only because they did not get the stored variables."""
         try:
-            with suppress(NotFound, WrongState):  # a new stack, or a manager before 0.6
+            with suppress(NotFound):  # a new stack
                 self.client().stack_variables(self._stack)
         except PermissionDenied as denied:
             error.remedy = (
@@ -376,8 +375,6 @@ def _execute(command: Command, deployment: Deployment) -> None:
     response = client.run(deployment.commit(flags.timeout))
     _report(command, deployment, response)
     show_deployed(response.changes, verbose=flags.verbose)
-    for note in older_notes(response):
-        render.note(note)
     wait(client, response, flags, "deployment", undo_command(response))
 
 

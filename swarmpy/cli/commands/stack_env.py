@@ -1,7 +1,6 @@
 """`swarmpy stack env`: lists, stores, removes and applies the variables of a stack."""
 
 import os
-from collections.abc import Iterator
 from functools import partial
 from pathlib import Path
 from typing import Annotated, Any
@@ -22,7 +21,6 @@ from swarmpy.cli.lazy import group_app
 from swarmpy.cli.output import render
 from swarmpy.cli.output.findings import FindingPrinter
 from swarmpy.cli.output.table import Columns
-from swarmpy.core.model.guard import effect_on
 from swarmpy.errors import InvalidInput
 from swarmpy.manifest.dotenv import load_dotenv
 from swarmpy.manifest.limits import ExpansionBudget
@@ -30,7 +28,6 @@ from swarmpy.manifest.problems import Problems
 from swarmpy.manifest.sops import read_env_text
 from swarmpy.manifest.text_file import from_system, name_of
 from swarmpy.pb.control_pb2 import DeployStackRequest
-from swarmpy.pb.effects_pb2 import EFFECT_KIND_DELETES_VALUE, Effect
 from swarmpy.pb.stack_variables_pb2 import UpdateStackVariablesResponse
 
 env = group_app("Manage the variables that a stack stores for its deployments.")
@@ -104,8 +101,7 @@ def set_variables(
     stack = stack_or_project(stack)
     guard = Guard(stack, yes=yes)
     with SyncClient.connect() as client:
-        store = partial(client.update_stack_variables, stack, values)
-        response = guard.run(store, partial(_estimate_replacement, client, stack, values))
+        response = guard.run(partial(client.update_stack_variables, stack, values))
     _report(stack, sorted(values), response)
 
 
@@ -120,15 +116,6 @@ def rm(
     with SyncClient.connect() as client:
         response = guard.run(partial(client.update_stack_variables, stack, remove=names))
     _report(stack, names, response)
-
-
-def _estimate_replacement(
-    client: SyncClient, stack: str, values: dict[str, str]
-) -> Iterator[Effect]:
-    row = next((one.stack for one in client.stacks() if one.stack.name == stack), None)
-    for name, value in client.run(client.client._stored_values(stack)).items():
-        if values.get(name, value) != value:
-            yield effect_on(EFFECT_KIND_DELETES_VALUE, f"variable {name}", row, implied=True)
 
 
 def _read_env_files(paths: list[Path]) -> dict[str, str]:

@@ -26,13 +26,12 @@ from swarmpy.cli.lazy import group_app
 from swarmpy.cli.output import render, time
 from swarmpy.cli.output.build_progress import BuildProgress
 from swarmpy.cli.output.changes import show_deployed
-from swarmpy.cli.output.findings import FindingPrinter, older_notes
+from swarmpy.cli.output.findings import FindingPrinter
 from swarmpy.cli.output.progress import explain_interrupt, wait
 from swarmpy.cli.output.render import ProgressMode
 from swarmpy.cli.output.serialize import plain
 from swarmpy.cli.output.table import Columns
 from swarmpy.client.deploy.commits import awaited_commit, until_decided, until_ready
-from swarmpy.core.findings.finding import uncoded
 from swarmpy.core.stack.git_source import (
     INTERVAL_MAX_S,
     INTERVAL_S,
@@ -382,7 +381,7 @@ def _until_ready(
 def _report(client: SyncClient, response: FollowStackResponse, flags: WaitFlags) -> None:
     """Print what became of the commit, wait for its outcome, and raise if that is bad."""
     commit = awaited_commit(response)
-    FindingPrinter().show(response.findings or commit.findings or map(uncoded, response.warnings))
+    FindingPrinter().show(response.findings or commit.findings)
     if commit.state == COMMIT_STATE_HELD:
         for line in commit.plan:
             render.echo(line)
@@ -395,8 +394,6 @@ def _report(client: SyncClient, response: FollowStackResponse, flags: WaitFlags)
     if response.HasField("deployment"):
         render.echo(f"deploying {title(commit)}")
         show_deployed(deployment.changes)
-        for note in older_notes(deployment):
-            render.note(note)
     elif commit.unchanged:
         render.echo(f"{title(commit)} does not change the stack, so it deploys nothing")
         if commit.state == COMMIT_STATE_SUPERSEDED and response.source.drift:

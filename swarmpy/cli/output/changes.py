@@ -6,7 +6,7 @@ from collections.abc import Iterable, Sequence
 from swarmpy.cli.output import render
 from swarmpy.cli.output.messages import escape_controls
 from swarmpy.cli.output.serialize import plain
-from swarmpy.core.stack.masking import masked, without_passwords
+from swarmpy.core.stack.masking import masked
 from swarmpy.core.stack.spec_diff import moved_tag
 from swarmpy.pb.control_pb2 import FieldChange, StackChange
 
@@ -28,8 +28,7 @@ def show_changes(changes: Iterable[StackChange], *, show_values: bool) -> bool:
 
 
 def _shown_fields(change: StackChange, *, show_values: bool) -> Iterable[FieldChange]:
-    fields = map(without_passwords, change.fields)  # a leader before 0.7 sends them
-    return fields if show_values else map(masked, fields)
+    return change.fields if show_values else map(masked, change.fields)
 
 
 def show_deployed(changes: Sequence[StackChange], *, verbose: bool = False) -> None:

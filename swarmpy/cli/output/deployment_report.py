@@ -31,7 +31,7 @@ def report_lines(report: DeploymentReport) -> list[str]:
 def ending_with_report(client: SyncClient, deployment: DeployStackResponse) -> Iterator[None]:
     """If the deployment fails in the block, print the error with the report as its hint, and exit.
 
-    The error is raised as it is if there is no report, for example from a manager before 0.7.
+    The error is raised as it is if there is no report.
     """
     held: list[Finding] = []
     try:

@@ -9,7 +9,6 @@ from swarmpy.cli.output.messages import escape_controls, write
 from swarmpy.cli.output.render import styled
 from swarmpy.core.findings.finding import merged, sentence
 from swarmpy.core.findings.policy import SEVERITY_NAMES, unsilenced
-from swarmpy.pb.control_pb2 import DeployStackResponse
 from swarmpy.pb.findings_pb2 import FINDING_SEVERITY_NOTE, Finding
 
 NAMES_MAX = 5
@@ -100,9 +99,3 @@ def _summary(first: Finding, others: Sequence[Finding]) -> Finding:
 def _short_list(names: Sequence[str]) -> str:
     more = f" and {len(names) - NAMES_MAX} more" if len(names) > NAMES_MAX else ""
     return ", ".join(names[:NAMES_MAX]) + more
-
-
-def older_notes(response: DeployStackResponse) -> list[str]:
-    """Return the notes of a leader that sends no findings."""
-    ports = (f"ports of {x.service}: {y}" for x in response.forecasts for y in x.loopback_notes)
-    return [] if response.has_findings else [*ports, *response.volume_notes, *response.bind_notes]

@@ -38,10 +38,10 @@ def read_local_logs(
         raise
     except SwarmPyError as error:
         raise cause from error
-    if options.grep and not first.can_search:  # it would send all lines
+    if not first.can_search:  # the daemon's release is not supported
         raise cause
     render.warn("no leader responds, so these logs leave out the tasks on all other nodes")
-    if retained and (options.follow or not first.can_search):
+    if retained and options.follow:
         render.warn("they also leave out the logs of removed containers")
     chunks = (one.chunk for one in iter(lambda: client.run(anext(responses, None)), None))
     return dict(first.names), (

@@ -152,20 +152,18 @@ def print_logs(client: SyncClient, source: LogSource, flags: LogFlags) -> None:
             f"{source.pending_reason or 'it has not been assigned to a node'}",
             remedy=f"for its predecessors: swarmpy service logs {source.service_name}",
         )
-    retained = _reads_retained(client, flags)
     if isinstance(source, CronJob):
         service_ids, ref = [], source.spec.name
     else:
         service_ids, ref = [source.service_id if isinstance(source, Task) else source.id], source.id
-    stream = client.logs(ref, **_arguments(flags, retained=retained))
+    stream = client.logs(ref, **_arguments(flags))
     _print_all(client, service_ids, [stream], flags, _stream_of)
 
 
 def print_stack_logs(client: SyncClient, stack: str, names: Sequence[str], flags: LogFlags) -> None:
     """Print the logs of a stack's named services, or of all, on stdout. Raises Unavailable."""
-    retained = _reads_retained(client, flags)
-    arguments = _arguments(flags, retained=retained)
-    if retained:
+    arguments = _arguments(flags)
+    if flags.has_time_range:
         service_ids, streams = [], [client.stack_logs(stack, *names, **arguments)]
     else:
         rows = client.run(client.client._selected(stack, names))  # noqa: SLF001  not for users
@@ -174,26 +172,17 @@ def print_stack_logs(client: SyncClient, stack: str, names: Sequence[str], flags
     _print_all(client, service_ids, streams, flags, lambda _line: sys.stdout)
 
 
-def _reads_retained(client: SyncClient, flags: LogFlags) -> bool:
-    if not flags.has_time_range:
-        return False
-    if client.run(client.client._can_search_logs()):  # noqa: SLF001  not for users
-        return True
-    render.warn("the leader's version is too old to read the logs of removed containers")
-    return False
-
-
-def _arguments(flags: LogFlags, *, retained: bool) -> dict[str, Any]:
+def _arguments(flags: LogFlags) -> dict[str, Any]:
     """Return the keyword arguments of the SDK's methods for logs."""
     options = flags.options()
     return {
         "follow": options.follow,
         "tail": options.tail,
         "since_ms": options.since_ms,
-        "until_ms": options.until_ms if retained else 0,
+        "until_ms": options.until_ms,
         "container": options.container,
         "grep": options.grep,
-        "retained": retained,
+        "retained": flags.has_time_range,
     }
 
 

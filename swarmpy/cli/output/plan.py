@@ -18,9 +18,9 @@ from swarmpy.cli.flags.stack import (
 )
 from swarmpy.cli.output import render
 from swarmpy.cli.output.changes import plain_change, show_changes
-from swarmpy.cli.output.findings import FindingPrinter, older_notes
+from swarmpy.cli.output.findings import FindingPrinter
 from swarmpy.cli.output.serialize import plain
-from swarmpy.core.findings.finding import merged, uncoded
+from swarmpy.core.findings.finding import merged
 from swarmpy.errors import (
     SwarmPyError,
 )
@@ -34,7 +34,6 @@ def show_plan(
     response: DeployStackResponse, flags: DeployFlags, printer: FindingPrinter, output: Format
 ) -> None:
     if output is not Format.TABLE:
-        printer.show(map(uncoded, older_notes(response)))
         changes = [one for one in response.changes if one.action != "unchanged"]
         findings = printer.findings
         if not (changes or flags.verbose):  # a plan without changes repeats no note
@@ -51,8 +50,6 @@ def show_plan(
     differs = show_changes(response.changes, show_values=flags.show_values)
     for forecast in response.forecasts:
         render.echo(f"tasks of {forecast.service}: {_format_forecast(forecast)}")
-    for note in older_notes(response):
-        render.echo(note)
     if differs:
         selection = (word for one in flags.services or () for word in ("--service", one))
         options = shlex.join((*selection, "--check-index", str(response.index)))

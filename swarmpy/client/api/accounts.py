@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING
 
 from swarmpy.client.accounts import Membership
 from swarmpy.client.api.calls import Calls
-from swarmpy.errors import PermissionDenied, WrongState
+from swarmpy.errors import WrongState
 from swarmpy.pb.access_pb2 import AccessQuestion, AccessRule
 from swarmpy.pb.audit_pb2 import AuditEntries, AuditQuery
 from swarmpy.pb.control_pb2 import (
@@ -147,10 +147,7 @@ class AccountCalls(Calls):
                 access is denied. The managers audit both.
         """
         request = CheckAccessRequest(account=account, question=question, enforce=enforce)
-        response = await self._connection.read(lambda c: c.CheckAccess, request)
-        if enforce and not response.allowed:  # older managers ignore the field
-            raise PermissionDenied(f"no role of {response.user} has {response.missing}")
-        return response
+        return await self._connection.read(lambda c: c.CheckAccess, request)
 
     async def check_subject_access(
         self, user: str, groups: Sequence[str], question: AccessQuestion, *, local: bool = False
@@ -176,15 +173,9 @@ class AccountCalls(Calls):
         return await self._connection.read(lambda c: c.CheckToken, request)
 
     async def access_rules(self, namespace: str, *, account: str = "") -> list[AccessRule]:
-        """Return the rules that apply to the caller, or to `account`, in a namespace.
-
-        Raises:
-            WrongState: the managers are too old to list rules.
-        """
+        """Return the rules that apply to the caller, or to `account`, in a namespace."""
         request = CheckAccessRequest(account=account, rules_in=namespace)
         response = await self._connection.read(lambda c: c.CheckAccess, request)
-        if not response.HasField("rules"):
-            raise WrongState("the leader is too old to list rules", remedy="upgrade the managers")
         return list(response.rules.rules)
 
     async def require_impersonation(self, user: str) -> None:
@@ -192,12 +183,10 @@ class AccountCalls(Calls):
 
         Raises:
             PermissionDenied: the caller may not impersonate the user.
-            WrongState: a manager is too old, and would run the calls as the caller.
+            WrongState: the calls run as another user.
         """
         if (await self.check_access()).user != user:
-            raise WrongState(
-                "the manager is too old to support impersonation", remedy="upgrade the managers"
-            )
+            raise WrongState(f"the calls do not run as {user}")
 
     async def audit_entries(self, query: AuditQuery | None = None) -> AuditEntries:
         """Search the audit logs of all managers; by default for the newest 100 entries."""

@@ -156,7 +156,7 @@ class ClusterCalls(Calls):
         Another issuer, client ID or claim ends all credentials from it.
 
         Raises:
-            WrongState: the leader cannot use the provider, or a manager runs an older version.
+            WrongState: the leader cannot use the provider.
         """
         return await self._connection.write(lambda c: c.SetSso, SetSsoRequest(settings=settings))
 

@@ -65,11 +65,10 @@ class GitSourceCalls(ServiceCalls, StackCalls):
         given |= {"interval_s": interval_s, "skip_pre_releases": skip_pre_releases}
         given |= {"watch_images": watch_images, "build": build}
         named = [x.name for x, _ in spec.ListFields()] if isinstance(spec, GitSourceSpec) else []
-        if isinstance(spec, str):  # a leader before 0.5 needs the unchanged settings too
-            stored = (one.spec for one in await self.git_sources() if one.name == stack)
-            given["url"], spec = spec, next(stored, GitSourceSpec())
+        if isinstance(spec, str):
+            given["url"], spec = spec, None
         if changed := [field for field, value in given.items() if value is not None]:
-            spec = deepcopy(spec or (await self._source(stack)).spec)
+            spec = deepcopy(spec) if spec else GitSourceSpec()
             for field in changed:
                 spec.ClearField(cast("Any", field))
             spec.MergeFrom(GitSourceSpec(**given))

@@ -3,7 +3,6 @@
 from collections.abc import Mapping, Sequence
 
 from swarmpy.client.api.calls import Calls
-from swarmpy.errors import WrongState
 from swarmpy.pb.control_pb2 import (
     CreateTokenRequest,
     CreateTokenResponse,
@@ -141,17 +140,9 @@ class NodeCalls(Calls):
 
         Raises:
             NotFound: the node does not exist.
-            WrongState: the leader runs a version that does not support `node`.
         """
         request = CreateTokenRequest(role=role, ttl_s=ttl_s, uses=uses, node=node)
-        response = await self._connection.write(lambda c: c.CreateToken, request)
-        if node and not response.token.node_id:  # an older manager made an ordinary join token
-            await self.revoke_token(response.token.id)
-            raise WrongState(
-                "the leader runs an older version that cannot create a token for an existing node",
-                remedy="upgrade and restart the managers, then repeat the command",
-            )
-        return response
+        return await self._connection.write(lambda c: c.CreateToken, request)
 
     async def tokens(self) -> list[JoinToken]:
         """List join tokens, without their secrets."""

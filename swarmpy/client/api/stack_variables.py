@@ -4,7 +4,7 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 
 from swarmpy.client.api.git_sources import GitSourceCalls
-from swarmpy.errors import InvalidInput, NotFound, PermissionDenied, WrongState
+from swarmpy.errors import InvalidInput, NotFound, PermissionDenied
 from swarmpy.pb.stack_variables_pb2 import (
     ListStackVariablesRequest,
     ReadStackVariablesRequest,
@@ -43,7 +43,6 @@ class StackVariableCalls(GitSourceCalls):
             InvalidInput: a name or a value is invalid, or the values are too large.
             NotFound: a variable to remove is not stored.
             PermissionDenied: the stack follows Git, and its owner has more rights than the caller.
-            WrongState: a manager runs a version before 0.6.
         """
         from swarmpy.core.stack import stored_inputs  # noqa: PLC0415
 
@@ -56,17 +55,11 @@ class StackVariableCalls(GitSourceCalls):
         return await self._connection.write(lambda c: c.UpdateStackVariables, request)
 
     async def _listed_variables(self, stack: str) -> list[StackVariable]:
-        """Like `stack_variables`, but also for a new stack and for an older leader."""
+        """Like `stack_variables`, but also for a new stack."""
         try:
             return await self.stack_variables(stack)
         except NotFound, PermissionDenied:  # any deployer of a stack may list its variables
             return []
-        except WrongState:  # a manager before 0.6 lacks the call
-            names: list[str] = []
-            with suppress(WrongState):  # one before 0.4 lacks this one too
-                sources = (one for one in await self.git_sources() if one.name == stack)
-                names = [name for source in sources for name in source.stored_variables]
-            return [StackVariable(name=name) for name in names]
 
     async def _stored_values(self, stack: str) -> dict[str, str | None]:
         """Return the stored variables for `load_stack`, with None for each unreadable value."""

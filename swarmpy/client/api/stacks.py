@@ -170,7 +170,7 @@ class StackCalls(Calls):
     async def deployment_report(self, name: str) -> DeploymentReport | None:
         """Return what a stack runs after its newest deployment has failed, and the next step.
 
-        The result is None if that deployment has not failed, or the manager is older than 0.7.
+        The result is None if that deployment has not failed.
         """
         request = ListStackRevisionsRequest(stack=name)
         response = await self._connection.read(lambda c: c.ListStackRevisions, request)

@@ -8,14 +8,12 @@ from contextlib import aclosing
 from swarmpy.client.api.calls import Calls
 from swarmpy.client.streams import Changes, Row
 from swarmpy.client.transport.connection import PATIENCE_S, delays, may_pass
-from swarmpy.core.cluster.capabilities import RETAINED_LOGS
 from swarmpy.core.container.logs.cursor import LogCursor
 from swarmpy.core.model.kubernetes.kubernetes_object import TABLE as KUBERNETES_TABLE
 from swarmpy.errors import DaemonUnreachable, InvalidInput, NoLeader, NotFound, Unavailable
 from swarmpy.pb.access_pb2 import AccessQuestion
 from swarmpy.pb.control_pb2 import (
     ExecClientFrame,
-    GetCapabilitiesRequest,
     KubernetesFilter,
     LogsRequest,
     LogsResponse,
@@ -85,7 +83,7 @@ class StreamCalls(Calls):
             Unavailable: no manager responds any longer.
         """
         if KUBERNETES_TABLE in tables:
-            # Older managers refuse the table's name but ignore the filter. No name would mean all.
+            # The request selects that table with its filter, not by name. No name would mean all.
             tables = [table for table in tables if table != KUBERNETES_TABLE] or ["stacks"]
             kubernetes = kubernetes or KubernetesFilter()
         request = WatchRequest(
@@ -173,10 +171,6 @@ class StreamCalls(Calls):
             raise InvalidInput("logs cannot be followed with until_ms", remedy="leave out one")
         return self._follow(request)
 
-    async def _can_search_logs(self) -> bool:
-        leader = await self._connection.read(lambda c: c.GetCapabilities, GetCapabilitiesRequest())
-        return RETAINED_LOGS.name in leader.capabilities
-
     async def _follow(self, request: LogsRequest) -> AsyncGenerator[LogsResponse]:
         """Yield followed lines, each once. A search gets its earlier lines in a separate call."""
         cursor = LogCursor(request.options, time.time_ns() // 1_000_000)
@@ -248,7 +242,7 @@ class StreamCalls(Calls):
 
         Raises:
             PermissionDenied: pod security forbids the user.
-            WrongState: the task is not running, or its node or the leader is too old for an option.
+            WrongState: the task is not running.
         """
         start = ExecRequest(
             task_id=ref,
@@ -297,7 +291,7 @@ class StreamCalls(Calls):
         Raises:
             CannotBePlaced: no node can take the task.
             TaskRefused: the container could not be started.
-            WrongState: the task was stopped, or a manager or its node cannot run one.
+            WrongState: the task was stopped.
             Unavailable: the connection, the leader or the task's node was lost.
         """
         start = RunTaskRequest(
@@ -344,7 +338,6 @@ class StreamCalls(Calls):
 
         Raises:
             NotFound: there is no such task, or it does not declare the port.
-            WrongState: the leader is too old for this call.
             Unavailable: the task does not accept the connection.
         """
         opened = asyncio.Event()

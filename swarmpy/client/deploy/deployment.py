@@ -8,7 +8,6 @@ from fnmatch import fnmatchcase
 
 from swarmpy.client.deploy.checkout import Checkout
 from swarmpy.client.transport.connection import Connection
-from swarmpy.core.cluster.capabilities import NETWORK_GATEWAYS
 from swarmpy.core.findings.catalogue import origin
 from swarmpy.core.findings.finding import identities, is_risk
 from swarmpy.core.findings.policy import (
@@ -20,13 +19,12 @@ from swarmpy.core.findings.policy import (
     unaccepted,
     unsilenced,
 )
-from swarmpy.errors import InUse, InvalidInput, TimedOut, WrongState
+from swarmpy.errors import InUse, InvalidInput, TimedOut
 from swarmpy.pb.control_pb2 import (
     DeployStackRequest,
     DeployStackResponse,
-    GetCapabilitiesRequest,
 )
-from swarmpy.pb.findings_pb2 import FINDING_SEVERITY_UNSPECIFIED, Finding
+from swarmpy.pb.findings_pb2 import Finding
 from swarmpy.pb.objects_pb2 import DeploymentOrigin
 from swarmpy.rpc.call_warnings import reported_to, warn
 
@@ -81,7 +79,6 @@ class Deployment:
         """Those of the client and of the plans so far, unless they are silenced or accepted."""
         self.is_printed: Callable[[Finding], bool] | None = None
         """Set by a caller that prints the findings, so that a refusal does not repeat them."""
-        self._leader_would_refuse_accepted = False
         self._stack_fail_on: Sequence[str] = ()
         self._connection = connection
         self._limit = threshold(fail_on)
@@ -95,8 +92,8 @@ class Deployment:
     async def run(self, migration_timeout_s: float) -> DeployStackResponse:
         if self.request.dry_run:
             return await self.plan()
-        has_checks = self._limit or self.checkout or self.findings or self.request.keep_content
-        if has_checks or self.request.accept or self._on_finding:
+        has_checks = self._limit or self.checkout or self.findings
+        if has_checks or self._on_finding:
             await self.plan()
         return await self.commit(migration_timeout_s)
 
@@ -105,7 +102,6 @@ class Deployment:
 
         Raises StateConflict if `fail_on` refuses a finding, and the errors of the deployment.
         """
-        await self._adapt_to_leader()
         request = self.request
         is_final = request.dry_run and not before_build
         with nullcontext() if is_final else reported_to(lambda _repeated: None):
@@ -115,8 +111,6 @@ class Deployment:
         if not request.HasField("base_revision") and not request.revision:
             request.base_revision = planned.base_revision
         found = list(planned.findings)
-        has_accepted = any(one.code in request.accept for one in found)
-        self._leader_would_refuse_accepted = has_accepted and not planned.knows_accept
         if before_build:
             found = [one for one in found if one.code in _KNOWN_BEFORE_BUILD]
         if self.checkout and planned.HasField("running"):
@@ -148,23 +142,6 @@ class Deployment:
         """Return the findings so far that a person is asked about, on any stack."""
         return list(filter(needs_confirmation, self.findings))
 
-    async def _adapt_to_leader(self) -> None:
-        """Withdraw the file's proposed gateways if the leader is too old to settle them."""
-        spec = self.request.spec
-        if not any(network.gateway for network in spec.networks):
-            return
-        leader = await self._connection.read(lambda c: c.GetCapabilities, GetCapabilitiesRequest())
-        if NETWORK_GATEWAYS.name in leader.capabilities:
-            return
-        from swarmpy.core.allocator import gateways  # noqa: PLC0415  seldom used
-
-        # To that leader, new and existing networks are alike: all have the default gateway.
-        reason = "another gateway needs a newer version of SwarmPy on the leader"
-        state = gateways.GatewayState(find=lambda _name: None, obstacle=lambda _network: reason)
-        settled, findings = gateways.settle_gateways(spec, state)
-        self.report(findings)
-        spec.CopyFrom(settled)
-
     def _can_stop(self, finding: Finding) -> bool:
         if needs_confirmation(finding) or at_least([finding], self._limit):
             return True
@@ -173,24 +150,9 @@ class Deployment:
     async def _dry_run(self) -> DeployStackResponse:
         preview = deepcopy(self.request)
         preview.dry_run = True
-        planned = await self._connection.read(lambda c: c.DeployStack, preview)
-        if preview.keep_content and not planned.kept_content:
-            raise WrongState(
-                "the leader runs an older version that cannot keep deployed configs or secrets",
-                remedy="upgrade the managers, or deploy the stack with its files",
-            )
-        if self._limit and not planned.has_findings:
-            raise WrongState(
-                "nothing was deployed: the leader's version cannot apply --fail-on",
-                remedy="upgrade the managers, or deploy without it",
-            )
-        return planned
+        return await self._connection.read(lambda c: c.DeployStack, preview)
 
     async def commit(self, migration_timeout_s: float) -> DeployStackResponse:
-        await self._adapt_to_leader()
-        if self._leader_would_refuse_accepted:  # before 0.7; `plan` has checked the other findings
-            self.request.fail_on = FINDING_SEVERITY_UNSPECIFIED
-            self.request.overrides_fail_on = True
         response = await self._send(self.request, migration_timeout_s)
         self._stack_fail_on = ()  # a later finding cannot undo the commit
         self._pass_on(response.findings)

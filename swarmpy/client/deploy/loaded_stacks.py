@@ -1,7 +1,6 @@
 """Deploys a loaded Compose file. The CLI, the dashboard and the SDK all use this."""
 
 from collections.abc import Callable, Collection, Mapping, Sequence
-from contextlib import suppress
 from copy import deepcopy
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -12,7 +11,7 @@ from swarmpy.client.api.stacks import MIGRATION_TIMEOUT_S, StackCalls
 from swarmpy.client.push.images import ImageCalls
 from swarmpy.concurrency.task_group import raising_first_error
 from swarmpy.core.findings.catalogue import accepted_codes
-from swarmpy.errors import InvalidInput, NotFound, PermissionDenied, WrongState
+from swarmpy.errors import InvalidInput, NotFound, PermissionDenied
 from swarmpy.pb.binds_pb2 import BindSource
 from swarmpy.pb.control_pb2 import (
     DeployStackRequest,
@@ -307,12 +306,8 @@ class LoadedStackCalls(StackVariableCalls, ImageCalls, StackCalls):
         response: DeployStackResponse,
     ) -> None:
         """Add the digests to a response, and report what only the client can conclude from it."""
-        from swarmpy.core.findings.catalogue import client as codes  # noqa: PLC0415
         from swarmpy.core.stack.image_choice import with_digests  # noqa: PLC0415
 
-        names = [one.name for one in loaded.bind_sources if one.name]
-        if names and not response.planned_binds:
-            deployment.report([codes.FILES_NOT_SENT(*names)])
         digests = with_digests(deployment.request.image_digests, response.node_digests)
         response.image_digests.update(digests)
 
@@ -327,10 +322,9 @@ class LoadedStackCalls(StackVariableCalls, ImageCalls, StackCalls):
         from swarmpy.core.stack.stored_inputs import used_stored_files  # noqa: PLC0415
 
         files: list[str] = []
-        with suppress(WrongState):  # a leader before 0.4 lacks the call
-            for source in await self.git_sources():
-                if source.name == loaded.spec.name:
-                    files += used_stored_files(source, loaded.implicit_paths)
+        for source in await self.git_sources():
+            if source.name == loaded.spec.name:
+                files += used_stored_files(source, loaded.implicit_paths)
         return files
 
 

@@ -69,7 +69,7 @@ async def _running_revision(
     elif not running.HasField("inputs"):
         reason = (
             f"revision {running.number} does not record what it took from its checkout, as after "
-            "--service or a deployment with SwarmPy 0.6"
+            "--service or a deployment with SwarmPy before 0.7"
         )
     else:
         return running

@@ -4,8 +4,6 @@ import asyncio
 from collections.abc import AsyncIterator, Callable
 from contextlib import aclosing, suppress
 
-import grpc
-
 from swarmpy.client.transport.connection import Connection
 from swarmpy.errors import (
     DaemonUnreachable,
@@ -13,7 +11,6 @@ from swarmpy.errors import (
     OutcomeUnknown,
     SwarmPyError,
     Unavailable,
-    WrongState,
 )
 from swarmpy.images.archive import ImageFiles
 from swarmpy.pb.images_pb2 import (
@@ -80,12 +77,6 @@ async def upload(
 
 def _explained(error: SwarmPyError, name: str) -> SwarmPyError:
     """Reword the errors that come from gRPC instead of from a manager."""
-    cause = error.__cause__
-    if isinstance(cause, grpc.aio.AioRpcError) and cause.code() is grpc.StatusCode.UNIMPLEMENTED:
-        return WrongState(
-            "cannot push an image: the manager runs an older version of swarmpy",
-            remedy="upgrade all nodes (docs/operations/upgrades.md), or use a registry",
-        )
     if isinstance(error, OutcomeUnknown | DaemonUnreachable):
         return Unavailable(
             f"the push of {name} was interrupted: {error.message}",

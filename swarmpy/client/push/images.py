@@ -11,7 +11,7 @@ from swarmpy.client.api.cron_jobs import CronJobCalls
 from swarmpy.client.api.services import ServiceCalls
 from swarmpy.client.api.streams import StreamCalls
 from swarmpy.core.model.service import NO_STACK
-from swarmpy.errors import NotFound, PermissionDenied, Unavailable, WrongState
+from swarmpy.errors import NotFound, PermissionDenied, Unavailable
 from swarmpy.pb.control_pb2 import ResolveImagesRequest, ResolveImagesResponse
 from swarmpy.pb.images_pb2 import (
     ImageOffer,
@@ -50,11 +50,7 @@ class ImageCalls(StreamCalls, ServiceCalls, CronJobCalls):
     async def _resolve(self, request: ResolveImagesRequest) -> ResolveImagesResponse:
         if not request.images and not request.pushed_only:
             return ResolveImagesResponse()
-        try:
-            return await self._connection.read(lambda c: c.ResolveImages, request)
-        except WrongState:  # the RPC is unimplemented
-            error = "the manager runs an older version of swarmpy that cannot look up tags"
-            return ResolveImagesResponse(errors=dict.fromkeys(request.images, error))
+        return await self._connection.read(lambda c: c.ResolveImages, request)
 
     async def resolve_stack_images(
         self, spec: StackSpec, *, only_changed: bool = False, skip: Collection[str] = ()
@@ -109,7 +105,7 @@ class ImageCalls(StreamCalls, ServiceCalls, CronJobCalls):
         Raises:
             NotFound: the local engine has no such image.
             CannotBePlaced: no node has the image's platform.
-            WrongState: no node has an engine, or a manager lacks the capability.
+            WrongState: no node has an engine.
             StorageFull, Unavailable: the image was not stored; the name keeps its old content.
         """
         from swarmpy.client.push.image_export import LocalImage, skippable_layers  # noqa: PLC0415

@@ -4,6 +4,9 @@ A read is retried whenever the managers are unavailable. A write is retried only
 proves that nothing was written: no connection was made, or the manager is not the leader. Any other
 interrupted write raises `OutcomeUnknown`, and the caller must check the state before retrying.
 
+Before its first call, a connection checks that the leader's release is supported. No other code in
+the client has to allow for an older one.
+
 Failover from an unresponsive manager is in link.py.
 """
 
@@ -17,9 +20,10 @@ import grpc
 from swarmpy.client.transport.dialing import Dial
 from swarmpy.client.transport.link import Link
 from swarmpy.client.transport.preview import Previewed, effects_request, is_previewing
+from swarmpy.concurrency.task_group import raising_first_error
 from swarmpy.core.cluster.capabilities import (
     CAPABILITIES,
-    RELEASE_0_2,
+    MINIMUM,
     has_capability,
     missing_capability,
 )
@@ -38,7 +42,7 @@ from swarmpy.errors import (
 )
 from swarmpy.pb.control_pb2 import GetCapabilitiesRequest, ListNodesRequest
 from swarmpy.rpc import call_metadata, call_warnings
-from swarmpy.rpc.grpc_errors import convert_grpc_errors, is_outcome_unknown
+from swarmpy.rpc.grpc_errors import UNSUPPORTED_CALL, convert_grpc_errors, is_outcome_unknown
 
 if TYPE_CHECKING:
     from swarmpy.pb.control_pb2_grpc import ControlAsyncStub
@@ -57,6 +61,10 @@ DISCOVER_S = 1.0
 """How long connecting waits for the list of managers."""
 FIRST_DELAY_S = 0.05
 LAST_DELAY_S = 2.0
+FOR_ANY_RELEASE = frozenset({"GetBackupRequest", "ListNodesRequest", "AcceptInvitationRequest"})
+"""The requests that are sent without a check of the leader. An upgrade needs the first two, and
+the holder of an invitation may make no other call.
+"""
 
 
 def delays() -> Iterator[float]:
@@ -104,6 +112,8 @@ class Connection:
         self._links: set[Link] = set()
         """The current link, and earlier ones that still carry calls."""
         self._reached = False
+        self._is_leader_supported = False
+        """False until the leader has been asked."""
 
     @property
     def _metadata(self) -> call_metadata.Metadata:
@@ -140,7 +150,9 @@ class Connection:
     async def discover_nodes(self) -> Sequence[Node]:
         """Do what `discover` does, and return the swarm's nodes; none if they cannot be listed."""
         with suppress(SwarmPyError):
-            async with self._connected() as link:
+            async with self._connected() as link, raising_first_error() as group:
+                if not self._is_leader_supported:  # this saves the first call a round trip
+                    group.create_task(self._leader_capabilities(link, DISCOVER_S))
                 with convert_grpc_errors():
                     listed = await link.stub.ListNodes(
                         ListNodesRequest(if_allowed=True),
@@ -167,7 +179,7 @@ class Connection:
 
         async def attempt_once() -> A:
             async with self._connected() as link:
-                await self._check_capabilities(link, request)
+                await self._check_leader(link, request)
                 call = pick(link.stub)
                 with convert_grpc_errors():
                     sent = call(request, timeout=CALL_S + extra_s, metadata=self._metadata)
@@ -188,7 +200,7 @@ class Connection:
 
         async def attempt_once() -> A:
             async with self._connected(verified=True) as link:
-                await self._check_capabilities(link, request)
+                await self._check_leader(link, request)
                 call = pick(link.stub)
                 with _errors_after_sending():
                     sent = call(request, timeout=CALL_S + extra_s, metadata=self._metadata)
@@ -232,21 +244,28 @@ class Connection:
         for link in links:
             await link.close()
 
-    async def _check_capabilities(self, link: Link, request: Any) -> None:
-        """Raise WrongState if a request has a field that an older leader would ignore."""
-        needed = [
-            capability
-            for capability in CAPABILITIES.values()
-            if capability.name not in RELEASE_0_2 and has_any(request, capability.fields)
-        ]
-        if not needed:
+    async def _check_leader(self, link: Link, request: Any) -> None:
+        """Raise WrongState if the leader's release is not supported, or would ignore a field.
+
+        `request` is None for a stream whose first frame needs no check.
+        """
+        needed = []
+        if request is not None:
+            if request.DESCRIPTOR.name in FOR_ANY_RELEASE:
+                return
+            newer = (one for one in CAPABILITIES.values() if one.name not in MINIMUM)
+            needed = [one for one in newer if has_any(request, one.fields)]
+        # During an upgrade, the next leader can lack a newer capability, so that is never cached.
+        if self._is_leader_supported and not needed:
             return
-        available: Sequence[str] = ()
-        with suppress(WrongState), convert_grpc_errors():  # release 0.2 does not have the call
-            sent = link.stub.GetCapabilities(
-                GetCapabilitiesRequest(), timeout=CALL_S, metadata=self._metadata
+        available = await self._leader_capabilities(link, CALL_S)
+        if not MINIMUM.issubset(available):
+            raise WrongState(
+                "the swarm's leader runs a version of SwarmPy before 0.7, which this client "
+                "does not support",
+                remedy="upgrade the swarm to 0.7 first, with swarmpy upgrade on each host "
+                "(docs/operations/upgrades.md); this client's swarmpy backup still works",
             )
-            available = (await link.receive(sent)).capabilities
         for capability in needed:
             if capability.name not in available:
                 names = [
@@ -255,6 +274,21 @@ class Connection:
                     if node.HasField("manager") and not has_capability(node, capability)
                 ]
                 raise missing_capability(names or [f"{link.address} or its leader"], capability)
+
+    async def _leader_capabilities(self, link: Link, timeout_s: float) -> Sequence[str]:
+        """Ask for the leader's capabilities, and record whether its release is supported."""
+        available: Sequence[str] = ()
+        try:
+            with convert_grpc_errors():
+                sent = link.stub.GetCapabilities(
+                    GetCapabilitiesRequest(), timeout=timeout_s, metadata=self._metadata
+                )
+                available = (await link.receive(sent)).capabilities
+        except WrongState as error:
+            if UNSUPPORTED_CALL not in error.fields:  # the first releases lack the call
+                raise
+        self._is_leader_supported = MINIMUM.issubset(available)
+        return available
 
     # --- retries and links
 
@@ -268,8 +302,7 @@ class Connection:
     ) -> AsyncGenerator[A]:
         async def attempt() -> AsyncGenerator[A]:
             async with self._connected(verified=not repeatable) as link:
-                if request is not None:
-                    await self._check_capabilities(link, request)
+                await self._check_leader(link, request)
                 call = begin(link.stub)
                 items = aiter(call)
                 try:

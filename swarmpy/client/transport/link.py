@@ -8,7 +8,7 @@ deadline and watches for minutes. While a link is in use:
 A busy manager is kept: gRPC completes a handshake on its own threads, even while the manager's
 event loop is blocked. So is a manager for which no replacement accepts a connection.
 
-HTTP/2 keepalive cannot do this: older managers close a connection (`too_many_pings`) after three
+HTTP/2 keepalive cannot do this: a gRPC server can close a connection (`too_many_pings`) after three
 pings without a response between them. The health checks also provide those responses, so a remote
 manager gets them even when there is no other to fail over to.
 """

@@ -20,7 +20,7 @@ class Previewed(Exception):
 def effects_of(call: Callable[[], object]) -> list[Effect]:
     """Return what a blocking call would destroy or expose. It must not use a stream.
 
-    Raises the errors of the call, and WrongState with `UNSUPPORTED_CALL` if a manager is older.
+    Raises the errors of the call.
     """
     token = _IS_PREVIEWING.set(True)
     try:

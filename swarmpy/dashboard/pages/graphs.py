@@ -3,13 +3,12 @@
 import math
 from collections.abc import Iterable, Iterator, Sequence
 from copy import deepcopy
-from functools import partial
 from typing import Final
 
 from swarmpy.core.model.pod import all_containers
 from swarmpy.dashboard.cache import SwarmState
 from swarmpy.dashboard.views import Json, View, ViewContext
-from swarmpy.errors import InvalidInput, WrongState
+from swarmpy.errors import InvalidInput
 from swarmpy.pb.metric_history_pb2 import MetricHistory, MetricSeries
 from swarmpy.pb.objects_pb2 import EVENT_LEVEL_WARNING, Event, Revision, Service
 
@@ -34,18 +33,12 @@ async def graphs(ctx: ViewContext) -> Json:
     if name not in RANGES_MS:
         raise InvalidInput(f"invalid range {name!r}: expected one of {', '.join(RANGES_MS)}")
     since_ms = ctx.now_ms - RANGES_MS[name]
-    read = partial(
-        ctx.client.metric_history,
+    history = await ctx.client.metric_history(
         service=ctx.params.text("service", ""),
         task=ctx.params.text("task", ""),
         node=ctx.params.text("node", ""),
+        since_ms=since_ms,
     )
-    try:
-        history = await read(since_ms=since_ms)
-    except WrongState:
-        if name != "hour":
-            raise
-        history = await read()  # a leader of 0.6 has only this
     step_ms = history.step_ms or SAMPLE_MS
     positions = dict(_positions(history, step_ms))
     return {

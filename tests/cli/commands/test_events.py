@@ -2,8 +2,6 @@
 
 import json
 
-from swarmpy.core.cluster.capabilities import EVENT_OWNERS
-
 
 def deploy(run, stack, service="web", image="demo"):
     manifest = f"services: {{{service}: {{image: {image}}}}}"
@@ -44,10 +42,3 @@ def test_only_an_unknown_name_gets_a_warning(run):
     result = run("events", "web")
     assert result.exit_code == 0
     assert "no object has the name or full ID 'web'" in result.stderr
-
-
-def test_an_older_manager_gets_a_warning(run, swarm):
-    deploy(run, "shop")
-    with swarm.edit("nodes", "m1") as node:
-        node.description.capabilities.remove(EVENT_OWNERS.name)
-    assert "upgrade m1" in run("events", "shop").stderr

@@ -9,7 +9,6 @@ import pytest
 from swarmpy import SyncClient
 from swarmpy.cli.output import findings as output
 from swarmpy.cli.output.changes import reasons
-from swarmpy.manager.api.stack import deployment, stacks
 from swarmpy.manifest.load import load_stack_text
 
 DB = """
@@ -127,22 +126,6 @@ def test_silence_covers_the_leaders_findings(run, stack, flags):
     result = stack(text + "x-swarmpy: {silence: [ScaleUndone]}", *strict)
     assert result.exit_code == 0
     assert "ScaleUndone" not in result.stderr
-
-
-def test_fail_on_is_refused_if_the_leader_would_ignore_it(stack, deployed, monkeypatch):
-    monkeypatch.setattr(stacks, "for_older_clients", lambda _, x: x.ClearField("has_findings"))
-    result = stack(RENAMED, "deploy", "-d", "--fail-on", "risk")
-    assert (result.exit_code, revisions()) == (1, 1)
-    assert "upgrade the managers" in result.stderr
-
-
-def test_accept_works_with_a_leader_that_ignores_it(stack, deployed, monkeypatch):
-    monkeypatch.setattr(stacks, "for_older_clients", lambda _, x: x.ClearField("knows_accept"))
-    monkeypatch.setattr(deployment, "unaccepted", lambda findings, _: findings)
-    text = RENAMED + "\nx-swarmpy: {fail_on: risk}"
-    assert stack(text, "deploy", "-d", "--accept", "RouteExposed").exit_code == 6
-    assert stack(text, "deploy", "-d", "--accept", "StartsEmpty").exit_code == 0
-    assert revisions() == 2
 
 
 def test_the_sdk_logs_risks_unless_a_program_handles_them(deployed, caplog):

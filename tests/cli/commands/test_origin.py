@@ -17,7 +17,6 @@ from swarmpy.errors import InvalidInput, StateConflict
 from swarmpy.manager.notifications.deployments import deployments
 from swarmpy.manifest.load import load_stack
 from tests.e2e.terminal import on_terminal
-from tests.release.checkout import environment_for, release_tree
 from tests.support.checkouts import clone, commit, git, repository
 
 pytestmark = pytest.mark.slow
@@ -479,21 +478,14 @@ def test_a_deployment_during_the_question_needs_another_answer(run, deploy):
 
 @pytest.mark.long
 @pytest.mark.timeout(400)
-def test_scripts_and_the_0_5_client_finish_on_a_terminal(run, deploy):
+def test_scripts_finish_on_a_terminal(run, deploy):
     def on_a_terminal(site, variables, *flags, timeout_s=60):
         argv = [*SWARMPY, "stack", "deploy", "-q", *flags]
         with on_terminal(argv, os.environ | variables | {"SITE": site}) as terminal:
             return terminal.process.wait(timeout_s)
 
-    released = environment_for(release_tree("0.5.0"))
     deploy()
     assert on_a_terminal("a.test", {"CI": "true"}) == 0
     assert on_a_terminal("b.test", {}, "--yes") == 0
     assert on_a_terminal("c.test", {}, timeout_s=180) == 0  # the question expires
-    assert on_a_terminal("shop.test", released) == 0
-    assert [bool(one) for one in origins(run)] == [True, True, True, True, False]
-    Path("compose.yaml").write_text(SHOP + "x-swarmpy: {fail_on: risk}")
-    deploy()
-    Path("compose.yaml").write_text(SHOP)
-    assert on_a_terminal("shop.test", released) == 0
-    assert on_a_terminal("d.test", released) == 6
+    assert [bool(one) for one in origins(run)] == [True] * 4

@@ -10,7 +10,6 @@ from swarmpy.core.network.paths.problems import GOSSIP_REMEDY, Causes, path_prob
 from swarmpy.daemon import bootstrap
 from swarmpy.daemon.diagnostics.conditions import Reason, condition
 from swarmpy.daemon.settings import Settings, save
-from swarmpy.pb.control_pb2 import CreateTokenRequest
 from swarmpy.pb.dispatcher_pb2 import NodeProbe
 from swarmpy.pb.local_pb2 import GetStatusResponse
 from swarmpy.pb.objects_pb2 import Node, NodeDescription
@@ -46,19 +45,6 @@ def test_exit_codes(conditions, default_code, code_with_timeout, monkeypatch, tm
         assert result.exit_code == code, result.output
         assert ("✔" in result.output) == status.ready
         assert all(item.message in result.output for item in conditions[-1:])
-
-
-def test_a_node_token_from_an_older_manager_is_revoked(run, swarm, endpoint):
-    async def ignore_the_node(handler, data, context):
-        request = CreateTokenRequest.FromString(data)
-        request.ClearField("node")
-        return await handler(request.SerializeToString(), context)
-
-    endpoint.wrappers["CreateToken"] = ignore_the_node
-    result = run("token", "create", "--node", "w1")
-    assert result.exit_code == 1
-    assert "older version" in result.stderr
-    assert not swarm.rows("join_tokens")
 
 
 def test_a_lost_address_is_not_reported_as_a_closed_port():

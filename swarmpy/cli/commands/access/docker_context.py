@@ -88,7 +88,7 @@ def _local_host(node_socket: Path) -> str:
     if not os.path.exists(path):  # noqa: PTH110  Path.exists raises without permission
         raise DaemonUnreachable(
             f"no Docker API socket at {path}",
-            remedy="start or upgrade the local node, or set SWARMPY_HOST to a manager",
+            remedy="start the local node, or set SWARMPY_HOST to a manager",
         )
     return f"unix://{path}"
 
@@ -99,7 +99,7 @@ def _remote_host(managers: Iterable[ManagerStatus]) -> str:
             return f"tcp://{manager.docker_address}"
     raise WrongState(
         "found no manager that serves the Docker API",
-        remedy="choose a manager of version 0.2 or later whose --docker-port is not 0",
+        remedy="choose a manager whose --docker-port is not 0",
     )
 
 

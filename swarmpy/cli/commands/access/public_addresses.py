@@ -12,7 +12,7 @@ from swarmpy.client.transport.ssh import Ssh
 from swarmpy.client.transport.targets import SshAddress
 from swarmpy.core.cluster.client_endpoints import client_endpoints
 from swarmpy.core.model.events import node_display_name
-from swarmpy.errors import InvalidInput, WrongState
+from swarmpy.errors import InvalidInput
 from swarmpy.pb.objects_pb2 import ManagerStatus, Node
 from swarmpy.pb.types_pb2 import NODE_STATE_READY
 from swarmpy.rpc.address import split_address
@@ -38,7 +38,7 @@ def record_public_address(client: SyncClient, node: Node, address: SshAddress) -
         name = node_display_name(node)
         try:
             client.update_node(node.id, public_address=host)
-        except (WrongState, InvalidInput) as error:
+        except InvalidInput as error:
             render.warn(f"clients will use {advertised} instead of {host}: {error.message}")
         else:
             render.note(f"Recorded {host} as the public address of {name}.")

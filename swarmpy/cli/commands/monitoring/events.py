@@ -10,10 +10,8 @@ from swarmpy.cli.lazy import command_app
 from swarmpy.cli.output import render, time
 from swarmpy.cli.output.serialize import enum_value_name, plain
 from swarmpy.cli.output.table import Columns
-from swarmpy.core.cluster.capabilities import EVENT_OWNERS, has_capability
-from swarmpy.core.model.events import event_matches, is_in_range, node_display_name
+from swarmpy.core.model.events import event_matches, is_in_range
 from swarmpy.pb.objects_pb2 import Event, EventLevel
-from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER
 
 app = command_app()
 
@@ -59,25 +57,10 @@ def events(
         raise typer.BadParameter("--follow cannot be combined with --until")
     with SyncClient.connect() as client:
         past = client.events(ref)
-        if ref:
-            _warn_of_old_managers(client)
         shown = [one for one in past if is_in_range(one.created_at_ms, since_ms, until_ms)]
         render.show(shown, _COLUMNS, output, plain)
         if follow:
             _follow(client, ref, {event.id for event in past}, output)
-
-
-def _warn_of_old_managers(client: SyncClient) -> None:
-    names = [
-        node_display_name(node)
-        for node in client.visible_nodes()
-        if node.role == NODE_ROLE_MANAGER and not has_capability(node, EVENT_OWNERS)
-    ]
-    if names:
-        render.warn(
-            "a stack's events are incomplete while a manager with an older version leads; "
-            f"upgrade {', '.join(sorted(names))}, or list all events"
-        )
 
 
 def _follow(client: SyncClient, ref: str, seen: set[str], output: Format) -> None:

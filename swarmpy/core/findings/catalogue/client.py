@@ -20,9 +20,3 @@ READ_ONLY_FILE_WRITTEN = warning(
     "set its target to {target}.orig, and start the command or entrypoint with: "
     "cp -r {target}.orig {target}",
 )
-FILES_NOT_SENT = warning(
-    "FilesNotSent",
-    "the leader's version neither creates nor sends {objects}, so the nodes must have the same "
-    "absolute paths as this machine",
-    "upgrade the managers",
-)
