@@ -29,11 +29,11 @@ def check_context(*stacks: str) -> None:
     if not stacks or not (paths := default_file()):
         return
     from swarmpy.client.deploy.deployment import require_context  # noqa: PLC0415
-    from swarmpy.manifest.load import _declared_contexts, stack_name  # noqa: PLC0415
+    from swarmpy.manifest.load import declared_contexts, stack_name  # noqa: PLC0415
 
     try:
         stack = stack_name(paths, os.environ)
-        allowed = _declared_contexts(paths, stack, os.environ)
+        allowed = declared_contexts(paths, stack, os.environ)
     except InvalidInput:  # a broken file must not prevent a rollback
         return
     if stack in stacks:

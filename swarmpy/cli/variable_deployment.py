@@ -19,8 +19,7 @@ def apply_variables(
     printer = FindingPrinter()
     with SyncClient.connect() as client, printer, call_warnings.reported_to(printer):
         sdk = client.client
-        labels = client.run(sdk._labels())  # noqa: SLF001  not a part of the released SDK
-        running = client.run(read_running_stack(sdk, stack, labels))
+        running = client.run(read_running_stack(sdk, stack))
         loaded = load_running_stack(running)
         deployment = client.run(
             plan_variables(sdk, running, loaded, request, fail_on=fail_on, on_finding=printer)

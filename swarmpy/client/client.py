@@ -110,7 +110,7 @@ class Client(
 
     async def close(self) -> None:
         """Cancel all calls in flight and close the connection. Idempotent."""
-        await self._connection.close()
+        await self.connection.close()
 
     async def __aenter__(self) -> Self:
         return self

@@ -119,12 +119,12 @@ class SyncClient:
                 await asyncio.wait([task])
 
         try:
-            return self._start(awaited()).result()
-        except KeyboardInterrupt:  # it can arrive before `_start` has returned a future
-            futures.wait([self._start(cancel())], CANCEL_S)
+            return self.submit(awaited()).result()
+        except KeyboardInterrupt:  # it can arrive before `submit` has returned a future
+            futures.wait([self.submit(cancel())], CANCEL_S)
             raise
 
-    def _start[R](self, work: Coroutine[Any, Any, R]) -> futures.Future[R]:
+    def submit[R](self, work: Coroutine[Any, Any, R]) -> futures.Future[R]:
         """Run `work` on the client's thread without waiting for it. `close` cancels it."""
         return asyncio.run_coroutine_threadsafe(work, self._loop)
 

@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
-from swarmpy.client.api.streams import _to_changes
+from swarmpy.client.api.streams import to_changes
 from swarmpy.client.streams import Changes
 from swarmpy.core.findings.catalogue.git import EMPTY_SECRET_KEY, UNREPLACED_VARIABLE
 from swarmpy.core.model.kubernetes.kubernetes_object import TABLE as KUBERNETES_TABLE
@@ -188,7 +188,7 @@ class LeaderObjects:
     async def watch(self, tables: Sequence[str], **fields: Any) -> AsyncGenerator[Changes]:
         """Yield only the current state."""
         native = [table for table in tables if table != KUBERNETES_TABLE]
-        yield _to_changes(
+        yield to_changes(
             await self.calls.first_response("Watch", WatchRequest(tables=native, **fields))
         )
 

@@ -428,7 +428,7 @@ def _declared_name(
     return name if _NAME.fullmatch(name) else _normalized(name)
 
 
-def _declared_contexts(
+def declared_contexts(
     paths: Sequence[Path], stack: str, environment: Mapping[str, str]
 ) -> list[str]:
     """Return `x-swarmpy.context` without loading the rest; [] if one of its variables is unset."""

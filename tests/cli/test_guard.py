@@ -10,6 +10,7 @@ import typer.main
 from swarmpy import SyncClient
 from swarmpy.cli.guard import decide
 from swarmpy.cli.main import app
+from swarmpy.client.deploy.stored_inputs import stored_values
 from swarmpy.pb.effects_pb2 import (
     EFFECT_KIND_DELETES_DATA,
     EFFECT_KIND_DELETES_VALUE,
@@ -95,7 +96,7 @@ def stored(swarm):
     rows = [row for name in tables.split() for row in swarm.rows(name)]
     keys = ("spec", "removing", "stopped", "fail_on")
     with SyncClient.connect() as client:
-        variables = client.run(client.client._stored_values("shop"))
+        variables = client.run(stored_values(client.client, "shop"))
     return variables, {row.id: [str(getattr(row, key, "")) for key in keys] for row in rows}
 
 

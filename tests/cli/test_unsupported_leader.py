@@ -56,7 +56,7 @@ def test_a_client_works_as_soon_as_the_leader_is_upgraded(run, endpoint):
 
 def test_a_remote_client_asks_while_it_discovers_the_managers(run, endpoint):
     with SyncClient.connect() as client:
-        client.run(client.client._connection.discover())
+        client.run(client.client.connection.discover())
         assert sorted(endpoint.calls) == ["GetCapabilities", "ListNodes"]
         client.stacks()
     assert endpoint.calls[2:] == ["ListStacks"]

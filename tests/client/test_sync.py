@@ -24,7 +24,7 @@ def test_it_has_every_method_of_the_async_client() -> None:
         return {
             name
             for name, member in inspect.getmembers(cls, callable)
-            if not name.startswith("_") and name != "run"
+            if not name.startswith("_") and name not in {"run", "submit"}
         }
 
     assert public(swarmpy.SyncClient) - public(swarmpy.Client) == set()

@@ -5,6 +5,7 @@ import shutil
 
 import pytest
 
+from swarmpy.client.deploy.stored_inputs import stored_values
 from swarmpy.core.stack.builds import BuiltImages
 from swarmpy.manifest.load import load_stack
 from tests.gitops.team import FOLLOW, simulated
@@ -55,7 +56,7 @@ async def deploy(team, files, *, shell=None, profiles=(), services=()):
     project = team.directory / "project"
     write(project, files)
     client = team.client()
-    stored = await client._stored_values("shop")
+    stored = await stored_values(client, "shop")
     loaded = load_stack(
         [project / name for name in files if name in {"compose.yaml", "production.yaml"}],
         name="shop",

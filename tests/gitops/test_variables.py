@@ -121,7 +121,7 @@ async def test_a_0_5_client_is_told_that_it_lacks_the_variables(team):
     await team.run(f"{SET} KEY=real")
     spec = load_stack_text("services: {web: {image: web}}", name="shop", deployed={}).spec
     request = DeployStackRequest(spec=spec, ignore_stored=True, reads_findings=True)
-    response = await team.client()._connection.write(lambda c: c.DeployStack, request)
+    response = await team.client().connection.write(lambda c: c.DeployStack, request)
     risk = response.findings[0]
     assert (risk.code, risk.facts["names"]) == ("StoredValuesUnused", "KEY")
 

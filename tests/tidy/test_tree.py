@@ -56,6 +56,29 @@ def test_no_pattern_has_a_possessive_group() -> None:
     assert [named(path) for path in SOURCES if possessive.search(path.read_text())] == []
 
 
+def private_imports(source: str, package: str) -> list[str]:
+    """Return the names with a leading underscore that a module imports from our other packages."""
+    imported = []
+    for node in ast.walk(ast.parse(source)):
+        if isinstance(node, ast.Import):
+            imported += (alias.name for alias in node.names)
+        elif isinstance(node, ast.ImportFrom):
+            imported += (f"{node.module}.{alias.name}" for alias in node.names)
+    foreign = (name for name in imported if re.match(rf"swarmpy\.(?!{package}\.)", name))
+    return [name for name in foreign if re.search(r"\._(?!_)", name)]
+
+
+def test_no_package_imports_a_private_name_of_another() -> None:
+    sample = "import swarmpy.a._b, swarmpy.cli._c\nfrom swarmpy.d import _e, __f__, g_h"
+    assert private_imports(sample, "cli") == ["swarmpy.a._b", "swarmpy.d._e"]
+    found = [
+        f"{named(path)}: {name}"
+        for path in SOURCES
+        for name in private_imports(path.read_text(), path.relative_to(ROOT).parts[1])
+    ]
+    assert found == []
+
+
 def test_no_modules_import_each_other() -> None:
     """This includes imports inside functions and for type checking."""
     graph = grimp.build_graph("swarmpy", "tests", cache_dir=None)

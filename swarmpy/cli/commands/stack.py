@@ -138,13 +138,15 @@ def logs(words: ServicesArgument = None, *, flags: LogFlags) -> None:
 @with_flags
 def restart(words: ServicesArgument = None, *, flags: WaitFlags) -> None:
     """Restart a stack's services with rolling updates. Stopped ones start; jobs do not run."""
+    from swarmpy.client.deploy.stack_services import restart_active, selected_services  # noqa: PLC0415  not for listings
+
     with SyncClient.connect() as client:
         stack, names = _split(client, words)
         check_context(stack)
-        rows = client.run(client.client._selected(stack, names))
+        rows = client.run(selected_services(client.client, stack, names))
         if any(phase(row).is_stopped for row in rows):
             report_and_wait(client, client.start_services(*names, stack=stack), flags)
-        restarted = client.run(client.client._restart_active(rows))
+        restarted = client.run(restart_active(client.client, rows))
         for row in restarted:
             render.echo(row.spec.name)
         for row in restarted:

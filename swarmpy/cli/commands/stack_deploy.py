@@ -44,6 +44,8 @@ from swarmpy.cli.output.volumes import (
     stacks_with_same_volumes,
 )
 from swarmpy.client.deploy.deployment import Deployment
+from swarmpy.client.deploy.preparation import prepare_deployment
+from swarmpy.client.deploy.stored_inputs import stored_values
 from swarmpy.core.findings.catalogue import accepted_codes
 from swarmpy.core.findings.catalogue.origin import PROJECT_CHANGED
 from swarmpy.core.findings.catalogue.storage import STACK_MAY_BE_RENAMED
@@ -226,7 +228,7 @@ class _Swarm:
         self._stack = stack
         try:
             client = self.client()
-            return client.run(client.client._stored_values(stack))
+            return client.run(stored_values(client.client, stack))
         except SwarmPyError as error:
             self._error = error
             return {}
@@ -265,6 +267,7 @@ def _resolve(command: Command) -> Deployment:
     from swarmpy.cli.output.build_progress import BuildProgress  # noqa: PLC0415
     from swarmpy.cli.output.push_progress import push_with_progress  # noqa: PLC0415
     from swarmpy.client.deploy.builds import prepare_images  # noqa: PLC0415  slow to import
+    from swarmpy.client.deploy.image_lookups import add_images, find_moved_tags, look_up_unbuilt  # noqa: PLC0415
 
     client, flags, loaded = command.client, command.flags, command.loaded
     sdk = client.client
@@ -283,11 +286,18 @@ def _resolve(command: Command) -> Deployment:
     )
     show_warnings = partial(show_file_warnings, loaded, command.printer)
     deployment = client.run(
-        sdk._prepare(loaded, request, flags.fail_on, command.printer, show_warnings)
+        prepare_deployment(
+            sdk,
+            loaded,
+            request,
+            fail_on=flags.fail_on,
+            on_finding=command.printer,
+            show_file_findings=show_warnings,
+        )
     )
     deployment.is_printed = command.printer.has_printed
     deployment.report(mistaken_service_name(client, loaded))
-    lookups = client._start(sdk._look_up_unbuilt(loaded, request, flags.resolve_image))
+    lookups = client.submit(look_up_unbuilt(sdk, loaded, request, flags.resolve_image))
     _check_before_build(command, deployment)
     mode = render.progress_mode(quiet=flags.quiet, verbose=flags.verbose)
     push = partial(push_with_progress, sdk, mode=mode)
@@ -304,9 +314,16 @@ def _resolve(command: Command) -> Deployment:
         )
     deployment.check(command.printer.findings)  # a build can add warnings
     client.run(
-        sdk._resolve_images(deployment, loaded, built, flags.resolve_image, lookups.result())
+        add_images(
+            sdk,
+            deployment,
+            loaded,
+            built=built,
+            resolve_image=flags.resolve_image,
+            early=lookups.result(),
+        )
     )
-    for moved in client.run(sdk._moved_tags(request, loaded)):
+    for moved in client.run(find_moved_tags(sdk, request, loaded)):
         finding = moved.finding()
         is_settled = moved.image not in request.keepable_images or finding.code in request.accept
         if is_settled or _wants_upgrade(command, moved):
@@ -352,7 +369,7 @@ def _check_before_build(command: Command, deployment: Deployment) -> None:
 def _dry_run(command: Command) -> DeployStackResponse:
     deployment = _resolve(command)
     planned = command.client.run(deployment.plan())
-    _report(command, deployment, planned)
+    _report(command, planned)
     refused = (one for one in deployment.findings if is_refused(one, planned.fail_on))
     if codes := ", ".join(sorted({one.code or "a warning" for one in refused})):
         render.note(f"a deployment would fail: the stack's x-swarmpy.fail_on refuses {codes}")
@@ -373,16 +390,15 @@ def _execute(command: Command, deployment: Deployment) -> None:
     """Commit the deployment, and wait for its outcome."""
     client, flags = command.client, command.flags
     response = client.run(deployment.commit(flags.timeout))
-    _report(command, deployment, response)
+    _report(command, response)
     show_deployed(response.changes, verbose=flags.verbose)
     wait(client, response, flags, "deployment", undo_command(response))
 
 
-def _report(command: Command, deployment: Deployment, response: DeployStackResponse) -> None:
-    client, loaded = command.client, command.loaded
-    client.client._report_result(deployment, loaded, response)
+def _report(command: Command, response: DeployStackResponse) -> None:
+    """Print the notes about the files, unless nothing changes, and the waiting findings."""
     if any(change.action != "unchanged" for change in response.changes):
-        command.printer.show(loaded.findings)
+        command.printer.show(command.loaded.findings)
     command.printer.flush()
 
 

@@ -31,6 +31,7 @@ from swarmpy.cli.output.progress import explain_interrupt, wait
 from swarmpy.cli.output.render import ProgressMode
 from swarmpy.cli.output.serialize import plain
 from swarmpy.cli.output.table import Columns
+from swarmpy.client.api.git_sources import followed_source
 from swarmpy.client.deploy.commits import awaited_commit, until_decided, until_ready
 from swarmpy.core.stack.git_source import (
     INTERVAL_MAX_S,
@@ -222,7 +223,7 @@ def follow(
     has_others = flags.take_over or flags.env_rm or flags.allow_build is not None
     with SyncClient.connect() as client:
         if url is None and not (chosen or settings or secrets or has_others):
-            source = client.run(client.client._source(stack))
+            source = client.run(followed_source(client.client, stack))
             if flags.output is Format.TABLE:
                 show_source(source, truncate=False)
             else:

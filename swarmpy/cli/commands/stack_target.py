@@ -10,6 +10,7 @@ from swarmpy import SyncClient
 from swarmpy.cli.output.findings import FindingPrinter
 from swarmpy.client.deploy.checkout import read_checkout
 from swarmpy.client.deploy.deployment import require_context
+from swarmpy.client.deploy.preparation import compare_project
 from swarmpy.client.transport.address import selected_context
 from swarmpy.client.transport.targets import DEFAULT_CONTEXT
 from swarmpy.core.findings.catalogue.origin import STACK_NAMED_LIKE_SERVICE
@@ -31,13 +32,13 @@ def check_target_of_invalid_files(
     Raises:
         InvalidInput: `x-swarmpy.context` does not allow the context.
     """
-    from swarmpy.manifest.load import _declared_contexts, stack_name  # noqa: PLC0415  slow
+    from swarmpy.manifest.load import declared_contexts, stack_name  # noqa: PLC0415  slow
 
     if not _can_read_again(paths):
         return
     try:
         stack = name or stack_name(paths, os.environ)
-        allowed = _declared_contexts(paths, stack, os.environ)
+        allowed = declared_contexts(paths, stack, os.environ)
     except InvalidInput:  # the caller reports what is wrong with the files
         return
     context = selected_context()
@@ -45,7 +46,7 @@ def check_target_of_invalid_files(
     with suppress(SwarmPyError):
         client = connect()
         checkout = client.run(read_checkout(paths, ()))
-        printer.show(client.run(client.client._compare_project(stack, checkout)))
+        printer.show(client.run(compare_project(client.client, stack, checkout)))
 
 
 def mistaken_service_name(client: SyncClient, loaded: LoadedStack) -> list[Finding]:

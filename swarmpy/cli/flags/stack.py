@@ -16,6 +16,7 @@ from swarmpy.cli.flags.base import AllowEmptySecretsOption, ShowValuesOption, Wa
 from swarmpy.cli.flags.resolve_image import ResolveImageOption
 from swarmpy.cli.output import render
 from swarmpy.cli.output.findings import FindingPrinter
+from swarmpy.client.deploy.stored_inputs import labels_in_swarm
 from swarmpy.errors import InvalidInput, SwarmPyError
 from swarmpy.manifest import DEFAULT_FILES
 from swarmpy.pb.findings_pb2 import FINDING_SEVERITY_NOTE
@@ -184,7 +185,7 @@ class PlanFlags:
 def _labels_of_services() -> list[dict[str, str]]:
     """Return the merged service and container labels in the swarm; [] if it is unreachable."""
     with suppress(SwarmPyError), SyncClient.connect() as client:
-        return client.run(client.client._labels())
+        return client.run(labels_in_swarm(client.client))
     return []
 
 

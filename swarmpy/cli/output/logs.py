@@ -162,11 +162,13 @@ def print_logs(client: SyncClient, source: LogSource, flags: LogFlags) -> None:
 
 def print_stack_logs(client: SyncClient, stack: str, names: Sequence[str], flags: LogFlags) -> None:
     """Print the logs of a stack's named services, or of all, on stdout. Raises Unavailable."""
+    from swarmpy.client.deploy.stack_services import selected_services  # noqa: PLC0415  not for listings
+
     arguments = _arguments(flags)
     if flags.has_time_range:
         service_ids, streams = [], [client.stack_logs(stack, *names, **arguments)]
     else:
-        rows = client.run(client.client._selected(stack, names))  # noqa: SLF001  not for users
+        rows = client.run(selected_services(client.client, stack, names))
         service_ids = [row.id for row in rows]
         streams = [client.logs(service_id, **arguments) for service_id in service_ids]
     _print_all(client, service_ids, streams, flags, lambda _line: sys.stdout)

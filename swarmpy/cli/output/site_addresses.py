@@ -75,7 +75,7 @@ def show_addresses(
 async def _read_rows(
     client: Client, stack: Stack, progress: Progress, nodes: Sequence[Node]
 ) -> list[Row]:
-    address = client._connection.address  # noqa: SLF001  not a part of the SDK
+    address = client.connection.address
     async with raising_first_error() as group:  # together, they take one round trip
         host = group.create_task(asyncio.to_thread(connected_host, address))
         routes = group.create_task(client.routes(stack=stack.name))

@@ -71,17 +71,17 @@ class AccountCalls(Calls):
             pod_security=pod_security,
             addresses=addresses,
         )
-        return await self._connection.write(lambda c: c.AddUser, request)
+        return await self.connection.write(lambda c: c.AddUser, request)
 
     async def users(self, namespace: str = "") -> list[User]:
         """Return the users of a namespace, or all that the caller may see."""
         request = ListUsersRequest(namespace=namespace)
-        return list((await self._connection.read(lambda c: c.ListUsers, request)).users)
+        return list((await self.connection.read(lambda c: c.ListUsers, request)).users)
 
     async def remove_user(self, name: str, namespace: str) -> None:
         """Remove a user. Its credentials and its invitation stop working. Raises NotFound."""
         request = RemoveUserRequest(name=name, namespace=namespace)
-        await self._connection.write(lambda c: c.RemoveUser, request)
+        await self.connection.write(lambda c: c.RemoveUser, request)
 
     async def accept_invitation(self) -> Membership:
         """Exchange the invitation that this client is connected with for a credential.
@@ -97,10 +97,10 @@ class AccountCalls(Calls):
 
         key_pem, csr_pem = new_key_and_csr()
         request = AcceptInvitationRequest(csr_pem=csr_pem)
-        response = await self._connection.write(lambda c: c.AcceptInvitation, request)
+        response = await self.connection.write(lambda c: c.AcceptInvitation, request)
         identity = NodeIdentity.read(response.certificate_pem, key_pem, response.ca_certificate_pem)
         managers = tuple(response.managers)
-        return Membership(response.user, identity, managers, self._connection.address)
+        return Membership(response.user, identity, managers, self.connection.address)
 
     async def certify_account(self, account: str, *, ttl_s: float = 0) -> NodeIdentity:
         """Issue an identity for use with `Client.connect`. A `ttl_s` of 0 means one hour.
@@ -115,7 +115,7 @@ class AccountCalls(Calls):
 
         key_pem, csr_pem = new_key_and_csr()
         request = CertifyAccountRequest(account=account, csr_pem=csr_pem, ttl_s=ttl_s)
-        response = await self._connection.read(lambda c: c.CertifyAccount, request)
+        response = await self.connection.read(lambda c: c.CertifyAccount, request)
         return NodeIdentity.read(response.certificate_pem, key_pem, response.ca_certificate_pem)
 
     async def create_account_token(
@@ -135,7 +135,7 @@ class AccountCalls(Calls):
         request = CreateAccountTokenRequest(
             namespace=namespace, account=account, audiences=audiences, ttl_s=ttl_s, dry_run=dry_run
         )
-        return await self._connection.read(lambda c: c.CreateAccountToken, request)
+        return await self.connection.read(lambda c: c.CreateAccountToken, request)
 
     async def check_access(
         self, question: AccessQuestion | None = None, *, account: str = "", enforce: bool = False
@@ -147,7 +147,7 @@ class AccountCalls(Calls):
                 access is denied. The managers audit both.
         """
         request = CheckAccessRequest(account=account, question=question, enforce=enforce)
-        return await self._connection.read(lambda c: c.CheckAccess, request)
+        return await self.connection.read(lambda c: c.CheckAccess, request)
 
     async def check_subject_access(
         self, user: str, groups: Sequence[str], question: AccessQuestion, *, local: bool = False
@@ -161,7 +161,7 @@ class AccountCalls(Calls):
         request = CheckSubjectAccessRequest(
             user=user, groups=groups, question=question, local=local
         )
-        return await self._connection.read(lambda c: c.CheckSubjectAccess, request)
+        return await self.connection.read(lambda c: c.CheckSubjectAccess, request)
 
     async def check_token(self, token: str, audiences: Sequence[str] = ()) -> CheckTokenResponse:
         """Return the user of a bearer token, or in `error` why it is not valid.
@@ -170,12 +170,12 @@ class AccountCalls(Calls):
             PermissionDenied: the caller may not create `tokenreviews`.
         """
         request = CheckTokenRequest(token=token, audiences=audiences)
-        return await self._connection.read(lambda c: c.CheckToken, request)
+        return await self.connection.read(lambda c: c.CheckToken, request)
 
     async def access_rules(self, namespace: str, *, account: str = "") -> list[AccessRule]:
         """Return the rules that apply to the caller, or to `account`, in a namespace."""
         request = CheckAccessRequest(account=account, rules_in=namespace)
-        response = await self._connection.read(lambda c: c.CheckAccess, request)
+        response = await self.connection.read(lambda c: c.CheckAccess, request)
         return list(response.rules.rules)
 
     async def require_impersonation(self, user: str) -> None:
@@ -190,12 +190,12 @@ class AccountCalls(Calls):
 
     async def audit_entries(self, query: AuditQuery | None = None) -> AuditEntries:
         """Search the audit logs of all managers; by default for the newest 100 entries."""
-        return await self._connection.read(lambda c: c.ListAuditEntries, query or AuditQuery())
+        return await self.connection.read(lambda c: c.ListAuditEntries, query or AuditQuery())
 
     async def credentials(self, account: str = "") -> list[AccountCredential]:
         """Return the unexpired credentials of one account, or of all, including revoked ones."""
         request = ListCredentialsRequest(account=account)
-        return list((await self._connection.read(lambda c: c.ListCredentials, request)).credentials)
+        return list((await self.connection.read(lambda c: c.ListCredentials, request)).credentials)
 
     async def revoke_credential(
         self, credential_id: str = "", *, account: str = "", certificate_pem: bytes = b""
@@ -211,4 +211,4 @@ class AccountCalls(Calls):
         request = RevokeCredentialRequest(
             id=credential_id, account=account, certificate_pem=certificate_pem
         )
-        return await self._connection.write(lambda c: c.RevokeCredential, request)
+        return await self.connection.write(lambda c: c.RevokeCredential, request)

@@ -37,7 +37,7 @@ class ClusterCalls(Calls):
         Raises:
             NoLeader: the managers have lost quorum.
         """
-        return await self._connection.read(lambda c: c.GetHealth, GetHealthRequest())
+        return await self.connection.read(lambda c: c.GetHealth, GetHealthRequest())
 
     async def metric_history(  # noqa: PLR0913  one parameter per field of the request
         self,
@@ -73,7 +73,7 @@ class ClusterCalls(Calls):
         request = GetMetricHistoryRequest(
             latest_only=latest_only, hosts=hosts, since_ms=since_ms, until_ms=until_ms, **given
         )
-        return await self._connection.read(lambda c: c.GetMetricHistory, request)
+        return await self.connection.read(lambda c: c.GetMetricHistory, request)
 
     async def create_dashboard_link(self, *, token: str = "") -> DashboardLink:
         """Return a link that logs a browser in once, as the caller or as the account of `token`.
@@ -82,7 +82,7 @@ class ClusterCalls(Calls):
             WrongState: the dashboard is not enabled.
         """
         request = CreateDashboardLinkRequest(token=token)
-        return await self._connection.read(lambda c: c.CreateDashboardLink, request)
+        return await self.connection.read(lambda c: c.CreateDashboardLink, request)
 
     async def revoke_dashboard_ticket(self, ticket: str) -> None:
         """Invalidate a login link's code or a session cookie on all managers.
@@ -91,7 +91,7 @@ class ClusterCalls(Calls):
             PermissionDenied: it is invalid, has expired or is already revoked.
         """
         request = RevokeDashboardTicketRequest(ticket=ticket)
-        await self._connection.write(lambda c: c.RevokeDashboardTicket, request)
+        await self.connection.write(lambda c: c.RevokeDashboardTicket, request)
 
     async def update_cluster(
         self,
@@ -123,11 +123,11 @@ class ClusterCalls(Calls):
             acme_dns=acme_dns,
             acme_dns_approve_routes=acme_dns_approve_routes,
         )
-        return await self._connection.write(lambda c: c.UpdateCluster, request)
+        return await self.connection.write(lambda c: c.UpdateCluster, request)
 
     async def unlock_key(self) -> str:
         """Return the key that unlocks managers; "" while autolock is off."""
-        response = await self._connection.read(lambda c: c.GetUnlockKey, GetUnlockKeyRequest())
+        response = await self.connection.read(lambda c: c.GetUnlockKey, GetUnlockKeyRequest())
         return response.key
 
     async def rotate_unlock_key(self, key: str = "") -> str:
@@ -137,7 +137,7 @@ class ClusterCalls(Calls):
             WrongState: autolock is off.
         """
         request = RotateUnlockKeyRequest(key=key)
-        return (await self._connection.write(lambda c: c.RotateUnlockKey, request)).key
+        return (await self.connection.write(lambda c: c.RotateUnlockKey, request)).key
 
     async def rotate_ca(self, *, pause: bool = False) -> Cluster:
         """Start a CA rotation, or resume a paused one, and return without waiting for it.
@@ -148,7 +148,7 @@ class ClusterCalls(Calls):
         Raises:
             WrongState: it is too late to pause.
         """
-        return await self._connection.write(lambda c: c.RotateCa, RotateCaRequest(pause=pause))
+        return await self.connection.write(lambda c: c.RotateCa, RotateCaRequest(pause=pause))
 
     async def set_sso(self, settings: SsoSettings) -> SsoStatus:
         """Set up single sign-on, or replace its settings.
@@ -158,19 +158,19 @@ class ClusterCalls(Calls):
         Raises:
             WrongState: the leader cannot use the provider.
         """
-        return await self._connection.write(lambda c: c.SetSso, SetSsoRequest(settings=settings))
+        return await self.connection.write(lambda c: c.SetSso, SetSsoRequest(settings=settings))
 
     async def sso(self) -> SsoStatus:
         """Return the settings of single sign-on without the secret, and check the provider."""
-        return await self._connection.read(lambda c: c.GetSso, GetSsoRequest())
+        return await self.connection.read(lambda c: c.GetSso, GetSsoRequest())
 
     async def remove_sso(self) -> None:
         """Turn single sign-on off, and end all credentials from it."""
-        await self._connection.write(lambda c: c.RemoveSso, RemoveSsoRequest())
+        await self.connection.write(lambda c: c.RemoveSso, RemoveSsoRequest())
 
     async def backup(self) -> BackupContent:
         """Return the swarm's complete state. It includes secrets, so encrypt it before
         storing it.
         """
-        chunks = self._connection.stream(lambda c: c.GetBackup, GetBackupRequest())
+        chunks = self.connection.stream(lambda c: c.GetBackup, GetBackupRequest())
         return BackupContent.FromString(b"".join([chunk.data async for chunk in chunks]))

@@ -46,7 +46,7 @@ class DependencyCalls(Calls):
         spec = ConfigSpec(
             name=name, data=data, entries=entries or {}, template=template, labels=labels or {}
         )
-        return await self._connection.write(
+        return await self.connection.write(
             lambda c: c.CreateConfig, CreateConfigRequest(spec=spec, in_stack=bool(stack))
         )
 
@@ -58,7 +58,7 @@ class DependencyCalls(Calls):
             InvalidInput: a spec is invalid, or the batch exceeds 1,000 configs or 1.5 MB.
         """
         request = BatchCreateConfigsRequest(specs=specs)
-        return (await self._connection.write(lambda c: c.BatchCreateConfigs, request)).ids[:]
+        return (await self.connection.write(lambda c: c.BatchCreateConfigs, request)).ids[:]
 
     async def update_config(  # as `create_config`
         self,
@@ -84,22 +84,20 @@ class DependencyCalls(Calls):
         spec = ConfigSpec(
             name=name, data=data, entries=entries or {}, template=template, labels=labels or {}
         )
-        return await self._connection.write(
-            lambda c: c.UpdateConfig, UpdateConfigRequest(spec=spec)
-        )
+        return await self.connection.write(lambda c: c.UpdateConfig, UpdateConfigRequest(spec=spec))
 
     async def config(self, ref: str) -> Config:
         """Return the newest version of a config. Raises NotFound."""
-        return await self._connection.read(lambda c: c.GetConfig, GetConfigRequest(config=ref))
+        return await self.connection.read(lambda c: c.GetConfig, GetConfigRequest(config=ref))
 
     async def configs(self) -> list[Config]:
         """Return every version of every config, with its data."""
-        response = await self._connection.read(lambda c: c.ListConfigs, ListConfigsRequest())
+        response = await self.connection.read(lambda c: c.ListConfigs, ListConfigsRequest())
         return list(response.configs)
 
     async def remove_config(self, ref: str) -> None:
         """Remove a config with all its versions. Raises InUse."""
-        await self._connection.write(lambda c: c.RemoveConfig, RemoveConfigRequest(config=ref))
+        await self.connection.write(lambda c: c.RemoveConfig, RemoveConfigRequest(config=ref))
 
     async def create_secret(  # one parameter per option of `secret create`
         self,
@@ -124,14 +122,14 @@ class DependencyCalls(Calls):
         spec = SecretSpec(
             name=name, data=data, entries=entries or {}, template=template, labels=labels or {}
         )
-        return await self._connection.write(
+        return await self.connection.write(
             lambda c: c.CreateSecret, CreateSecretRequest(spec=spec, in_stack=bool(stack))
         )
 
     async def create_secrets(self, specs: Iterable[SecretSpec]) -> list[str]:
         """Create several secrets atomically and return their IDs; see `create_configs`."""
         request = BatchCreateSecretsRequest(specs=specs)
-        return (await self._connection.write(lambda c: c.BatchCreateSecrets, request)).ids[:]
+        return (await self.connection.write(lambda c: c.BatchCreateSecrets, request)).ids[:]
 
     async def update_secret(  # noqa: PLR0913  as `create_secret`
         self,
@@ -159,38 +157,38 @@ class DependencyCalls(Calls):
         spec = SecretSpec(
             name=name, data=data, entries=entries or {}, template=template, labels=labels or {}
         )
-        return await self._connection.write(
+        return await self.connection.write(
             lambda c: c.UpdateSecret,
             UpdateSecretRequest(spec=spec, refuse_emptied_secrets=not allow_empty_secrets),
         )
 
     async def secret(self, ref: str) -> Secret:
         """Return a secret's newest version, with sizes instead of data. Raises NotFound."""
-        return await self._connection.read(lambda c: c.GetSecret, GetSecretRequest(secret=ref))
+        return await self.connection.read(lambda c: c.GetSecret, GetSecretRequest(secret=ref))
 
     async def secrets(self) -> list[Secret]:
         """Return every version of every secret, without its data."""
-        response = await self._connection.read(lambda c: c.ListSecrets, ListSecretsRequest())
+        response = await self.connection.read(lambda c: c.ListSecrets, ListSecretsRequest())
         return list(response.secrets)
 
     async def remove_secret(self, ref: str) -> None:
         """Remove a secret with all its versions. Raises InUse."""
-        await self._connection.write(lambda c: c.RemoveSecret, RemoveSecretRequest(secret=ref))
+        await self.connection.write(lambda c: c.RemoveSecret, RemoveSecretRequest(secret=ref))
 
     async def create_network(self, spec: NetworkSpec) -> Network:
         """Create a network. A subnet is allocated if the spec has none."""
-        return await self._connection.write(
+        return await self.connection.write(
             lambda c: c.CreateNetwork, CreateNetworkRequest(spec=spec)
         )
 
     async def networks(self) -> list[Network]:
         """Return every network."""
-        response = await self._connection.read(lambda c: c.ListNetworks, ListNetworksRequest())
+        response = await self.connection.read(lambda c: c.ListNetworks, ListNetworksRequest())
         return list(response.networks)
 
     async def remove_network(self, ref: str) -> None:
         """Remove a network. Raises InUse."""
-        await self._connection.write(lambda c: c.RemoveNetwork, RemoveNetworkRequest(network=ref))
+        await self.connection.write(lambda c: c.RemoveNetwork, RemoveNetworkRequest(network=ref))
 
 
 def _in_stack(name: str, stack: str) -> str:

@@ -34,13 +34,13 @@ class DockerSemanticsCalls(Calls):
             image_digests=image_digests,
             always_keep_previous=True,
         )
-        return await self._connection.write(lambda c: c.UpdateService, request)
+        return await self.connection.write(lambda c: c.UpdateService, request)
 
     async def check_service(self, spec: ServiceSpec, replaced: Service | None = None) -> None:
         """Raise as `create_service`, or as `replace_service` for `replaced`. Writes nothing."""
         if replaced is None:
             create = CreateServiceRequest(spec=spec, dry_run=True)
-            await self._connection.read(lambda c: c.CreateService, create)
+            await self.connection.read(lambda c: c.CreateService, create)
             return
         update = UpdateServiceRequest(
             service=replaced.id,
@@ -49,12 +49,12 @@ class DockerSemanticsCalls(Calls):
             always_keep_previous=True,
             dry_run=True,
         )
-        await self._connection.read(lambda c: c.UpdateService, update)
+        await self.connection.read(lambda c: c.UpdateService, update)
 
     async def swap_service(self, service: Service) -> Service:
         """Roll back by exchanging the spec with the previous one, including the replica count."""
         request = RollbackServiceRequest(service=service.id, version=service.version, swap=True)
-        return await self._connection.write(lambda c: c.RollbackService, request)
+        return await self.connection.write(lambda c: c.RollbackService, request)
 
     async def replace_node_spec(self, node: Node, spec: NodeSpec) -> Node:
         """Set a node's name, labels, role and availability. Taints and maintenance are kept."""
@@ -69,7 +69,7 @@ class DockerSemanticsCalls(Calls):
             request.role = spec.role
         if spec.availability != node.spec.availability:
             request.availability = spec.availability
-        return await self._connection.write(lambda c: c.UpdateNode, request)
+        return await self.connection.write(lambda c: c.UpdateNode, request)
 
     async def relabel_file(
         self, file: Config | Secret, labels: Mapping[str, str], *, expected_data: bytes = b""
@@ -83,14 +83,14 @@ class DockerSemanticsCalls(Calls):
             version=file.version, labels=labels, expected_data=expected_data
         )
         setattr(request, "secret" if isinstance(file, Secret) else "config", file.id)
-        await self._connection.write(lambda c: c.RelabelFile, request)
+        await self.connection.write(lambda c: c.RelabelFile, request)
 
     async def remove_and_prune(self, row: Service | Network | Config | Secret) -> None:
         """Remove an object, and its stack if that becomes empty. Raises InUse.
 
         The name of a service that was written through the Docker API is free at once.
         """
-        write = self._connection.write
+        write = self.connection.write
         match row:
             case Service():
                 service = RemoveServiceRequest(service=row.id, prune_stack=True, release_name=True)

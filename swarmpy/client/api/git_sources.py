@@ -83,7 +83,7 @@ class GitSourceCalls(ServiceCalls, StackCalls):
             take_over=take_over,
             unset_variables=unset_variables,
         )
-        return await self._connection.write(lambda c: c.FollowStack, request, extra_s=_FETCH_S)
+        return await self.connection.write(lambda c: c.FollowStack, request, extra_s=_FETCH_S)
 
     async def git_sources(self, stack: str = "") -> list[GitSource]:
         """List what one stack or all stacks follow, with their latest commits and no secrets.
@@ -91,10 +91,12 @@ class GitSourceCalls(ServiceCalls, StackCalls):
         With `stack`, a commit that is being built has the end of its output in `build_log`.
         """
         request = ListGitSourcesRequest(stack=stack)
-        return list((await self._connection.read(lambda c: c.ListGitSources, request)).sources)
+        return list((await self.connection.read(lambda c: c.ListGitSources, request)).sources)
 
-    async def _source(self, stack: str) -> GitSource:
-        for source in await self.git_sources(stack):
-            return source
-        remedy = f"swarmpy stack follow {stack} URL"
-        raise NotFound(f"stack {stack!r} does not follow a repository", remedy=remedy)
+
+async def followed_source(client: GitSourceCalls, stack: str) -> GitSource:
+    """Return what a stack follows. Raises NotFound."""
+    for source in await client.git_sources(stack):
+        return source
+    remedy = f"swarmpy stack follow {stack} URL"
+    raise NotFound(f"stack {stack!r} does not follow a repository", remedy=remedy)

@@ -24,7 +24,7 @@ class LoadBalancerCalls(Calls):
             NotFound: one of its networks does not exist.
         """
         request = CreateLoadBalancerRequest(spec=spec)
-        return await self._connection.write(lambda c: c.CreateLoadBalancer, request)
+        return await self.connection.write(lambda c: c.CreateLoadBalancer, request)
 
     async def update_load_balancer(
         self, spec: LoadBalancerSpec, *, version: int = 0
@@ -37,20 +37,20 @@ class LoadBalancerCalls(Calls):
             Conflict: the load balancer has changed since `version`.
         """
         request = UpdateLoadBalancerRequest(spec=spec, version=version)
-        return await self._connection.write(lambda c: c.UpdateLoadBalancer, request)
+        return await self.connection.write(lambda c: c.UpdateLoadBalancer, request)
 
     async def load_balancers(self) -> list[LoadBalancerSummary]:
         """List load balancers, each with its ready task count or the reason why it has none."""
         request = ListLoadBalancersRequest()
-        response = await self._connection.read(lambda c: c.ListLoadBalancers, request)
+        response = await self.connection.read(lambda c: c.ListLoadBalancers, request)
         return list(response.load_balancers)
 
     async def load_balancer(self, ref: str) -> LoadBalancerSummary:
         """Return one load balancer. Raises NotFound."""
         request = GetLoadBalancerRequest(load_balancer=ref)
-        return await self._connection.read(lambda c: c.GetLoadBalancer, request)
+        return await self.connection.read(lambda c: c.GetLoadBalancer, request)
 
     async def remove_load_balancer(self, ref: str) -> None:
         """Remove a load balancer. Its tasks keep running. Raises NotFound."""
         request = RemoveLoadBalancerRequest(load_balancer=ref)
-        await self._connection.write(lambda c: c.RemoveLoadBalancer, request)
+        await self.connection.write(lambda c: c.RemoveLoadBalancer, request)

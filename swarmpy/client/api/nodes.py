@@ -38,19 +38,19 @@ class NodeCalls(Calls):
 
     async def cluster(self) -> Cluster:
         """Return the cluster object: the swarm's ID, settings and CA certificate."""
-        return await self._connection.read(lambda c: c.GetCluster, GetClusterRequest())
+        return await self.connection.read(lambda c: c.GetCluster, GetClusterRequest())
 
     async def nodes(self) -> ListNodesResponse:
         """List all nodes, with the leader and the reachable managers."""
-        return await self._connection.read(lambda c: c.ListNodes, ListNodesRequest())
+        return await self.connection.read(lambda c: c.ListNodes, ListNodesRequest())
 
     async def explain_network(self) -> ExplainNetworkResponse:
         """Have every node probe all others, and return the results. Takes a few seconds."""
-        return await self._connection.read(lambda c: c.ExplainNetwork, ExplainNetworkRequest())
+        return await self.connection.read(lambda c: c.ExplainNetwork, ExplainNetworkRequest())
 
     async def node(self, ref: str) -> Node:
         """Return one node. Raises NotFound or Ambiguous."""
-        return await self._connection.read(lambda c: c.GetNode, GetNodeRequest(node=ref))
+        return await self.connection.read(lambda c: c.GetNode, GetNodeRequest(node=ref))
 
     async def node_what_if(
         self, ref: str, *, planned: Sequence[str] = (), move_volumes: bool = False
@@ -65,14 +65,14 @@ class NodeCalls(Calls):
             WrongState: a manager runs a version that cannot tell.
         """
         request = NodeWhatIfRequest(node=ref, planned=planned, move_volumes=move_volumes)
-        return await self._connection.read(lambda c: c.NodeWhatIf, request)
+        return await self.connection.read(lambda c: c.NodeWhatIf, request)
 
     async def advance_reboot(self, request: AdvanceRebootRequest) -> AdvanceRebootResponse:
         """Enter or continue a phase of a planned reboot. Repeat the call until nothing is awaited.
 
         The caller reboots the host, as `swarmpy machine reboot` does over SSH.
         """
-        return await self._connection.write(lambda c: c.AdvanceReboot, request)
+        return await self.connection.write(lambda c: c.AdvanceReboot, request)
 
     async def update_node(
         self,
@@ -93,14 +93,14 @@ class NodeCalls(Calls):
             labels_remove=labels_remove,
             public_address=public_address,
         )
-        return await self._connection.write(lambda c: c.UpdateNode, request)
+        return await self.connection.write(lambda c: c.UpdateNode, request)
 
     async def taint_node(
         self, ref: str, *, add: Sequence[Taint] = (), remove: Sequence[str] = ()
     ) -> Node:
         """Add taints, remove those with the keys in `remove`, and return the updated node."""
         request = UpdateNodeRequest(node=ref, taints_add=add, taints_remove=remove)
-        return await self._connection.write(lambda c: c.UpdateNode, request)
+        return await self.connection.write(lambda c: c.UpdateNode, request)
 
     async def maintain_node(self, ref: str, starts_at_ms: int, ends_at_ms: int) -> Node:
         """Set a maintenance window, in ms since the Unix epoch, during which the node is drained.
@@ -109,7 +109,7 @@ class NodeCalls(Calls):
         """
         window = MaintenanceWindow(starts_at_ms=starts_at_ms, ends_at_ms=ends_at_ms)
         request = UpdateNodeRequest(node=ref, maintenance=window)
-        return await self._connection.write(lambda c: c.UpdateNode, request)
+        return await self.connection.write(lambda c: c.UpdateNode, request)
 
     async def rebalance(self, *, dry_run: bool = False, most: int = 0) -> list[TaskMove]:
         """Move up to `most` tasks to spread services more evenly, and return the moves.
@@ -117,13 +117,13 @@ class NodeCalls(Calls):
         Tasks move as fast as their services' disruption budgets allow. A dry run moves none.
         """
         request = RebalanceRequest(dry_run=dry_run, most=most)
-        response = await self._connection.write(lambda c: c.Rebalance, request)
+        response = await self.connection.write(lambda c: c.Rebalance, request)
         return list(response.moves)
 
     async def remove_node(self, ref: str, *, force: bool = False) -> None:
         """Remove a node. Without `force`, the node must be down."""
         request = RemoveNodeRequest(node=ref, force=force)
-        await self._connection.write(lambda c: c.RemoveNode, request)
+        await self.connection.write(lambda c: c.RemoveNode, request)
 
     async def create_token(
         self,
@@ -142,13 +142,13 @@ class NodeCalls(Calls):
             NotFound: the node does not exist.
         """
         request = CreateTokenRequest(role=role, ttl_s=ttl_s, uses=uses, node=node)
-        return await self._connection.write(lambda c: c.CreateToken, request)
+        return await self.connection.write(lambda c: c.CreateToken, request)
 
     async def tokens(self) -> list[JoinToken]:
         """List join tokens, without their secrets."""
-        response = await self._connection.read(lambda c: c.ListTokens, ListTokensRequest())
+        response = await self.connection.read(lambda c: c.ListTokens, ListTokensRequest())
         return list(response.tokens)
 
     async def revoke_token(self, token_id: str) -> None:
         """Revoke a join token. Raises NotFound."""
-        await self._connection.write(lambda c: c.RevokeToken, RevokeTokenRequest(id=token_id))
+        await self.connection.write(lambda c: c.RevokeToken, RevokeTokenRequest(id=token_id))

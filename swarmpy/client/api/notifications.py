@@ -52,22 +52,22 @@ class NotificationCalls(Calls):
             severity=_SEVERITIES[severity],
             namespaces=[namespaces] if isinstance(namespaces, str) else namespaces,
         )
-        return await self._connection.write(lambda c: c.AddReceiver, request, extra_s=DELIVERY_S)
+        return await self.connection.write(lambda c: c.AddReceiver, request, extra_s=DELIVERY_S)
 
     async def receivers(self) -> list[Receiver]:
         """List the receivers, without their URLs."""
-        response = await self._connection.read(lambda c: c.ListReceivers, ListReceiversRequest())
+        response = await self.connection.read(lambda c: c.ListReceivers, ListReceiversRequest())
         return list(response.receivers)
 
     async def test_receiver(self, name: str) -> None:
         """Send a test message or one heartbeat. Raises WrongState if it is not delivered."""
         request = TestReceiverRequest(receiver=_checked(name))
-        await self._connection.write(lambda c: c.TestReceiver, request, extra_s=DELIVERY_S)
+        await self.connection.write(lambda c: c.TestReceiver, request, extra_s=DELIVERY_S)
 
     async def remove_receiver(self, name: str) -> None:
         """Remove a receiver, with its URL and its undelivered messages, and close its incidents."""
         request = RemoveReceiverRequest(receiver=_checked(name))
-        await self._connection.write(lambda c: c.RemoveReceiver, request, extra_s=DELIVERY_S)
+        await self.connection.write(lambda c: c.RemoveReceiver, request, extra_s=DELIVERY_S)
 
 
 def _checked(name: str) -> str:

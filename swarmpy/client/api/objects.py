@@ -27,7 +27,7 @@ class ObjectCalls(Calls):
 
         Returns the outcome for each object. Raises AlreadyExists, NotFound, InvalidInput or InUse.
         """
-        return await self._connection.write(lambda c: c.ApplyObjects, request)
+        return await self.connection.write(lambda c: c.ApplyObjects, request)
 
     async def delete_objects(
         self, objects: Iterable[ObjectName], *, dry_run: bool = False
@@ -37,7 +37,7 @@ class ObjectCalls(Calls):
         Raises InUse, and removes nothing, if a remaining object depends on one of them.
         """
         request = DeleteObjectsRequest(objects=objects, dry_run=dry_run)
-        response = await self._connection.write(lambda c: c.DeleteObjects, request)
+        response = await self.connection.write(lambda c: c.DeleteObjects, request)
         return list(response.changes)
 
     async def write_kubernetes_objects(
@@ -59,7 +59,7 @@ class ObjectCalls(Calls):
         request = WriteKubernetesObjectsRequest(
             writes=writes, dry_run=dry_run, reason=reason, native_deletes=native_deletes
         )
-        return await self._connection.write(
+        return await self.connection.write(
             lambda c: c.WriteKubernetesObjects, request, extra_s=WEBHOOKS_S
         )
 
@@ -75,7 +75,7 @@ class ObjectCalls(Calls):
         request = ConvertKubernetesObjectsRequest(
             kind=kind, api_version=api_version, objects=objects
         )
-        response = await self._connection.read(
+        response = await self.connection.read(
             lambda c: c.ConvertKubernetesObjects, request, extra_s=WEBHOOKS_S
         )
         return list(response.objects)

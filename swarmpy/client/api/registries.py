@@ -37,15 +37,15 @@ class RegistryCalls(Calls):
             skip_verify=not verify,
             namespace=namespace,
         )
-        return await self._connection.write(lambda c: c.LoginRegistry, request)
+        return await self.connection.write(lambda c: c.LoginRegistry, request)
 
     async def registries(self, *, namespace: str = "") -> list[RegistryCredential]:
         """List all registry credentials, or those of a namespace, without passwords."""
         request = ListRegistriesRequest(namespace=namespace)
-        response = await self._connection.read(lambda c: c.ListRegistries, request)
+        response = await self.connection.read(lambda c: c.ListRegistries, request)
         return list(response.registries)
 
     async def logout_registry(self, registry: str, *, namespace: str = "") -> None:
         """Remove the credentials of a registry. Raises NotFound."""
         request = LogoutRegistryRequest(registry=registry, namespace=namespace)
-        await self._connection.write(lambda c: c.LogoutRegistry, request)
+        await self.connection.write(lambda c: c.LogoutRegistry, request)

@@ -27,18 +27,18 @@ class RouteCalls(Calls):
 
     async def routes(self, *, stack: str = "") -> list[RouteSummary]:
         """List all routes, or those of one stack, in the order in which they are matched."""
-        response = await self._connection.read(
+        response = await self.connection.read(
             lambda c: c.ListRoutes, ListRoutesRequest(stack=stack)
         )
         return list(response.routes)
 
     async def route(self, ref: str) -> RouteSummary:
         """Return one route by ID, unique ID prefix or name. Raises NotFound."""
-        return await self._connection.read(lambda c: c.GetRoute, GetRouteRequest(route=ref))
+        return await self.connection.read(lambda c: c.GetRoute, GetRouteRequest(route=ref))
 
     async def ingress(self) -> GetIngressResponse:
         """Return the counters and upstream statistics of every node's ingress router."""
-        return await self._connection.read(lambda c: c.GetIngress, GetIngressRequest())
+        return await self.connection.read(lambda c: c.GetIngress, GetIngressRequest())
 
     async def watch_ingress(self, every_s: float = 2.0) -> AsyncGenerator[GetIngressResponse]:
         """Yield the result of `ingress` every `every_s` seconds, indefinitely."""
@@ -112,7 +112,7 @@ class RouteCalls(Calls):
         self, route: str, query: AccessLogQuery, cursors: Mapping[str, int]
     ) -> AccessLogPage:
         request = GetAccessLogRequest(route=route, query=query, cursors=cursors)
-        return await self._connection.read(lambda c: c.GetAccessLog, request)
+        return await self.connection.read(lambda c: c.GetAccessLog, request)
 
     async def explain_url(
         self,
@@ -124,4 +124,4 @@ class RouteCalls(Calls):
     ) -> UrlExplanation:
         """Return the route that a request matches, and its upstream tasks. Raises InvalidInput."""
         request = ExplainUrlRequest(url=url, method=method, headers=headers, client=client)
-        return await self._connection.read(lambda c: c.ExplainUrl, request)
+        return await self.connection.read(lambda c: c.ExplainUrl, request)

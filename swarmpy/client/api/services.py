@@ -29,19 +29,19 @@ class ServiceCalls(Calls):
 
     async def create_service(self, spec: ServiceSpec) -> Service:
         """Create a service; its tasks start later. Raises AlreadyExists, InvalidInput or InUse."""
-        return await self._connection.write(
+        return await self.connection.write(
             lambda c: c.CreateService, CreateServiceRequest(spec=spec)
         )
 
     async def services(self, *, stack: str = "") -> ListServicesResponse:
         """List all services, or those of one stack, with their task counts."""
-        return await self._connection.read(
+        return await self.connection.read(
             lambda c: c.ListServices, ListServicesRequest(stack=stack)
         )
 
     async def service(self, ref: str) -> Service:
         """Return one service. Raises NotFound or Ambiguous."""
-        return await self._connection.read(lambda c: c.GetService, GetServiceRequest(service=ref))
+        return await self.connection.read(lambda c: c.GetService, GetServiceRequest(service=ref))
 
     async def update_service(
         self,
@@ -65,7 +65,7 @@ class ServiceCalls(Calls):
         request = UpdateServiceRequest(
             service=ref, version=version, spec=spec, reason=reason, image_digests=image_digests
         )
-        return await self._connection.write(lambda c: c.UpdateService, request)
+        return await self.connection.write(lambda c: c.UpdateService, request)
 
     async def scale(self, ref: str, replicas: int) -> Service:
         """Set the number of replicas, or of completions for a replicated job.
@@ -74,7 +74,7 @@ class ServiceCalls(Calls):
             WrongState: the service's mode cannot be scaled.
         """
         request = ScaleServiceRequest(service=ref, replicas=replicas)
-        return await self._connection.write(lambda c: c.ScaleService, request)
+        return await self.connection.write(lambda c: c.ScaleService, request)
 
     async def rollback(self, ref: str, *, revision: int = 0) -> Service:
         """Roll back to the previous spec, or to that of `revision`.
@@ -84,32 +84,32 @@ class ServiceCalls(Calls):
             NotFound: the revision is no longer retained, or refers to a removed object.
         """
         request = RollbackServiceRequest(service=ref, revision=revision)
-        return await self._connection.write(lambda c: c.RollbackService, request)
+        return await self.connection.write(lambda c: c.RollbackService, request)
 
     async def revisions(self, ref: str) -> list[Revision]:
         """List the service's revisions, oldest first. The last one is current."""
         request = ListRevisionsRequest(service=ref)
-        return list((await self._connection.read(lambda c: c.ListRevisions, request)).revisions)
+        return list((await self.connection.read(lambda c: c.ListRevisions, request)).revisions)
 
     async def pause(self, ref: str) -> Service:
         """Pause current and future updates of the service until it is resumed."""
         request = PauseServiceRequest(service=ref)
-        return await self._connection.write(lambda c: c.PauseService, request)
+        return await self.connection.write(lambda c: c.PauseService, request)
 
     async def resume(self, ref: str) -> Service:
         """Resume updates, including one that was paused because it failed."""
         request = ResumeServiceRequest(service=ref)
-        return await self._connection.write(lambda c: c.ResumeService, request)
+        return await self.connection.write(lambda c: c.ResumeService, request)
 
     async def promote(self, ref: str) -> Service:
         """End the service's canary and continue its update. Raises WrongState if it has none."""
         request = PromoteServiceRequest(service=ref)
-        return await self._connection.write(lambda c: c.PromoteService, request)
+        return await self.connection.write(lambda c: c.PromoteService, request)
 
     async def restart(self, ref: str) -> Service:
         """Replace every task with a rolling update. A job runs again."""
         request = RestartServiceRequest(service=ref)
-        return await self._connection.write(lambda c: c.RestartService, request)
+        return await self.connection.write(lambda c: c.RestartService, request)
 
     async def stop_services(self, *refs: str, stack: str = "") -> SetStoppedResponse:
         """Stop services, dependents first. They keep their data, logs and replica count.
@@ -118,12 +118,12 @@ class ServiceCalls(Calls):
         Pass the response to `wait_done` to wait until the containers have stopped.
         """
         request = SetStoppedRequest(stack=stack, services=refs, stopped=True)
-        return await self._connection.write(lambda c: c.SetStopped, request)
+        return await self.connection.write(lambda c: c.SetStopped, request)
 
     async def start_services(self, *refs: str, stack: str = "") -> SetStoppedResponse:
         """Start stopped services, after their dependencies. Used like `stop_services`."""
         request = SetStoppedRequest(stack=stack, services=refs)
-        return await self._connection.write(lambda c: c.SetStopped, request)
+        return await self.connection.write(lambda c: c.SetStopped, request)
 
     async def remove_service(self, ref: str, *, volumes: bool = False) -> str:
         """Stop a service's tasks and remove it. With `volumes`, also delete its slot volumes.
@@ -131,4 +131,4 @@ class ServiceCalls(Calls):
         Returns the service's ID. Use `wait_gone` to wait until the name can be reused.
         """
         request = RemoveServiceRequest(service=ref, volumes=volumes)
-        return (await self._connection.write(lambda c: c.RemoveService, request)).id
+        return (await self.connection.write(lambda c: c.RemoveService, request)).id

@@ -1,10 +1,9 @@
 """Client methods for the variables that a stack stores."""
 
 from collections.abc import Mapping, Sequence
-from contextlib import suppress
 
 from swarmpy.client.api.git_sources import GitSourceCalls
-from swarmpy.errors import InvalidInput, NotFound, PermissionDenied
+from swarmpy.errors import InvalidInput
 from swarmpy.pb.stack_variables_pb2 import (
     ListStackVariablesRequest,
     ReadStackVariablesRequest,
@@ -18,7 +17,7 @@ class StackVariableCalls(GitSourceCalls):
     async def stack_variables(self, stack: str) -> list[StackVariable]:
         """List the variables that a stack stores, without their values. Raises NotFound."""
         request = ListStackVariablesRequest(stack=stack)
-        response = await self._connection.read(lambda c: c.ListStackVariables, request)
+        response = await self.connection.read(lambda c: c.ListStackVariables, request)
         return list(response.variables)
 
     async def read_stack_variables(self, stack: str) -> dict[str, str]:
@@ -29,7 +28,7 @@ class StackVariableCalls(GitSourceCalls):
             PermissionDenied: the caller may not read the stack's secrets.
         """
         request = ReadStackVariablesRequest(stack=stack)
-        response = await self._connection.read(lambda c: c.ReadStackVariables, request)
+        response = await self.connection.read(lambda c: c.ReadStackVariables, request)
         return dict(response.values)
 
     async def update_stack_variables(
@@ -52,20 +51,4 @@ class StackVariableCalls(GitSourceCalls):
         for name in remove:
             stored_inputs.validate_variable_name(name)
         request = UpdateStackVariablesRequest(stack=stack, values=values, remove=remove)
-        return await self._connection.write(lambda c: c.UpdateStackVariables, request)
-
-    async def _listed_variables(self, stack: str) -> list[StackVariable]:
-        """Like `stack_variables`, but also for a new stack."""
-        try:
-            return await self.stack_variables(stack)
-        except NotFound, PermissionDenied:  # any deployer of a stack may list its variables
-            return []
-
-    async def _stored_values(self, stack: str) -> dict[str, str | None]:
-        """Return the stored variables for `load_stack`, with None for each unreadable value."""
-        variables = await self._listed_variables(stack)
-        values: dict[str, str | None] = {one.name: None for one in variables}
-        if any(one.readable for one in variables):  # each read is in the audit log
-            with suppress(PermissionDenied):
-                values.update(await self.read_stack_variables(stack))
-        return values
+        return await self.connection.write(lambda c: c.UpdateStackVariables, request)

@@ -120,7 +120,7 @@ class StackCalls(Calls):
     ) -> Deployment:
         from swarmpy.client.deploy.deployment import Deployment  # noqa: PLC0415  not for listings
 
-        return Deployment(self._connection, request, fail_on, on_finding)
+        return Deployment(self.connection, request, fail_on, on_finding)
 
     async def plan_stack(  # noqa: PLR0913  one for each field of the request
         self,
@@ -164,7 +164,7 @@ class StackCalls(Calls):
     async def stack_revisions(self, name: str) -> list[StackRevision]:
         """List the revisions of a stack, oldest first."""
         request = ListStackRevisionsRequest(stack=name)
-        response = await self._connection.read(lambda c: c.ListStackRevisions, request)
+        response = await self.connection.read(lambda c: c.ListStackRevisions, request)
         return list(response.revisions)
 
     async def deployment_report(self, name: str) -> DeploymentReport | None:
@@ -173,7 +173,7 @@ class StackCalls(Calls):
         The result is None if that deployment has not failed.
         """
         request = ListStackRevisionsRequest(stack=name)
-        response = await self._connection.read(lambda c: c.ListStackRevisions, request)
+        response = await self.connection.read(lambda c: c.ListStackRevisions, request)
         return response.report if response.HasField("report") else None
 
     async def _revision(self, name: str, number: int = 0) -> StackRevision:
@@ -259,12 +259,12 @@ class StackCalls(Calls):
 
     async def stacks(self) -> list[StackSummary]:
         """List all stacks with their service and task counts."""
-        response = await self._connection.read(lambda c: c.ListStacks, ListStacksRequest())
+        response = await self.connection.read(lambda c: c.ListStacks, ListStacksRequest())
         return list(response.stacks)
 
     async def stack(self, name: str) -> GetStackResponse:
         """Return one stack with its services and tasks. Raises NotFound."""
-        return await self._connection.read(lambda c: c.GetStack, GetStackRequest(stack=name))
+        return await self.connection.read(lambda c: c.GetStack, GetStackRequest(stack=name))
 
     async def remove_stack(
         self,
@@ -285,12 +285,12 @@ class StackCalls(Calls):
         # The removal raises its own errors, and a role may allow it but not this read.
         with suppress(NotFound, PermissionDenied), reported_to(before.append):
             preview = GetStackRequest(stack=name, before_removal=True)
-            await self._connection.read(lambda c: c.GetStack, preview)
+            await self.connection.read(lambda c: c.GetStack, preview)
         for one in before:
             (on_finding or warn)(one)
         with reported_to(after.append):
             request = RemoveStackRequest(stack=name, volumes=volumes)
-            response = await self._connection.write(lambda c: c.RemoveStack, request)
+            response = await self.connection.write(lambda c: c.RemoveStack, request)
         for one in after:
             if one not in before:
                 (on_finding or warn)(one)

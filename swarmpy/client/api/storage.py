@@ -23,16 +23,16 @@ class StorageCalls(Calls):
     async def disk_usage(self, nodes: Iterable[str] = ()) -> list[NodeDiskUsage]:
         """Return the space that images, containers, logs and volumes use. Raises NotFound."""
         request = GetDiskUsageRequest(nodes=nodes)
-        return list((await self._connection.read(lambda c: c.GetDiskUsage, request)).nodes)
+        return list((await self.connection.read(lambda c: c.GetDiskUsage, request)).nodes)
 
     async def pools(self, nodes: Iterable[str] = ()) -> ListPoolsResponse:
         """Return the btrfs pools on the nodes' disks, with those that are orphaned."""
-        return await self._connection.read(lambda c: c.ListPools, ListPoolsRequest(nodes=nodes))
+        return await self.connection.read(lambda c: c.ListPools, ListPoolsRequest(nodes=nodes))
 
     async def remove_pool(self, name: str, *, node: str) -> StoredPool:
         """Remove an orphaned pool with all its data. Raises NotFound, InUse and WrongState."""
         request = RemovePoolRequest(node=node, name=name)
-        return await self._connection.write(lambda c: c.RemovePool, request)
+        return await self.connection.write(lambda c: c.RemovePool, request)
 
     async def prune(
         self, nodes: Iterable[str] = (), *, dry_run: bool = False, keep_containers: bool = False
@@ -45,7 +45,7 @@ class StorageCalls(Calls):
         request = PruneNodesRequest(nodes=nodes, dry_run=dry_run, keep_containers=keep_containers)
         totals: dict[str, PrunedNode] = {}
         while True:
-            pruned = (await self._connection.write(lambda c: c.PruneNodes, request)).nodes
+            pruned = (await self.connection.write(lambda c: c.PruneNodes, request)).nodes
             for node in pruned:
                 total = totals.setdefault(node.node_id, PrunedNode())
                 reclaimed_bytes = total.reclaimed_bytes + node.reclaimed_bytes

@@ -94,11 +94,11 @@ class StreamCalls(Calls):
         reopenings = 0
         while True:
             try:
-                opened = self._connection.stream(lambda c: c.Watch, request)
+                opened = self.connection.stream(lambda c: c.Watch, request)
                 async with aclosing(opened) as batches:
                     async for batch in batches:
                         backoff, reopenings = delays(), 0
-                        yield _to_changes(batch)
+                        yield to_changes(batch)
             except Unavailable:
                 if reopenings:
                     raise
@@ -166,7 +166,7 @@ class StreamCalls(Calls):
 
     def _read_logs(self, request: LogsRequest) -> AsyncGenerator[LogsResponse]:
         if not request.options.follow:
-            return self._connection.stream(lambda c: c.Logs, request)
+            return self.connection.stream(lambda c: c.Logs, request)
         if request.options.until_ms:
             raise InvalidInput("logs cannot be followed with until_ms", remedy="leave out one")
         return self._follow(request)
@@ -194,9 +194,7 @@ class StreamCalls(Calls):
         while True:
             opened_at = loop.time()
             try:
-                async with aclosing(
-                    self._connection.stream(lambda c: c.Logs, request)
-                ) as responses:
+                async with aclosing(self.connection.stream(lambda c: c.Logs, request)) as responses:
                     async for response in responses:
                         backoff, failures = delays(), 0
                         new = _new_part(response, cursor)
@@ -264,7 +262,7 @@ class StreamCalls(Calls):
                     yield ExecClientFrame(input=item)
                 yield ExecClientFrame(input=ExecInput(end=True))
 
-        outputs = self._connection.converse(lambda c: c.Exec, frames, first=first)
+        outputs = self.connection.converse(lambda c: c.Exec, frames, first=first)
         async with aclosing(outputs):
             async for output in outputs:
                 yield output
@@ -314,7 +312,7 @@ class StreamCalls(Calls):
                 async for item in _inputs(stdin):
                     yield RunTaskFrame(input=item)
 
-        async with aclosing(self._connection.converse(lambda c: c.RunTask, frames)) as events:
+        async with aclosing(self.connection.converse(lambda c: c.RunTask, frames)) as events:
             async for event in events:
                 if event.task_id:
                     attached.set()
@@ -327,7 +325,7 @@ class StreamCalls(Calls):
             yield request
 
         writes = request.method not in {"GET", "HEAD", "OPTIONS"}
-        return self._connection.converse(lambda c: c.Proxy, frames, writes=writes)
+        return self.connection.converse(lambda c: c.Proxy, frames, writes=writes)
 
     async def port_forward(
         self, ref: str, port: int, data: AsyncIterable[bytes]
@@ -348,7 +346,7 @@ class StreamCalls(Calls):
             async for chunk in data:
                 yield PortForwardFrame(data=chunk)
 
-        async with aclosing(self._connection.converse(lambda c: c.PortForward, frames)) as returned:
+        async with aclosing(self.connection.converse(lambda c: c.PortForward, frames)) as returned:
             try:
                 async for frame in returned:
                     opened.set()
@@ -366,7 +364,7 @@ async def _inputs(stdin: bytes | AsyncIterable[bytes | TerminalSize]) -> AsyncIt
             yield ExecInput(size=item) if isinstance(item, TerminalSize) else ExecInput(stdin=item)
 
 
-def _to_changes(batch: WatchBatch) -> Changes:
+def to_changes(batch: WatchBatch) -> Changes:
     rows: list[Row] = []
     removed: list[RemovedRow] = []
     for change in batch.changes:

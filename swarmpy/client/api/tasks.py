@@ -25,12 +25,12 @@ class TaskCalls(Calls):
     ) -> list[Task]:
         """List all tasks, or those of a service, node or stack. `ended` adds terminated tasks."""
         request = ListTasksRequest(service=service, node=node, stack=stack, all=ended)
-        response = await self._connection.read(lambda c: c.ListTasks, request)
+        response = await self.connection.read(lambda c: c.ListTasks, request)
         return list(response.tasks)
 
     async def task(self, ref: str) -> Task:
         """Return one task. Raises NotFound or Ambiguous."""
-        return await self._connection.read(lambda c: c.GetTask, GetTaskRequest(task=ref))
+        return await self.connection.read(lambda c: c.GetTask, GetTaskRequest(task=ref))
 
     async def remove_task(self, ref: str, *, stop_grace_s: float = 0) -> None:
         """Stop and remove a task. Its service replaces it if the slot is still needed.
@@ -39,7 +39,7 @@ class TaskCalls(Calls):
         is already stopping.
         """
         request = RemoveTaskRequest(task=ref, stop_grace_s=stop_grace_s)
-        await self._connection.write(lambda c: c.RemoveTask, request)
+        await self.connection.write(lambda c: c.RemoveTask, request)
 
     async def update_task(
         self, ref: str, metadata: PodMetadata, *, version: int = 0, dry_run: bool = False
@@ -53,7 +53,7 @@ class TaskCalls(Calls):
             InvalidInput: the selector of the task's workload would no longer match it.
         """
         request = UpdateTaskRequest(task=ref, version=version, metadata=metadata, dry_run=dry_run)
-        return await self._connection.write(lambda c: c.UpdateTask, request)
+        return await self.connection.write(lambda c: c.UpdateTask, request)
 
     async def measure_tasks(self, task_ids: Sequence[str] = ()) -> list[TaskUse]:
         """Return the current resource usage of the given tasks, or of all running tasks.
@@ -61,11 +61,11 @@ class TaskCalls(Calls):
         This takes a few seconds. Tasks that cannot be measured are omitted.
         """
         request = MeasureTasksRequest(task_ids=task_ids)
-        return list((await self._connection.read(lambda c: c.MeasureTasks, request)).uses)
+        return list((await self.connection.read(lambda c: c.MeasureTasks, request)).uses)
 
     async def explain(self, ref: str) -> Explanation:
         """Explain why a task, or each task of a service, is on its node or is unschedulable."""
-        return await self._connection.read(lambda c: c.Explain, ExplainRequest(target=ref))
+        return await self.connection.read(lambda c: c.Explain, ExplainRequest(target=ref))
 
     async def events(self, ref: str = "") -> list[Event]:
         """List the events of one object, or of all objects, oldest first.
@@ -74,5 +74,5 @@ class TaskCalls(Calls):
         ones. An unknown `ref` causes a warning.
         """
         request = ListEventsRequest(object=ref)
-        response = await self._connection.read(lambda c: c.ListEvents, request)
+        response = await self.connection.read(lambda c: c.ListEvents, request)
         return list(response.events)

@@ -62,12 +62,12 @@ class BackupCalls(Calls):
             new_recovery_key=new_recovery_key,
             append_only=append_only,
         )
-        return await self._connection.write(lambda c: c.AddRepository, request, extra_s=STORAGE_S)
+        return await self.connection.write(lambda c: c.AddRepository, request, extra_s=STORAGE_S)
 
     async def repositories(self) -> list[Repository]:
         """List the repositories, without their credentials."""
         request = ListRepositoriesRequest()
-        response = await self._connection.read(lambda c: c.ListRepositories, request)
+        response = await self.connection.read(lambda c: c.ListRepositories, request)
         return list(response.repositories)
 
     async def check_repository(self, name: str = "", *, read_data: bool = False) -> Repository:
@@ -78,12 +78,12 @@ class BackupCalls(Calls):
             WrongState: the leader, or a node that uses it, cannot open it.
         """
         request = VerifyRepositoryRequest(repository=name, read_data=read_data)
-        return await self._connection.write(lambda c: c.VerifyRepository, request, extra_s=CHECK_S)
+        return await self.connection.write(lambda c: c.VerifyRepository, request, extra_s=CHECK_S)
 
     async def remove_repository(self, name: str, *, force: bool = False) -> None:
         """Forget a repository, and keep its data. Raises InUse if volumes use it."""
         request = RemoveRepositoryRequest(repository=name, force=force)
-        await self._connection.write(lambda c: c.RemoveRepository, request)
+        await self.connection.write(lambda c: c.RemoveRepository, request)
 
     async def snapshot_volume(
         self,
@@ -101,7 +101,7 @@ class BackupCalls(Calls):
             OutcomeUnknown: the leader was lost meanwhile.
         """
         request = SnapshotVolumeRequest(volume=ref, repository=repository)
-        steps, has_started = self._connection.stream(lambda c: c.SnapshotVolume, request), False
+        steps, has_started = self.connection.stream(lambda c: c.SnapshotVolume, request), False
         try:
             async with aclosing(steps):
                 async for progress in steps:
@@ -121,7 +121,7 @@ class BackupCalls(Calls):
     async def volume_snapshots(self, ref: str, repository: str = "") -> ListVolumeSnapshotsResponse:
         """List a volume's snapshots, including those of earlier volumes with its name."""
         request = ListVolumeSnapshotsRequest(volume=ref, repository=repository)
-        return await self._connection.read(
+        return await self.connection.read(
             lambda c: c.ListVolumeSnapshots, request, extra_s=STORAGE_S
         )
 
@@ -136,12 +136,12 @@ class BackupCalls(Calls):
             WrongState: the stack has no such data, or a node or the repository is unavailable.
         """
         request = BackupStackRequest(stack=stack)
-        return await self._connection.write(lambda c: c.BackupStack, request, extra_s=CHECK_S)
+        return await self.connection.write(lambda c: c.BackupStack, request, extra_s=CHECK_S)
 
     async def restore_points(self, stack: str) -> list[RestorePoint]:
         """List a stack's restore points, oldest first, with those of earlier stacks of its name."""
         request = ListRestorePointsRequest(stack=stack)
-        response = await self._connection.read(
+        response = await self.connection.read(
             lambda c: c.ListRestorePoints, request, extra_s=STORAGE_S
         )
         return list(response.points)

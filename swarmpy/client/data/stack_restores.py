@@ -56,9 +56,7 @@ class StackRestoreCalls(StreamCalls):
             force=force,
             dry_run=dry_run,
         )
-        response = await self._connection.write(
-            lambda c: c.RestoreStack, request, extra_s=STORAGE_S
-        )
+        response = await self.connection.write(lambda c: c.RestoreStack, request, extra_s=STORAGE_S)
         if wait and not dry_run:
             async with aclosing(self.follow_stack_restore(name, response.restore.id)) as states:
                 async for state in states:
@@ -80,7 +78,7 @@ class StackRestoreCalls(StreamCalls):
             async with aclosing(self.watch(("stacks",))) as batches:
                 async for _ in batches:
                     # A watch may lag behind the leader, and a read does not.
-                    stack = (await self._connection.read(lambda c: c.GetStack, request)).stack
+                    stack = (await self.connection.read(lambda c: c.GetStack, request)).stack
                     if stack.restore.id != restore_id:
                         yield _outcome(stack, restore_id)
                         return
@@ -99,7 +97,7 @@ class StackRestoreCalls(StreamCalls):
             InUse: its data is already being replaced.
         """
         request = CancelStackRestoreRequest(stack=name)
-        return await self._connection.write(lambda c: c.CancelStackRestore, request)
+        return await self.connection.write(lambda c: c.CancelStackRestore, request)
 
 
 def _outcome(stack: Stack, restore_id: str) -> StackRestore:

@@ -64,7 +64,7 @@ class VolumeArchiveCalls(Calls):
         summary = None
         async with (
             _output(file) as output,
-            aclosing(self._connection.stream(lambda c: c.BackupVolume, request)) as events,
+            aclosing(self.connection.stream(lambda c: c.BackupVolume, request)) as events,
         ):
 
             def write(data: bytes) -> None:
@@ -211,7 +211,7 @@ class VolumeArchiveCalls(Calls):
         receive: Callable[[BackupOutputChunk], Awaitable[None]],
     ) -> VolumeSnapshot:
         """Pass on the chunks, and return their snapshot once all of them have arrived."""
-        chunks = self._connection.stream(lambda c: c.DownloadBackupOutput, request)
+        chunks = self.connection.stream(lambda c: c.DownloadBackupOutput, request)
         async with aclosing(chunks):
             async for chunk in chunks:
                 if chunk.HasField("snapshot"):
@@ -245,7 +245,7 @@ class VolumeArchiveCalls(Calls):
         first = RestoreVolumeFrame(volume=ref, node=node, force=force)
         with _input(file) as source:
             upload = _Upload(first, source, on_progress or _ignore)
-            events = self._connection.converse(lambda c: c.RestoreVolume, upload.frames)
+            events = self.connection.converse(lambda c: c.RestoreVolume, upload.frames)
             try:
                 async with aclosing(events):
                     async for event in events:

@@ -45,7 +45,7 @@ class VolumeMoveCalls(VolumeCalls, StreamCalls):
             SwarmPyError: as `follow_volume_move`.
         """
         request = MoveVolumeRequest(volume=ref, node=node, avoid=avoid, force=force)
-        move = await self._connection.write(lambda c: c.MoveVolume, request)
+        move = await self.connection.write(lambda c: c.MoveVolume, request)
         return await self._outcome(move) if wait else move
 
     async def failover_volume(
@@ -64,7 +64,7 @@ class VolumeMoveCalls(VolumeCalls, StreamCalls):
             SwarmPyError: as `follow_volume_move`.
         """
         request = FailoverVolumeRequest(volume=ref, force=force)
-        move = await self._connection.write(lambda c: c.FailoverVolume, request)
+        move = await self.connection.write(lambda c: c.FailoverVolume, request)
         return await self._outcome(move) if wait else move
 
     async def _outcome(self, move: VolumeMove) -> VolumeMove:
@@ -118,7 +118,7 @@ class VolumeMoveCalls(VolumeCalls, StreamCalls):
             WrongState: the volume is not being moved, or has already switched to the target.
         """
         request = CancelVolumeMoveRequest(volume=ref)
-        return await self._connection.write(lambda c: c.CancelVolumeMove, request)
+        return await self.connection.write(lambda c: c.CancelVolumeMove, request)
 
 
 def _raise_if_failed(move: VolumeMove, expected_id: str) -> None:

@@ -43,7 +43,7 @@ class VolumeRestoreCalls(VolumeMoveCalls):
             node=node,
             force=force,
         )
-        volume = await self._connection.write(lambda c: c.RestoreSnapshot, request)
+        volume = await self.connection.write(lambda c: c.RestoreSnapshot, request)
         if wait:
             async with aclosing(self.follow_volume_restore(volume)) as states:
                 async for state in states:
@@ -76,7 +76,7 @@ class VolumeRestoreCalls(VolumeMoveCalls):
             InUse: its data is being replaced right now.
         """
         request = CancelVolumeRestoreRequest(volume=ref)
-        return await self._connection.write(lambda c: c.CancelVolumeRestore, request)
+        return await self.connection.write(lambda c: c.CancelVolumeRestore, request)
 
 
 def _raise_if_failed(last: VolumeRestore, expected_id: str) -> None:

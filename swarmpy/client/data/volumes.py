@@ -20,7 +20,7 @@ class VolumeCalls(Calls):
     async def create_volume(self, spec: VolumeSpec) -> Volume:
         """Create a volume, provisioned when the first task needs it. Raises AlreadyExists."""
         request = CreateVolumeRequest(spec=spec)
-        return await self._connection.write(lambda c: c.CreateVolume, request)
+        return await self.connection.write(lambda c: c.CreateVolume, request)
 
     async def volumes(
         self, *, node: str = "", stack: str = "", host_paths: bool = False, measure: bool = False
@@ -35,12 +35,12 @@ class VolumeCalls(Calls):
 
         request = ListVolumesRequest(node=node, stack=stack, host_paths=host_paths, measure=measure)
         extra_s = MEASURE_TIMEOUT_S if measure else 0
-        response = await self._connection.read(lambda c: c.ListVolumes, request, extra_s=extra_s)
+        response = await self.connection.read(lambda c: c.ListVolumes, request, extra_s=extra_s)
         return list(response.volumes)
 
     async def volume(self, ref: str) -> VolumeSummary:
         """Return one volume with its users. Raises NotFound."""
-        return await self._connection.read(lambda c: c.GetVolume, GetVolumeRequest(volume=ref))
+        return await self.connection.read(lambda c: c.GetVolume, GetVolumeRequest(volume=ref))
 
     async def reattach_volume(self, ref: str, node: str) -> Volume:
         """Bind a volume to one of its `candidate_node_ids`; its tasks follow.
@@ -50,7 +50,7 @@ class VolumeCalls(Calls):
             InUse: a task may still write the volume on its current node.
         """
         request = ReattachVolumeRequest(volume=ref, node=node)
-        return await self._connection.write(lambda c: c.ReattachVolume, request)
+        return await self.connection.write(lambda c: c.ReattachVolume, request)
 
     async def prune_diverged_copies(self, ref: str) -> list[DivergedCopy]:
         """Have the nodes remove what they kept of a volume after failovers, and return that.
@@ -61,7 +61,7 @@ class VolumeCalls(Calls):
             WrongState: the volume's own node is not ready or has lost it.
         """
         request = PruneDivergedCopiesRequest(volume=ref)
-        response = await self._connection.write(lambda c: c.PruneDivergedCopies, request)
+        response = await self.connection.write(lambda c: c.PruneDivergedCopies, request)
         return list(response.copies)
 
     async def remove_volume(self, ref: str, *, force: bool = False) -> None:
@@ -74,4 +74,4 @@ class VolumeCalls(Calls):
             InUse: the volume is in use.
         """
         request = RemoveVolumeRequest(volume=ref, force=force)
-        await self._connection.write(lambda c: c.RemoveVolume, request)
+        await self.connection.write(lambda c: c.RemoveVolume, request)

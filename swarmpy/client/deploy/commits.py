@@ -4,7 +4,7 @@ import asyncio
 import math
 from collections.abc import Callable
 
-from swarmpy.client.api.git_sources import GitSourceCalls
+from swarmpy.client.api.git_sources import GitSourceCalls, followed_source
 from swarmpy.client.wait import Outcome
 from swarmpy.core.model.service import phase
 from swarmpy.core.stack.git_source import all_commits, state_name, title
@@ -74,7 +74,7 @@ async def until_ready(
         if commit.is_rebuild or (commit.pending_build and is_polled):  # the leader continues it
             delay_s = OUTCOME_POLL_S
             await asyncio.sleep(delay_s)
-            source = await client._source(name)
+            source = await followed_source(client, name)
             response = FollowStackResponse(source=source, rebuilt_at_ms=response.rebuilt_at_ms)
             if source.paused and not commit.is_rebuild:
                 remedy = f"swarmpy stack follow {name} --resume"
@@ -103,7 +103,7 @@ async def until_decided(
             for row in revisions
             if row.number == commit.revision
         )
-        source = await client._source(source.name)
+        source = await followed_source(client, source.name)
         commit = next(
             (x for x in reversed(source.commits) if (x.id, x.deployed_at_ms, x.is_rebuild) == key),
             commit,

@@ -10,15 +10,16 @@ from pathlib import Path
 from swarmpy.client.api.cron_jobs import CronJobCalls
 from swarmpy.client.api.dependencies import DependencyCalls
 from swarmpy.client.api.stacks import MIGRATION_TIMEOUT_S
-from swarmpy.client.deploy.loaded_stacks import _DEFAULT_MODE, LoadedStackCalls
+from swarmpy.client.deploy.loaded_stacks import LoadedStackCalls
+from swarmpy.client.deploy.stored_inputs import labels_in_swarm, stored_values
 from swarmpy.client.wait import Outcome
 from swarmpy.client.watch.wait import WAIT_S, Asked, WaitCalls
 from swarmpy.concurrency.task_group import raising_first_error
 from swarmpy.core.findings.catalogue import accepted_codes
 from swarmpy.core.findings.finding import identities, merged, uncoded
 from swarmpy.core.findings.policy import at_least, unsilenced
-from swarmpy.core.model.service import can_restart, phase, restarted_with
-from swarmpy.errors import CannotBePlaced, InvalidInput, StateConflict, SwarmPyError, Unhealthy
+from swarmpy.core.model.service import phase
+from swarmpy.errors import CannotBePlaced, InvalidInput, StateConflict, Unhealthy
 from swarmpy.pb.control_pb2 import (
     DeployStackRequest,
     DeployStackResponse,
@@ -29,7 +30,7 @@ from swarmpy.pb.control_pb2 import (
 )
 from swarmpy.pb.dispatcher_pb2 import LogOptions
 from swarmpy.pb.findings_pb2 import FINDING_SEVERITY_WARNING, Finding
-from swarmpy.pb.objects_pb2 import REVISION_OUTCOME_IN_PROGRESS, Service
+from swarmpy.pb.objects_pb2 import REVISION_OUTCOME_IN_PROGRESS
 from swarmpy.rpc.call_warnings import reported_to, warn
 
 
@@ -46,7 +47,7 @@ class StackCommandCalls(DependencyCalls, WaitCalls, LoadedStackCalls, CronJobCal
         dry_run: bool = False,
         reason: str = "",
         check_index: int = 0,
-        resolve_image: str = _DEFAULT_MODE,
+        resolve_image: str | None = None,
         allow_empty_secrets: bool = False,
         remove_now: bool = False,
         take_over: bool = False,
@@ -68,6 +69,13 @@ class StackCommandCalls(DependencyCalls, WaitCalls, LoadedStackCalls, CronJobCal
         Raises InvalidManifest, ImageMissing if a build fails, and the errors of `deploy`.
         """
         from swarmpy.client.deploy.builds import prepare_images, remove_old_tags, with_builds_of
+        from swarmpy.client.deploy.image_lookups import (
+            add_digests,
+            add_images,
+            find_moved_tags,
+            look_up_unbuilt,
+        )
+        from swarmpy.client.deploy.preparation import prepare_deployment
         from swarmpy.manifest.load import load_stack
         from swarmpy.runtime.docker.build import inspect_builder_in_background
 
@@ -75,7 +83,7 @@ class StackCommandCalls(DependencyCalls, WaitCalls, LoadedStackCalls, CronJobCal
             remedy = 'for example: deploy_stack("shop", "compose.yaml")'
             raise InvalidInput("deploy_stack needs a name and a Compose file", remedy=remedy)
         loop, found = asyncio.get_running_loop(), list[Finding]()
-        stored = {} if ignore_stored else await self._stored_values(name)
+        stored = {} if ignore_stored else await stored_values(self, name)
         loaded = await asyncio.to_thread(
             load_stack,
             list(map(Path, files)),
@@ -84,7 +92,9 @@ class StackCommandCalls(DependencyCalls, WaitCalls, LoadedStackCalls, CronJobCal
             profiles=profiles,
             stored=lambda _name: stored,
             env_files=list(map(Path, env_files)),
-            elsewhere=lambda: asyncio.run_coroutine_threadsafe(self._labels(), loop).result(),
+            elsewhere=lambda: asyncio.run_coroutine_threadsafe(
+                labels_in_swarm(self), loop
+            ).result(),
         )
         loaded = with_builds_of(loaded, services)
 
@@ -108,21 +118,33 @@ class StackCommandCalls(DependencyCalls, WaitCalls, LoadedStackCalls, CronJobCal
             services=services,
             accept=accepted_codes(accept),
         )
-        deployment = await self._prepare(
-            loaded, request, fail_on, report, lambda: report(*merged(loaded.findings))
+        deployment = await prepare_deployment(
+            self,
+            loaded,
+            request,
+            fail_on=fail_on,
+            on_finding=report,
+            show_file_findings=lambda: report(*merged(loaded.findings)),
         )
         if loaded.builds:
             await deployment.plan(before_build=True)
         builder = inspect_builder_in_background() if build and loaded.builds else None
         with reported_to(report):
             async with raising_first_error() as group:
-                lookups = group.create_task(self._look_up_unbuilt(loaded, request, resolve_image))
+                lookups = group.create_task(look_up_unbuilt(self, loaded, request, resolve_image))
                 built = await prepare_images(self, loaded, builder=builder, dry_run=dry_run)
             deployment.check(found)  # a build can add warnings
-            await self._resolve_images(deployment, loaded, built, resolve_image, lookups.result())
-            deployment.report(one.finding() for one in await self._moved_tags(request, loaded))
+            await add_images(
+                self,
+                deployment,
+                loaded,
+                built=built,
+                resolve_image=resolve_image,
+                early=lookups.result(),
+            )
+            deployment.report(one.finding() for one in await find_moved_tags(self, request, loaded))
             response = await deployment.run(MIGRATION_TIMEOUT_S)
-            self._report_result(deployment, loaded, response)
+            add_digests(response, request)
         if builder is not None and not dry_run:
             await remove_old_tags(self, loaded)
         response.ClearField("findings")
@@ -155,23 +177,13 @@ class StackCommandCalls(DependencyCalls, WaitCalls, LoadedStackCalls, CronJobCal
         from swarmpy.client.deploy.variable_deployments import plan_variables, read_running_stack
         from swarmpy.manifest.load import load_running_stack
 
-        running = await read_running_stack(self, stack, await self._labels())
+        running = await read_running_stack(self, stack)
         loaded = await asyncio.to_thread(load_running_stack, running)
         request = DeployStackRequest(dry_run=dry_run, reason=reason, accept=accepted_codes(accept))
         deployment = await plan_variables(
             self, running, loaded, request, fail_on=fail_on, on_finding=on_finding
         )
         return await (deployment.plan() if dry_run else deployment.commit(migration_timeout_s))
-
-    async def _labels(self) -> list[dict[str, str]]:
-        """Return the merged service and container labels in the swarm; [] if they are unknown."""
-        from swarmpy.manifest.traefik.routers import deployed_labels
-
-        try:
-            services, stacks = await self.services(), await self.stacks()
-        except SwarmPyError:
-            return []
-        return deployed_labels(services.services, (row.stack for row in stacks))
 
     async def wait_outcome(
         self, response: Asked | FollowStackResponse, *, timeout_s: float = WAIT_S
@@ -199,48 +211,17 @@ class StackCommandCalls(DependencyCalls, WaitCalls, LoadedStackCalls, CronJobCal
                 return Outcome("in progress", found)
         return Outcome("succeeded", found)
 
-    async def _selected(self, stack: str, names: Sequence[str]) -> list[Service]:
-        """Return the named services of a stack, or all. A cron job stands for its runs."""
-        from swarmpy.core.stack.selection import full_names
-
-        if not stack:  # `services` would list those of the whole swarm
-            raise InvalidInput("no stack was named", remedy="name one of: swarmpy stack ls")
-        found = (await self.services(stack=stack)).services
-        has_runs = names and any(row.cron_job_id for row in found)
-        cron_jobs = await self.cron_jobs(stack=stack) if has_runs else []
-        owners = {one.cron_job.id: one.cron_job.spec.name for one in cron_jobs}
-        rows: dict[str, list[Service]] = {}
-        for row in found:
-            rows.setdefault(owners.get(row.cron_job_id, row.spec.name), []).append(row)
-        return [row for name in full_names(stack, names, rows) or rows for row in rows[name]]
-
     async def restart_services(self, *names: str, stack: str) -> SetStoppedResponse:
         """Restart the named services of a stack, or all, with rolling updates. Jobs do not run.
 
         It first starts the stopped ones and waits for them. Pass the response to `wait_done`.
         """
-        rows = await self._selected(stack, names)
+        from swarmpy.client.deploy.stack_services import restart_active, selected_services
+
+        rows = await selected_services(self, stack, names)
         if any(phase(row).is_stopped for row in rows):
             await self.wait_done(await self.start_services(*names, stack=stack))
-        return SetStoppedResponse(services=await self._restart_active(rows))
-
-    async def _restart_active(self, rows: Sequence[Service]) -> list[Service]:
-        """Restart services of one stack, and those that have `restart: true` for them."""
-        from graphlib import TopologicalSorter
-
-        names = [row.spec.name for row in rows if can_restart(row)]
-        if not names:
-            return []
-        in_stack = (await self.services(stack=rows[0].stack_id)).services
-        by_name = {row.spec.name: row for row in (*in_stack, *rows) if can_restart(row)}
-        names += restarted_with(names, [row.spec for row in by_name.values()])
-        # A restart waits only for the dependencies whose own restart has begun.
-        order = TopologicalSorter[str]()
-        for name in names:
-            order.add(name, *(one.service for one in by_name[name].spec.depends_on if one.restart))
-        return [
-            await self.restart(by_name[name].id) for name in order.static_order() if name in names
-        ]
+        return SetStoppedResponse(services=await restart_active(self, rows))
 
     async def stack_logs(  # noqa: PLR0913  # the options of `logs`
         self,
@@ -258,6 +239,8 @@ class StackCommandCalls(DependencyCalls, WaitCalls, LoadedStackCalls, CronJobCal
 
         With `retained`, they are in time order, and include services that the stack no longer has.
         """
+        from swarmpy.client.deploy.stack_services import selected_services
+
         options = LogOptions(
             follow=follow,
             tail=tail,
@@ -269,7 +252,7 @@ class StackCommandCalls(DependencyCalls, WaitCalls, LoadedStackCalls, CronJobCal
         if retained and name:
             requests = [LogsRequest(stack=name, services=services, options=options, retained=True)]
         else:
-            rows = await self._selected(name, services)
+            rows = await selected_services(self, name, services)
             requests = [LogsRequest(target=row.id, options=options) for row in rows]
         streams = [self._read_logs(request) for request in requests]
         reads = {asyncio.ensure_future(anext(one, None)): one for one in streams}  # noqa: TID251

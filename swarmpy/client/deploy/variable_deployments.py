@@ -3,19 +3,22 @@
 from collections.abc import Callable, Sequence
 
 from swarmpy.client.deploy.deployment import Deployment
-from swarmpy.client.deploy.loaded_stacks import LoadedStackCalls, _LoadedStack
+from swarmpy.client.deploy.image_lookups import add_images
+from swarmpy.client.deploy.loaded_stacks import LoadedStackCalls
+from swarmpy.client.deploy.preparation import prepare_deployment
+from swarmpy.client.deploy.stored_inputs import labels_in_swarm
 from swarmpy.core.stack.builds import BuiltImages
 from swarmpy.core.stack.running_stack import RunningStack
 from swarmpy.errors import StateConflict, WrongState
+from swarmpy.manifest.load import LoadedStack
 from swarmpy.pb.control_pb2 import DeployStackRequest
 from swarmpy.pb.findings_pb2 import Finding
 from swarmpy.pb.objects_pb2 import StackRevision
 
 
-async def read_running_stack(
-    client: LoadedStackCalls, stack: str, labels: Sequence[dict[str, str]]
-) -> RunningStack:
+async def read_running_stack(client: LoadedStackCalls, stack: str) -> RunningStack:
     """Raises NotFound, PermissionDenied, and WrongState if the stack needs its checkout."""
+    labels = await labels_in_swarm(client)
     stored = await client.read_stack_variables(stack)
     revisions = await client.stack_revisions(stack)
     running = await _running_revision(client, stack, revisions)
@@ -29,7 +32,7 @@ async def read_running_stack(
 async def plan_variables(
     client: LoadedStackCalls,
     running: RunningStack,
-    loaded: _LoadedStack,
+    loaded: LoadedStack,
     request: DeployStackRequest,
     *,
     fail_on: str | None,
@@ -42,9 +45,11 @@ async def plan_variables(
     if running.revision.HasField("origin"):
         request.origin.CopyFrom(running.revision.origin)
         request.origin.user = ""
-    deployment = await client._prepare(loaded, request, fail_on, on_finding)  # noqa: SLF001
+    deployment = await prepare_deployment(
+        client, loaded, request, fail_on=fail_on, on_finding=on_finding
+    )
     deployment.report(loaded.findings)
-    await client._resolve_images(deployment, loaded, BuiltImages(), "changed")  # noqa: SLF001
+    await add_images(client, deployment, loaded, built=BuiltImages(), resolve_image="changed")
     planned = await deployment.plan()
     if planned.base_revision != running.latest_number:
         raise StateConflict(

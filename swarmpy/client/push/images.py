@@ -50,7 +50,7 @@ class ImageCalls(StreamCalls, ServiceCalls, CronJobCalls):
     async def _resolve(self, request: ResolveImagesRequest) -> ResolveImagesResponse:
         if not request.images and not request.pushed_only:
             return ResolveImagesResponse()
-        return await self._connection.read(lambda c: c.ResolveImages, request)
+        return await self.connection.read(lambda c: c.ResolveImages, request)
 
     async def resolve_stack_images(
         self, spec: StackSpec, *, only_changed: bool = False, skip: Collection[str] = ()
@@ -122,14 +122,14 @@ class ImageCalls(StreamCalls, ServiceCalls, CronJobCalls):
 
         async def export_and_upload(skipped: Mapping[str, Blob]) -> PushImageResult | None:
             async with self._exporting, local.export(skipped) as (files, offer):
-                return await upload(self._connection, start(offer), files, on_progress)
+                return await upload(self.connection, start(offer), files, on_progress)
 
         validate_name(namespace, repository or image)
         nodes = await self.visible_nodes() if nodes is None else nodes
         local = await LocalImage.inspect(image, nodes)
         async with self._image_locks.setdefault(local.id, asyncio.Lock()):
             summary = None
-            if self._connection.is_local and can_stay_in_engine(nodes):
+            if self.connection.is_local and can_stay_in_engine(nodes):
                 summary = local.summary
             if summary is not None:
                 known: ImageOffer | None = ImageOffer(summary=summary)
@@ -140,11 +140,11 @@ class ImageCalls(StreamCalls, ServiceCalls, CronJobCalls):
             stored = await self._listed_images(namespace) if known or skippable else ()
             result = None
             if known and summary_of(known).content_id in {one.content_id for one in stored}:
-                result = await push_without_layers(self._connection, start(known))
+                result = await push_without_layers(self.connection, start(known))
             if result is None and summary is not None:
                 async with local.random_tag() as tag:
                     offer = ImageOffer(summary=summary, engine_tag=tag)
-                    result = await push_without_layers(self._connection, start(offer))
+                    result = await push_without_layers(self.connection, start(offer))
             layers = {layer for one in stored for layer in one.layers}
             skipped = {layer: blob for layer, blob in skippable.items() if layer in layers}
             if result is None and skipped:
@@ -200,7 +200,7 @@ class ImageCalls(StreamCalls, ServiceCalls, CronJobCalls):
     async def pushed_images(self, namespace: str = "") -> ListPushedImagesResponse:
         """Return the images that were pushed to a namespace; by default, to any."""
         request = ListPushedImagesRequest(namespace=namespace)
-        return await self._connection.read(lambda c: c.ListPushedImages, request)
+        return await self.connection.read(lambda c: c.ListPushedImages, request)
 
     async def remove_pushed_image(
         self, image: str, *, namespace: str = NO_STACK, force: bool = False
@@ -212,7 +212,7 @@ class ImageCalls(StreamCalls, ServiceCalls, CronJobCalls):
             InUse: a service, a revision or a cron job refers to it, and `force` is not set.
         """
         request = RemovePushedImageRequest(namespace=namespace, name=image, force=force)
-        return list((await self._connection.write(lambda c: c.RemovePushedImage, request)).images)
+        return list((await self.connection.write(lambda c: c.RemovePushedImage, request)).images)
 
 
 def _pushed_name(image: str, repository: str, content_id: str) -> str:

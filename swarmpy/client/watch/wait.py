@@ -199,7 +199,7 @@ class WaitCalls(StreamCalls, ServiceCalls, StackCalls):
         if not ids:
             return []
         try:
-            health = await self._connection.read(lambda c: c.GetHealth, GetHealthRequest())
+            health = await self.connection.read(lambda c: c.GetHealth, GetHealthRequest())
         except SwarmPyError:
             return []  # the deployment's own error matters more
         blamed = (one for one in health.problems if one.reason == "DatabaseMayBeMigrated")

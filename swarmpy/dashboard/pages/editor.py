@@ -10,6 +10,7 @@ from functools import partial
 from typing import Any
 
 from swarmpy.client.client import Client
+from swarmpy.client.deploy.stored_inputs import listed_variables, stored_values
 from swarmpy.core.auth.rbac import EVERYTHING
 from swarmpy.core.findings.policy import at_least
 from swarmpy.core.model.file_versions import family_of
@@ -49,7 +50,7 @@ async def _load(client: Client, name: str, text: str, variables: str = "") -> Lo
         for kind, rows in (("configs", await client.configs()), ("secrets", await client.secrets()))
     }
     services = (await client.services()).services
-    stored = await client._stored_values(name)  # noqa: SLF001  not a part of the released SDK
+    stored = await stored_values(client, name)
     labels = partial(deployed_labels, services, stacks)
     return await asyncio.to_thread(
         load_stack_text,
@@ -82,7 +83,7 @@ async def source(ctx: ViewContext) -> AsyncGenerator[Json]:
     except InvalidInput:
         is_complete = False
     sources = await client.git_sources(name)
-    variables = await client._listed_variables(name)  # noqa: SLF001  not a part of the released SDK
+    variables = await listed_variables(client, name)
     stores_values = bool(variables) or any(one.stored_files for one in sources)
     model = {
         "text": text,

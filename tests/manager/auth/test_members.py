@@ -227,7 +227,7 @@ async def test_a_removal_names_secrets_only_to_those_who_may_list_them(swarm):
     for client, is_named in ((swarm.admin, True), (swarm.ed, False)):
         found, request = [], GetStackRequest(stack="c", before_removal=True)
         with handled_by(found.append):
-            await client._connection.read(lambda c: c.GetStack, request)
+            await client.connection.read(lambda c: c.GetStack, request)
         assert any("c_helm" in text for text in found) == is_named
 
 

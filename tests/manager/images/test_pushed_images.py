@@ -327,7 +327,7 @@ async def test_a_summary_does_not_give_an_account_the_image_of_another_namespace
     await one_host.push(ONE, namespace="b")
     archives = one_host.engines["w1"].archives
     archives[ONE.content_id] = ONE.archive()
-    assert await push_without_layers(one_host.ed._connection, summary_push(ONE, tag)) is None
+    assert await push_without_layers(one_host.ed.connection, summary_push(ONE, tag)) is None
     assert not (await one_host.admin.pushed_images("a")).images
     assert engine_reference(f"a/{ONE.content_id}") not in archives
 
@@ -344,7 +344,7 @@ async def test_a_summary_does_not_give_an_account_the_image_of_another_namespace
 )
 async def test_an_invalid_summary_is_refused(one_host, changes):
     with pytest.raises(InvalidInput, match="invalid image offer"):
-        await push_without_layers(one_host.admin._connection, summary_push(ONE, **changes))
+        await push_without_layers(one_host.admin.connection, summary_push(ONE, **changes))
 
 
 @pytest.mark.parametrize("is_pruned", [False, True])

@@ -7,7 +7,6 @@ from contextlib import suppress
 
 from swarmpy import SyncClient
 from swarmpy.cli.output import render
-from swarmpy.client.transport.connection import Connection
 from swarmpy.client.transport.ssh import Ssh
 from swarmpy.client.transport.targets import SshAddress
 from swarmpy.core.cluster.client_endpoints import client_endpoints
@@ -22,7 +21,7 @@ PROBE_TIMEOUT_S = 2.0
 
 def record_public_addresses(client: SyncClient) -> None:
     """Record the address of each manager that has none and that this client reaches over SSH."""
-    connection = _connection(client)
+    connection = client.client.connection
     if connection.address.startswith("ssh:"):
         for node in client.nodes().nodes:
             if not node.spec.public_address:
@@ -64,15 +63,11 @@ def public_host(ssh: Ssh, advertised: str) -> str:
 def preferred_endpoints(client: SyncClient, manager: str = "") -> Sequence[ManagerStatus]:
     """Return where other programs on this machine reach the managers, the ready ones first."""
     record_public_addresses(client)
-    nodes, reached = client.nodes().nodes, _connection(client).address
+    nodes, reached = client.nodes().nodes, client.client.connection.address
     is_inside = reached.startswith("unix:") or reached in {one.manager.api_address for one in nodes}
     chosen = [client.node(manager)] if manager else list(nodes)
     chosen.sort(key=lambda node: node.status.state != NODE_STATE_READY)
     return [node.manager for node in chosen] if is_inside else client_endpoints(chosen)
-
-
-def _connection(client: SyncClient) -> Connection:
-    return client.client._connection  # noqa: SLF001  not part of the SDK
 
 
 def _accepts(host: str, port: int) -> bool:
