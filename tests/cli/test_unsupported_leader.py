@@ -1,16 +1,16 @@
-"""A leader before 0.7 gets no call but those that an upgrade needs."""
+"""A leader gets no call that its release would misread."""
 
 import grpc
 import pytest
 
 from swarmpy import SyncClient
-from swarmpy.core.cluster.capabilities import RELEASE_0_6
+from swarmpy.core.cluster.capabilities import CAPABILITIES, MINIMUM, Capability
 from swarmpy.errors import WrongState
 from swarmpy.pb.control_pb2 import GetCapabilitiesResponse
 
 
 async def release_0_6(_handler, _request, _context):
-    return GetCapabilitiesResponse(capabilities=RELEASE_0_6).SerializeToString()
+    return GetCapabilitiesResponse(capabilities=MINIMUM - {"retained-logs"}).SerializeToString()
 
 
 async def release_0_2(_handler, _request, context):
@@ -60,3 +60,17 @@ def test_a_remote_client_asks_while_it_discovers_the_managers(run, endpoint):
         assert sorted(endpoint.calls) == ["GetCapabilities", "ListNodes"]
         client.stacks()
     assert endpoint.calls[2:] == ["ListStacks"]
+
+
+def test_a_supported_leader_gets_no_field_that_it_lacks(run, endpoint, monkeypatch):
+    async def last_release(_handler, _request, _context):
+        return GetCapabilitiesResponse(capabilities=MINIMUM).SerializeToString()
+
+    later = Capability("later", "choose the user", fields=("ExecRequest.user",))
+    monkeypatch.setitem(CAPABILITIES, later.name, later)
+    endpoint.wrappers["GetCapabilities"] = last_release
+    with SyncClient.connect() as client:
+        client.stacks()
+        with pytest.raises(WrongState, match="cannot choose the user"):
+            next(client.exec("t1", ["id"], user="33"))
+    assert "Exec" not in endpoint.calls

@@ -47,7 +47,7 @@ async def test_a_write_is_retried_when_nothing_was_written(
 ) -> None:
     endpoint.failures["CreateService"] = [error]
     await client.create_service(web())
-    assert endpoint.calls == ["CreateService"] * 2
+    assert endpoint.calls == ["GetCapabilities", "CreateService", "CreateService"]
 
 
 async def test_a_write_with_an_unknown_outcome_is_not_retried(
@@ -56,7 +56,7 @@ async def test_a_write_with_an_unknown_outcome_is_not_retried(
     endpoint.failures["CreateService"] = [OutcomeUnknown("leadership was lost meanwhile")]
     with pytest.raises(OutcomeUnknown, match="leadership was lost"):
         await client.create_service(web())
-    assert endpoint.calls == ["CreateService"]
+    assert endpoint.calls == ["GetCapabilities", "CreateService"]
 
 
 async def test_a_write_whose_connection_breaks_may_have_happened(
@@ -66,7 +66,7 @@ async def test_a_write_whose_connection_breaks_may_have_happened(
     with pytest.raises(OutcomeUnknown, match="socket closed") as caught:
         await client.create_service(web())
     assert "check" in caught.value.remedy
-    assert endpoint.calls == ["CreateService"]
+    assert endpoint.calls == ["GetCapabilities", "CreateService"]
 
 
 async def test_an_unavailable_engine_is_not_retried(client: Client, endpoint: Endpoint) -> None:
@@ -135,7 +135,7 @@ async def test_the_next_address_is_tried_when_one_is_unreachable(
 ) -> None:
     client, follower, _ = two_managers
     await client.create_service(web())
-    assert follower.calls == ["CreateService"]
+    assert follower.calls == ["GetCapabilities", "CreateService"]
 
 
 async def test_the_reported_leader_is_followed_and_remembered(
@@ -145,7 +145,7 @@ async def test_the_reported_leader_is_followed_and_remembered(
     follower.failures["CreateService"] = [NotLeader.ask("leader")]
     await client.create_service(web())
     await client.nodes()
-    assert follower.calls == ["CreateService"]
+    assert follower.calls == ["GetCapabilities", "CreateService"]
     assert leader.calls == ["CreateService", "ListNodes"]
 
 

@@ -291,7 +291,7 @@ def test_service_progress(row: Case) -> None:
 
 def test_a_rollback_is_a_failure_only_if_another_spec_was_requested() -> None:
     row = Case(replicas(1), [TaskCase(1, RUNNING)], rollout=ROLLOUT_STATE_ROLLED_BACK)
-    requested, unrequested = row_progress(row), progress_of(row, asked_spec_version=1)
+    requested, unrequested = row_progress(row), row_progress(row, asked_spec_version=1)
     assert (requested.done, requested.undone) == (True, False)
     assert (unrequested.done, unrequested.undone) == (False, True)
 

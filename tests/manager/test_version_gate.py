@@ -16,9 +16,13 @@ from swarmpy.core.scheduler.node_info import NodeInfo
 from swarmpy.errors import NotFound, SwarmPyError, WrongState
 from swarmpy.manager.api.cluster import Clusters
 from swarmpy.manager.version_gate import may_use
-from swarmpy.pb.control_pb2 import DESCRIPTOR, CreateConfigRequest, ExecClientFrame
+from swarmpy.pb.control_pb2 import (
+    DESCRIPTOR,
+    CreateConfigRequest,
+    ExecClientFrame,
+    GetCapabilitiesResponse,
+)
 from swarmpy.pb.objects_pb2 import Config, CronJob, Node, Route, Service, Task, Volume
-from swarmpy.pb.specs_pb2 import StackSpec
 from swarmpy.pb.types_pb2 import (
     NODE_ROLE_MANAGER,
     NODE_ROLE_WORKER,
@@ -212,8 +216,8 @@ def test_only_exec_needs_to_pass_its_first_frame_to_the_check_of_the_sdk():
 
 
 async def test_the_sdk_does_not_send_the_field_to_an_older_leader(monkeypatch):
-    async def unimplemented(_self, _request):
-        raise WrongState("the node does not support this call")
+    async def release_0_7(_self, _request):
+        return GetCapabilitiesResponse(capabilities=RELEASE_0_7)
 
     async def create_on_leader():
         async with two_managers() as managers:
@@ -224,32 +228,9 @@ async def test_the_sdk_does_not_send_the_field_to_an_older_leader(monkeypatch):
                 return await client.create_config("new", b"x", labels={"a": "b"})
 
     assert (await create_on_leader()).spec.labels == {"a": "b"}
-    monkeypatch.setattr(Clusters, "get_capabilities", unimplemented)
+    monkeypatch.setattr(Clusters, "get_capabilities", release_0_7)
     with pytest.raises(WrongState, match=REFUSAL + "m1"):
         await create_on_leader()
-
-
-@pytest.mark.parametrize(
-    ("call", "capability"),
-    [
-        (lambda client: client.stop_services("web"), "stopped-services"),
-        (lambda client: client.start_services(stack="shop"), "stopped-services"),
-        (lambda client: client.deploy(StackSpec(name="s"), services=["a"]), "partial-deployments"),
-        (lambda client: anext(client.exec("t1", ["id"], user="33")), "exec-options"),
-    ],
-)
-async def test_an_older_leader_gets_no_call_that_it_would_misread(monkeypatch, call, capability):
-    async def unimplemented(_self, _request):
-        raise WrongState("the node does not support this call")
-
-    monkeypatch.setattr(Clusters, "get_capabilities", unimplemented)
-    async with two_managers() as managers:
-        await advertise(managers, m1=RELEASE_0_3, m2=NEW)
-        connection = Connection([managers.addresses["m1"]], grpc.aio.insecure_channel)
-        async with Client(connection) as client:
-            with pytest.raises(SwarmPyError, match=f"lack the capability {capability}") as raised:
-                await call(client)
-    assert raised.type is WrongState
 
 
 @pytest.mark.parametrize("schedule", ["@every 5s", "5 * * * * *", "0 0 ? * 1"])

@@ -263,7 +263,7 @@ async def roll_back(client: Client, params: Params) -> Json:
     name, revision = params.reference("name"), params.number("revision")
     if not revision:
         raise InvalidInput("invalid parameter 'revision': revisions count from 1")
-    await client.return_stack(
+    await client.rollback_stack(
         name, revision, reason=f"rolled back to revision {revision}", migration_timeout_s=0
     )
     return {"message": f"Rolling back {name} to revision {revision}"}
