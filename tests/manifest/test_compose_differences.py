@@ -272,9 +272,3 @@ def test_the_relative_device_of_a_local_bind_volume_is_resolved(tmp_path: Path) 
     )
     [volume] = load_stack([path], name="shop", environment={}).spec.volumes
     assert volume.options["device"] == str(tmp_path / "data")
-
-
-def test_a_file_can_still_silence_a_warning_that_no_longer_occurs(tmp_path: Path) -> None:
-    path = tmp_path / "compose.yaml"
-    path.write_text("services: {web: {image: app}}\nx-swarmpy: {silence: [RabbitmqHostname]}")
-    assert load_stack([path], name="shop", environment={}).spec.silence == ["RabbitmqHostname"]

@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from swarmpy.core.allocator.ports import addresses_overlap
 from swarmpy.core.cluster.settings import check_settings
 from swarmpy.core.container.images import RESOLVE_MODES
-from swarmpy.core.findings.catalogue import fail_on_values
+from swarmpy.core.findings.catalogue import REMOVED_CODES, fail_on_values
 from swarmpy.core.findings.policy import NOTHING
 from swarmpy.core.model.events import port_name
 from swarmpy.core.orchestrator.depends_on import check_dependency_cycles
@@ -235,7 +235,7 @@ def _check_backup(spec: StackSpec, errors: ErrorList) -> None:
 
 def _check_fail_on(spec: StackSpec, errors: ErrorList) -> None:
     values = set(spec.fail_on)
-    if values and (unknown := values.difference(fail_on_values())):
+    if values and (unknown := values.difference(fail_on_values(), REMOVED_CODES)):
         errors.reject(
             "fail_on", f"has the unknown value {min(unknown)!r}", "use risk, warning or codes"
         )

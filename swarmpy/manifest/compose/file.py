@@ -4,7 +4,7 @@ import re
 from collections.abc import Iterable, Iterator, Mapping
 
 from swarmpy.core.container.images import RESOLVE_MODES
-from swarmpy.core.findings.catalogue import RETIRED_CODES, all_kinds, fail_on_values
+from swarmpy.core.findings.catalogue import REMOVED_CODES, all_kinds, fail_on_values
 from swarmpy.core.findings.catalogue.manifest import INACTIVE_PROFILE
 from swarmpy.core.findings.policy import NOTHING
 from swarmpy.core.model.volumes import mounted_volumes
@@ -232,7 +232,7 @@ def _read_fail_on(extension: Reader) -> list[str]:
     expected = "risk, warning, none or codes"
     values = sorted(set(_non_empty_list(extension, "fail_on", expected)))
     for value in values:
-        if value not in (known := fail_on_values()):
+        if value not in (known := fail_on_values()) and value not in REMOVED_CODES:
             extension.error(
                 "fail_on", f"cannot refuse {value!r}", expected, suggest_name(value, known)
             )
@@ -255,7 +255,7 @@ def _read_silence(extension: Reader) -> list[str]:
     for path, item in extension.items("silence"):
         if (code := as_text(item, path, extension.problems)) is None:
             continue
-        if code not in kinds and code not in RETIRED_CODES:
+        if code not in kinds and code not in REMOVED_CODES:
             remedy = suggest_name(code, kinds) or "use the code in brackets after the message"
             what = f"no warning or note has the code {code!r}"
             extension.problems.add(item.place, path, what, remedy=remedy)

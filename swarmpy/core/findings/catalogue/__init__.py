@@ -7,16 +7,19 @@ from swarmpy.core.findings.finding import KINDS, Kind
 from swarmpy.core.findings.policy import REFUSABLE_VERBOSE_CODES, THRESHOLDS
 from swarmpy.errors import InvalidInput
 
-RETIRED_CODES = frozenset(
+REMOVED_CODES = frozenset(
     {
         "ConditionNotAwaited",
         "DependencyRequired",
+        "FilesNotSent",
         "MaintenancePageUnsupported",
         "NameWithNetwork",
         "RabbitmqHostname",
     }
 )
-"""Released warnings that no longer occur. Files may still silence them."""
+"""Codes that no finding has, but that a stored stack or a followed repository can still list in
+`silence` or `fail_on`. They are ignored there, while any other unknown code is a typing error.
+"""
 
 
 def all_kinds() -> dict[str, Kind]:
@@ -33,7 +36,7 @@ def accepted_codes(values: Iterable[str]) -> list[str]:
     text = values if isinstance(values, str) else ",".join(values)
     codes = text.replace(",", " ").split()
     for code in codes:
-        if code not in all_kinds() and code not in RETIRED_CODES:
+        if code not in all_kinds():
             raise InvalidInput(f"invalid --accept {code!r}: no such code", remedy=_suggestion(code))
     return codes
 
