@@ -1,4 +1,4 @@
-"""Lists what would break a program written against an older surface (see surface.py)."""
+"""Lists what would break a program written against the last release (see surface.py)."""
 
 POSITIONAL = ("POSITIONAL_ONLY", "POSITIONAL_OR_KEYWORD")
 BY_KEYWORD = ("POSITIONAL_OR_KEYWORD", "KEYWORD_ONLY")

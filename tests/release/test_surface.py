@@ -1,81 +1,113 @@
-"""Each release's SDK, CLI and protobuf definitions are a subset of today's.
+"""What the last release's manual shows still exists, unless the changelog names its removal.
 
-REST routes and metrics need running daemons: see tests/e2e/upgrade/test_upgrade.py.
+tests/e2e/upgrade/test_upgrade.py also compares the routes and metrics of running daemons.
 """
 
-import json
-import os
+import pkgutil
+import re
 import subprocess
-import sys
-from pathlib import Path
 
 import pytest
 
 from tests.release import surface
-from tests.release.checkout import RELEASES, ROOT, environment_for, release_tree
+from tests.release.checkout import LATEST, NO_HISTORY, RELEASES, ROOT
 from tests.release.compare import breaking_changes
 
-SAMPLES = {
-    "python": "swarmpy:SyncClient.deploy",
-    "cli": "swarmpy kubectl rollout undo --to-revision",
-    "protobuf": "swarmpy.v1.RaftAppend.runs",
-    "environment": "SWARMPY_HOST",
-    "entry points": "swarmpy.daemon",
+DELIBERATE_BREAKS = {
+    "return_stack: removed": "return_stack",
+    "swarmpy.errors.Clash: removed": "Clash",
+    "deploy_loaded: default of resolve_image changed from 'always' to None": "resolve_image",
+    "deploy_stack: default of resolve_image changed from 'always' to None": "resolve_image",
+    "FilesNotSent: removed": "FilesNotSent",
 }
-"""One name per section, which shows that the section was really collected."""
-
-
-def surface_of(tree, wanted=()):
-    done = subprocess.run(
-        [sys.executable, surface.__file__],
-        input=json.dumps(list(wanted)),
-        env={**os.environ, **environment_for(tree)},
-        capture_output=True,
-        text=True,
-        check=False,
-    )
-    assert done.returncode == 0, done.stderr
-    result = json.loads(done.stdout)
-    assert Path(result["package"]) == tree / "swarmpy"
-    return result["surface"]
+"""Each break since the last release, and the name under which the changelog gives its step."""
+SAMPLES = {
+    surface.sdk: ("deploy", "swarmpy.client.wait.Outcome.state", "swarmpy.errors.Conflict"),
+    surface.command_line: ("swarmpy kubectl rollout undo --to-revision", "swarmpy stack deploy -c"),
+    surface.protobuf: ("swarmpy.v1.Control.DeployStack", "swarmpy.v1.RaftAppend.runs"),
+    surface.codes: ("RouteExposed", "NodeDown"),
+    surface.compose_keys: ("ingress.weight",),
+    surface.routes: ("/swarm/unlockkey",),
+    surface.words: ("SWARMPY_HOST", "NodeDown"),
+    surface.metrics: ("swarmpy_ingress_requests_total", "swarmpy_node_ready"),
+    surface.entry_points: ("swarmpy.daemon",),
+}
+"""Each section, with names which show that it was really collected."""
 
 
 @pytest.fixture(scope="module")
 def released():
-    return {version: surface_of(release_tree(version)) for version in RELEASES}
+    try:
+        return surface.files_of_commit(RELEASES[LATEST])
+    except subprocess.CalledProcessError, FileNotFoundError:
+        pytest.skip(NO_HISTORY)
 
 
-@pytest.fixture(scope="module")
-def current(released):
-    return surface_of(ROOT, {name for one in released.values() for name in one["python"]})
+def test_only_the_deliberate_breaks_differ_from_the_last_release(released):
+    current, changes = surface.files_of_checkout(), set()
+    before = {read: read(released) for read in SAMPLES}
+    before[surface.protobuf] = surface.without_reserved(before[surface.protobuf], current)
+    before[surface.words] = surface.shown(before[surface.words], released)
+    for read, samples in SAMPLES.items():
+        assert set(samples) - before[read].keys() == set()
+        changes.update(breaking_changes(before[read], read(current)))
+    assert changes == DELIBERATE_BREAKS.keys()
 
 
-@pytest.mark.parametrize("section", SAMPLES)
-@pytest.mark.parametrize("version", RELEASES)
-@pytest.mark.slow
-def test_released_surface_is_a_subset_of_the_current_one(released, current, version, section):
-    assert SAMPLES[section] in released[version][section]
-    assert breaking_changes(released[version][section], current[section]) == []
+def test_the_names_in_the_last_releases_examples_can_be_imported(released):
+    names = surface.imported_names(released)
+    assert {"swarmpy.SyncClient", "swarmpy.manifest.load.load_stack"} <= names
+    for name in names:
+        pkgutil.resolve_name(name)
+
+
+def test_the_changelog_names_each_deliberate_break():
+    unreleased = (ROOT / "CHANGELOG.md").read_text().partition(f"\n## {LATEST}")[0]
+    named = set(re.findall(r"\w+", " ".join(re.findall(r"`([^`]+)`", unreleased))))
+    assert set(DELIBERATE_BREAKS.values()) - named == set()
+
+
+def test_flags_are_read_from_a_commands_help():
+    page = """## swarmpy x
+
+```
+Arguments:
+  NAME...  [required]
+
+Options:
+  -t, --tty / -T, --no-tty  Use a
+                            terminal.
+  --order stop-first|start-first
+                            The order.  [required]
+```
+"""
+    switch = {"takes_value": False, "choices": []}
+    assert surface.command_line({"docs/reference/cli.md": page}) == {
+        "swarmpy x": {"required": ["argument 1", "--order"]},
+        "swarmpy x argument 1": {"repeatable": True},
+        **{f"swarmpy x {flag}": switch for flag in ("-t", "--tty", "-T", "--no-tty")},
+        "swarmpy x --order": {"takes_value": True, "choices": ["stop-first", "start-first"]},
+    }
 
 
 @pytest.mark.parametrize(
     ("before", "after", "breaks"),
     [
-        (lambda a, b=1: 0, lambda a, b=1, c=2, *, d=3: 0, False),
-        (lambda a, /: 0, lambda renamed: 0, False),
-        (lambda *, a, b: 0, lambda b, a=1: 0, False),
-        (lambda a: 0, lambda renamed: 0, True),
-        (lambda a, b: 0, lambda b, a: 0, True),
-        (lambda a: 0, lambda *, a: 0, True),
-        (lambda a: 0, lambda a, b: 0, True),
-        (lambda a=1: 0, lambda a: 0, True),
-        (lambda a=1: 0, lambda a=2: 0, True),
-        (lambda **more: 0, lambda a=1: 0, True),
+        ("a, b=1", "a, b=1, c=2, *, d=3", False),
+        ("a, /", "renamed", False),
+        ("*, a, b", "b, a=1", False),
+        ("a", "renamed", True),
+        ("a, b", "b, a", True),
+        ("a", "*, a", True),
+        ("a", "a, b", True),
+        ("a=1", "a", True),
+        ("a=1", "a=2", True),
+        ("**more", "a=1", True),
     ],
 )
 def test_signature_changes_are_classified(before, after, breaks):
-    changes = breaking_changes({"f": surface.function(before)}, {"f": surface.function(after)})
-    assert bool(changes) == breaks
+    old, new = ({"f": {"parameters": surface.parameters(f"f({x})")}} for x in (before, after))
+    assert bool(breaking_changes(old, new)) == breaks
 
 
 @pytest.mark.parametrize(
