@@ -100,12 +100,14 @@ async def test_an_error_is_the_same_on_both_sides(call: Call, tmp_path: Path) ->
     assert caught.value.leader == "m2:4243"
 
 
-@pytest.mark.parametrize("kind", error_classes().values(), ids=lambda kind: kind.__name__)
-async def test_every_class_crosses_the_wire(kind: type[SwarmPyError], tmp_path: Path) -> None:
-    async with raising(tmp_path / "s", kind("what ßø happened", remedy="do this")) as channel:
-        with pytest.raises(kind, match="what ßø happened") as caught, convert_grpc_errors():
-            await unary_unary(channel)
-    assert type(caught.value) is kind
+async def test_every_class_crosses_the_wire(tmp_path: Path) -> None:
+    """The classes depend on what has been imported, so they cannot be parameters."""
+    for number, kind in enumerate(error_classes().values()):
+        error = kind("what ßø happened", remedy="do this")
+        async with raising(tmp_path / str(number), error) as channel:
+            with pytest.raises(kind, match="what ßø happened") as caught, convert_grpc_errors():
+                await unary_unary(channel)
+        assert type(caught.value) is kind
 
 
 async def test_an_error_is_unwrapped_from_exception_groups(tmp_path: Path) -> None:
