@@ -1,10 +1,13 @@
 """Settings for all tests: Hypothesis examples, samples, times, and skips as failures in CI."""
 
 import gc
+import json
 import os
 import signal
 import tempfile
 from collections import Counter
+from collections.abc import Generator
+from itertools import chain
 from pathlib import Path
 
 import pytest
@@ -13,8 +16,11 @@ from hypothesis import HealthCheck, settings
 import swarmpy  # noqa: F401  before any test imports gRPC, which reads its settings only then
 from tests.release.checkout import NO_HISTORY
 
+SLOWEST_FILES = 8
 SKIPPED = 9
 """Exit status of a run that skipped a test although SWARMPY_NO_SKIPS is set."""
+FILE_ORDER = pytest.StashKey[dict[Path, int]]()
+"""The position of each file among the arguments. All workers must list the tests in one order."""
 
 # A shell starts background jobs with SIGINT ignored, which our child processes would inherit.
 signal.signal(signal.SIGINT, signal.default_int_handler)
@@ -31,17 +37,10 @@ settings.load_profile("untimed")
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption(
-        "--skip-reasons",
+        "--summary",
         type=Path,
         metavar="FILE",
-        help="append the reason of each skipped test to this file",
-    )
-    parser.addoption(
-        "--slowest-files",
-        type=int,
-        default=0,
-        metavar="N",
-        help="list the N files that took longest, including their fixtures",
+        help="write the reasons of skips and the duration of each file that passed, as JSON",
     )
 
 
@@ -61,7 +60,13 @@ def pytest_configure(config: pytest.Config) -> None:
 
 
 @pytest.hookimpl(tryfirst=True)
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    if order := config.stash.get(FILE_ORDER, None):
+        items.sort(key=lambda item: order[item.path])
+    apply_samples(items)
+
+
+def apply_samples(items: list[pytest.Item]) -> None:
     """Apply `sample(count)`: keep evenly spaced cases, and mark the others as long."""
     sampled: dict[tuple[str, int], list[pytest.Item]] = {}
     for item in items:
@@ -74,10 +79,33 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
                 case.add_marker("long")
 
 
-def pytest_collection_finish() -> None:
-    """Exempt the modules and the collected tests from the cyclic GC; one pass takes a second."""
-    gc.collect()
-    gc.freeze()
+@pytest.hookimpl(wrapper=True)
+def pytest_collection(session: pytest.Session) -> Generator[None, object, object]:
+    """Collect without the cyclic GC, and exempt the modules and the tests from its later passes."""
+    _rotate_arguments(session.config)
+    gc.disable()
+    try:
+        return (yield)
+    finally:
+        gc.enable()
+        gc.collect()
+        gc.freeze()
+
+
+def _rotate_arguments(config: pytest.Config) -> None:
+    """Let each worker begin to collect at another file.
+
+    In a fresh clone, most of that time goes into compiling the files. This way, the workers find
+    each other's bytecode instead of all compiling the same file at once.
+    """
+    files = [argument.partition("::")[0] for argument in config.args]
+    if not hasattr(config, "workerinput") or not all(file.endswith(".py") for file in files):
+        return
+    config.stash[FILE_ORDER] = {Path(file).absolute(): index for index, file in enumerate(files)}
+    worker = int(config.workerinput["workerid"].removeprefix("gw"))
+    count = config.workerinput["workercount"]
+    first = files.index(files[len(files) * (worker % count) // count])
+    config.args = config.args[first:] + config.args[:first]
 
 
 def _unexpected_skips(reporter: pytest.TerminalReporter) -> list[pytest.TestReport]:
@@ -85,25 +113,34 @@ def _unexpected_skips(reporter: pytest.TerminalReporter) -> list[pytest.TestRepo
     return [one for one in reporter.stats.get("skipped", []) if NO_HISTORY not in str(one.longrepr)]
 
 
-def _seconds_by_file(reporter: pytest.TerminalReporter) -> Counter[str]:
-    seconds: Counter[str] = Counter()
-    for reports in reporter.stats.values():
-        for report in reports:
-            if isinstance(report, pytest.TestReport):
-                seconds[report.fspath] += report.duration
-    return seconds
+def _write_summary(reporter: pytest.TerminalReporter, path: Path) -> None:
+    """Write why tests were skipped, and the duration of each file whose tests have all passed."""
+    seconds = Counter({argument.partition("::")[0]: 0.0 for argument in reporter.config.args})
+    finished = set()
+    for report in chain.from_iterable(reporter.stats.values()):
+        if isinstance(report, pytest.TestReport):
+            seconds[report.fspath] += report.duration
+            if report.when == "teardown":
+                finished.add(report.nodeid)
+    reporter.section("slowest files")
+    for file, duration_s in seconds.most_common(SLOWEST_FILES):
+        reporter.write_line(f"{duration_s:5.0f} s  {file}")
+
+    # An error of a shared fixture may have its cause in any file.
+    collected = reporter.config.pluginmanager.get_plugin("session").testscollected
+    if not finished or len(finished) != collected or reporter.stats.get("error"):
+        seconds.clear()
+    skipped = reporter.stats.get("skipped", [])
+    for report in (*reporter.stats.get("failed", []), *skipped):
+        del seconds[report.fspath]
+    skips = [report.longrepr[2].removeprefix("Skipped: ") for report in skipped]
+    path.write_text(json.dumps({"skips": skips, "seconds": seconds}))
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
-    if count := terminalreporter.config.getoption("slowest_files"):
-        terminalreporter.section("slowest files")
-        for file, seconds in _seconds_by_file(terminalreporter).most_common(count):
-            terminalreporter.write_line(f"{seconds:5.0f} s  {file}")
-    path = terminalreporter.config.getoption("skip_reasons")
+    path = terminalreporter.config.getoption("summary")
     if path and not hasattr(terminalreporter.config, "workerinput"):
-        with path.open("a") as file:
-            for report in terminalreporter.stats.get("skipped", []):
-                print(report.longrepr[2].removeprefix("Skipped: "), file=file)
+        _write_summary(terminalreporter, path)
     skipped = _unexpected_skips(terminalreporter)
     if skipped and os.environ.get("SWARMPY_NO_SKIPS"):
         terminalreporter.write_line(

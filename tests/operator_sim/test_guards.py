@@ -30,7 +30,7 @@ from tests.operator_sim.oracle import check
 from tests.operator_sim.scenario import File, Mount, Scenario, Service, Step, to_json, with_versions
 from tests.operator_sim.simulated import simulate
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(1800)]
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(7200)]
 
 SEEDS = range(200)
 HOLD = "a risk to data holds a commit"

@@ -15,7 +15,7 @@ MINUTE_MS = 60_000
 
 
 @pytest.mark.long
-@pytest.mark.timeout(1800)
+@pytest.mark.timeout(7200)
 @pytest.mark.parametrize(
     ("seed", "trouble_s"),
     [(0, 150.0), *(pytest.param(n, 300.0, marks=pytest.mark.long) for n in range(3))],

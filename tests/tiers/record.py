@@ -1,66 +1,73 @@
-"""Remembers which stages passed on a working tree, for --resume."""
+"""Remembers which tests and stages passed on which inputs, for --resume."""
 
 import hashlib
 import os
-import subprocess
+from collections.abc import Iterable
+from dataclasses import replace
 from pathlib import Path
 
+from tests.tiers.inputs import Checkout
 from tests.tiers.stage import Stage
 
 
 class Record:
-    """The results for the checkout's current files and settings. Without Git, nothing is kept."""
+    """The passes of one stage, compared with the checkout as it was when the stage began.
 
-    def __init__(self, root: Path) -> None:
+    Each test file has its own pass, which holds in whichever shard or area selects the file.
+    """
+
+    def __init__(self, root: Path, stage: Stage) -> None:
         self._root = root
-        self._tree = _tree_hash(root)
-        self._directory = root / "build" / "test" / self._tree
+        self._stage = stage
+        self._fingerprints = self._current_fingerprints()
 
-    def has_passed(self, stage: Stage) -> bool:
-        return self._read(stage.name) == repr(stage)
+    def remaining(self) -> Stage | None:
+        """Return the part of the stage that has no valid pass, or None if all of it has one."""
+        pieces = [piece for piece in self._fingerprints if not self._has_passed(piece)]
+        if not pieces:
+            return None
+        return self._stage.only(pieces) if self._stage.pytest else self._stage
 
-    def forget(self, stage: Stage) -> None:
-        (self._directory / stage.name).unlink(missing_ok=True)
+    def forget(self, part: Stage) -> None:
+        for piece in part.pieces:
+            self._path(piece).unlink(missing_ok=True)
 
-    def add(self, stage: Stage) -> None:
-        """Store a pass, unless a file has changed since the run began."""
-        if _tree_hash(self._root) == self._tree:
-            self._write(stage.name, repr(stage))
+    def add(self, pieces: Iterable[str]) -> None:
+        """Store the passes, except where an input has changed since the stage began."""
+        current = self._current_fingerprints()
+        for piece in pieces:
+            if current[piece] == self._fingerprints[piece]:
+                path = self._path(piece)
+                path.parent.mkdir(parents=True, exist_ok=True)
+                path.write_text(current[piece])
 
-    @property
-    def first_seed(self) -> int | None:
-        """The first seed of the last run of simulation shards."""
-        text = self._read("first-seed")
-        return int(text) if text.isdecimal() else None
+    def _has_passed(self, piece: str) -> bool:
+        path = self._path(piece)
+        return path.exists() and path.read_text() == self._fingerprints[piece]
 
-    @first_seed.setter
-    def first_seed(self, seed: int) -> None:
-        self._write("first-seed", str(seed))
+    def _path(self, piece: str) -> Path:
+        return self._root / "build/test/passes" / self._stage.suite / _hash(piece)
 
-    def _read(self, name: str) -> str:
-        path = self._directory / name
-        return path.read_text() if path.exists() else ""
+    def _current_fingerprints(self) -> dict[str, str]:
+        checkout, stage = Checkout(self._root), self._stage
+        python = self._root / ".venv/pyvenv.cfg"
+        common = (
+            checkout.fingerprint(stage.reads),
+            python.read_text() if python.exists() else "",
+            sorted(item for item in os.environ.items() if item[0].startswith("SWARMPY_")),
+        )
+        return {
+            piece: _hash((common, _definition(stage, piece), checkout.fingerprint([piece])))
+            for piece in stage.pieces
+        }
 
-    def _write(self, name: str, text: str) -> None:
-        self._directory.mkdir(parents=True, exist_ok=True)
-        if self._tree:
-            (self._directory / name).write_text(text)
+
+def _definition(stage: Stage, piece: str) -> Stage:
+    """Return how a piece runs, without anything that depends on the other pieces."""
+    if stage.pytest is None:
+        return stage
+    return replace(stage.only([piece]), name=stage.suite, part_of="")
 
 
-def _tree_hash(root: Path) -> str:
-    """Hash the files that Git does not ignore, the Python version and the SWARMPY_ variables."""
-    command = ["git", "ls-files", "-z", "--cached", "--others", "--exclude-standard"]
-    try:
-        names = subprocess.run(command, cwd=root, capture_output=True, check=True).stdout
-    except OSError, subprocess.CalledProcessError:
-        return ""
-    if not names:  # the checkout is an ignored directory of another repository
-        return ""
-    settings = sorted(item for item in os.environ.items() if item[0].startswith("SWARMPY_"))
-    digest = hashlib.sha256(repr(settings).encode())
-    for name in sorted({*names.split(b"\0"), b".venv/pyvenv.cfg"}):
-        path = root / os.fsdecode(name)
-        if path.is_file():
-            content = path.read_bytes()
-            digest.update(b"%b\0%o %d\0%b" % (name, path.stat().st_mode, len(content), content))
-    return digest.hexdigest()[:16]
+def _hash(value: object) -> str:
+    return hashlib.sha256(repr(value).encode()).hexdigest()[:32]

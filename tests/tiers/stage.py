@@ -4,12 +4,13 @@ import functools
 import os
 import shutil
 import subprocess
-from collections.abc import Mapping
-from dataclasses import dataclass, field
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field, replace
 from enum import Enum, auto
 from pathlib import Path
 
 ROOT = Path(__file__).parents[2]
+PYTHON = ".venv/bin/python"
 SANDBOX = ("scripts/sandbox",)
 USER_SANDBOX = (*SANDBOX, "--no-mkdir")
 WITHOUT_ROOT = ("unshare", "--user", "--map-user=1000", "--map-group=1000")
@@ -56,43 +57,81 @@ class Pytest:
     """One run of pytest, with a worker for each core."""
 
     paths: tuple[str, ...]
+    """Test files or single tests, in the order in which they start."""
     markers: str = ""
     access: Access = Access.ROOT
     options: tuple[str, ...] = ()
-    distribution: str = "loadfile"
-    """By default, one worker runs all tests of a file, so that they share its fixtures."""
-    python: str = ".venv/bin/python"
+    keeps_files_together: bool = True
+    """Whether one worker runs all tests of a file, so that they share its fixtures."""
+
+    @functools.cached_property
+    def paths_by_file(self) -> dict[str, list[str]]:
+        paths: dict[str, list[str]] = {}
+        for path in self.paths:
+            paths.setdefault(path.partition("::")[0], []).append(path)
+        return paths
+
+    def workers(self) -> int:
+        return min(cores(), len(self.paths_by_file)) if self.keeps_files_together else cores()
 
     def command(self) -> tuple[str, ...]:
-        pytest = (self.python, "-m", "pytest", "-q", "-m", self.markers, *self.options, *self.paths)
+        pytest = (PYTHON, "-m", "pytest", "-q", "-m", self.markers, *self.options)
         if self.access is Access.GUEST:
             guest = ("scripts/qemu-guest", "env", "PYTEST_DISABLE_PLUGIN_AUTOLOAD=1")
             options = ("-pasyncio", "-ptimeout", "-pno:cacheprovider", "--color=no")
-            return (*guest, "SWARMPY_NO_SKIPS=1", *pytest, *options)
-        pytest += ("--slowest-files=8", f"--dist={self.distribution}")
+            return (*guest, "SWARMPY_NO_SKIPS=1", *pytest, *options, *self.paths)
+        if self.keeps_files_together:
+            pytest += ("--dist=loadfile", "--no-loadscope-reorder")
+        else:
+            pytest += ("--dist=load", "--maxschedchunk=1")
         if self.access is Access.USER:
-            return (*_as_user(), *pytest, f"--numprocesses={cores()}")
-        worker = " ".join((*sandbox(), self.python))
-        return (*pytest, f"--tx={cores()}*popen//python={worker}")
+            return (*_as_user(), *pytest, f"--numprocesses={self.workers()}", *self.paths)
+        worker = " ".join((*sandbox(), PYTHON))
+        return (*pytest, f"--tx={self.workers()}*popen//python={worker}", *self.paths)
 
 
 @dataclass(frozen=True)
 class Stage:
-    """Steps that run in order until one fails."""
+    """Commands that run in order until one fails, and then possibly pytest."""
 
     name: str
     description: str
-    steps: tuple[Pytest | tuple[str, ...], ...]
+    commands: tuple[tuple[str, ...], ...] = ()
+    pytest: Pytest | None = None
     environment: Mapping[str, str] = field(default_factory=dict)
     needs: tuple[str, ...] = ()
     """The programs without which the stage does not run, and possibly "root"."""
+    reads: tuple[str, ...] = ("*",)
+    """Patterns for its inputs, besides its test files and those of every stage; see inputs.py."""
     seeded: bool = False
     """Whether the stage depends on the run's first seed."""
+    part_of: str = ""
+    """If this runs only some files of a stage of the table, the name of that stage."""
     in_background: bool = field(default=False, compare=False, repr=False)
     """It has no real timeouts, so it gets the processor time that the next stages leave.
 
     This can differ between tiers, and does not affect the result.
     """
+
+    @property
+    def suite(self) -> str:
+        """The name under which its passes and the durations of its files are kept."""
+        return self.part_of or self.name
+
+    @property
+    def files(self) -> tuple[str, ...]:
+        return tuple(self.pytest.paths_by_file) if self.pytest else ()
+
+    @property
+    def pieces(self) -> tuple[str, ...]:
+        """What can pass by itself: each test file, or else the stage as a whole."""
+        return self.files or (self.name,)
+
+    def only(self, files: Iterable[str]) -> Stage:
+        """Return the stage that runs these of its files, in this order."""
+        paths = tuple(path for file in files for path in self.pytest.paths_by_file[file])
+        part_of = self.part_of if len(paths) == len(self.pytest.paths) else self.suite
+        return replace(self, pytest=replace(self.pytest, paths=paths), part_of=part_of)
 
     def missing(self) -> list[str]:
         return [

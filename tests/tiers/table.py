@@ -1,18 +1,18 @@
 """The stages of each tier, cheapest first. tests/README.md says where a test belongs."""
 
 import os
+import subprocess
 import tomllib
 from collections.abc import Iterator
 from dataclasses import replace
 
-from tests.tiers.stage import ROOT, Access, Pytest, Stage, cores
+from tests.tiers.inputs import Checkout
+from tests.tiers.stage import PYTHON, ROOT, Access, Pytest, Stage, cores
 
-OLDER_PYTHONS = ("3.11", "3.14")
-"""Nodes run on their distribution's Python."""
-JOURNEYS = "tests/journeys/test_journeys.py"
-APPLICATIONS = "tests/journeys/applications/test_applications.py"
-RESTORE_POINTS = "tests/journeys/applications/test_restore_points.py"
-PROJECT_DATA = "tests/journeys/applications/test_data.py"
+JOURNEYS = (
+    "tests/journeys/test_journeys.py",
+    "tests/journeys/applications",
+)
 IPVS = "tests/guest/test_ipvs.py"
 TWO_NODES = "tests/e2e/two_nodes"
 LOOPBACK_SWARM = (
@@ -23,36 +23,29 @@ FEATURES = tuple(
     for file, tests in tomllib.loads((ROOT / "tests/tiers/features.toml").read_text()).items()
     for test in tests.values()
 )
-GUARDS = ("tests/guards", "tests/operator_sim/test_guards.py")
-NOT_UNIT = ("tests/e2e", "tests/guest", JOURNEYS, APPLICATIONS, RESTORE_POINTS, PROJECT_DATA)
-ONLY_UNIT = tuple(f"--ignore={path}" for path in NOT_UNIT)
-FEW_EXAMPLES = (*ONLY_UNIT, "--hypothesis-profile=quick")
-VIRTUAL_TIME = ("tests/simulation", "tests/operator_sim")
-SLOWER = "slow or system or engine or hosts"
-FAST = f"not ({SLOWER} or long)"
+GUARDS = "tests/guards"
+NOT_UNIT = ("tests/e2e", "tests/guest", *JOURNEYS)
+WITHOUT_TIMEOUTS = ("tests/core", "tests/simulation", "tests/operator_sim")
+"""Pure functions, and swarms in virtual time. These tests can run in the background."""
+SLOWER_MARKERS = ("slow", "system", "engine", "hosts")
+SLOWER = f"({' or '.join(SLOWER_MARKERS)}) and not long"
+FAST = f"not ({' or '.join(SLOWER_MARKERS)} or long)"
+FEW_EXAMPLES = "--hypothesis-profile=quick"
+PATIENT = "--timeout=7200"
+"""A stage in the background may get almost no processor time while another stage runs."""
 HOSTS = ("root", "dockerd")
 
 SIMULATIONS = {
-    # name: its options, seeds in the default tier, long shards
-    "gossip": (("--gossip",), 4, 1),
-    "raft": (("--raft",), 4, 2),
-    "operator": (("--operator",), 20, 4),
-    "swarm": ((), 2, 10),
+    # name: its options, and its seeds in the default tier
+    "gossip": (("--gossip",), 4),
+    "raft": (("--raft",), 4),
+    "operator": (("--operator",), 20),
+    "swarm": ((), 2),
 }
-LONG_SEEDS = 2000
+RELEASE_SEEDS = 500
+"""Of the operator."""
+CAMPAIGN_SEEDS = 2000
 """Of each simulation."""
-UNIT_SHARDS = 6
-END_TO_END_SHARDS = {
-    "backups": 2,
-    "control_plane": 2,
-    "data": 3,
-    "deployments": 2,
-    "networking": 4,
-    "standby": 3,
-    "upgrade": 2,
-    "workloads": 3,
-}
-"""Any other folder of tests/e2e is one shard."""
 MORE_EXAMPLES = {
     "SWARMPY_RANDOM_EXAMPLES": "1",
     "SWARMPY_CHAOS_SEEDS": "800",
@@ -62,221 +55,255 @@ MORE_EXAMPLES = {
 
 
 def tiers(first_seed: int) -> dict[str, list[Stage]]:
-    """Return the stages of each tier. The long tier's simulations start at `first_seed`."""
-    static = Stage("static", "format, lint, generated code and types", (("scripts/check",),))
-    unit = Stage("unit", "fast unit tests", (_fast_tests(),))
-    loopback = Stage(
-        "loopback",
-        "a real swarm on loopback that deploys a stack and answers",
-        (Pytest((LOOPBACK_SWARM,), access=Access.USER),),
-    )
-    seeds = Stage(
-        "seeds",
-        "a few fixed seeds of each simulation",
-        tuple(_simulate(options, 0, _seeds(few)) for options, few, _ in SIMULATIONS.values()),
-        in_background=True,
+    """Return the stages of each tier, before they are cut into shards.
+
+    Stages in the background start where they are listed, and run one after another.
+    """
+    checkout = Checkout(ROOT)
+    units = files_in("tests", without=NOT_UNIT)
+    virtual = files_in(*WITHOUT_TIMEOUTS)
+    real_time = tuple(file for file in units if file not in virtual)
+    static = Stage(
+        "static",
+        "format, lint, generated code and types",
+        (("scripts/check",),),
+        reads=("*.py", "*.pyi", "*.toml"),
     )
     frontend = Stage(
         "frontend",
         "the dashboard's types, lint and built assets",
         (("scripts/build-dashboard", "--check"),),
         needs=("npm",),
+        reads=(),
+    )
+    seeds = Stage(
+        "seeds",
+        "a few fixed seeds of each simulation",
+        tuple(_simulate(options, 0, _seeds(few)) for options, few in SIMULATIONS.values()),
+        reads=("scripts/sim",),
+    )
+    loopback = _tests(
+        "loopback",
+        "a real swarm on loopback that deploys a stack and answers",
+        Pytest((LOOPBACK_SWARM,), access=Access.USER),
+    )
+    unit = _tests("unit", "fast unit tests", Pytest(real_time, FAST, Access.USER, (FEW_EXAMPLES,)))
+    logic = _tests(
+        "logic",
+        "fast tests of decisions and of swarms in virtual time",
+        Pytest(virtual, FAST, Access.USER, (FEW_EXAMPLES, PATIENT)),
     )
     report = ("--cov=swarmpy", "--cov-report=term:skip-covered", "--cov-report=html:build/coverage")
-    coverage = Pytest(("tests",), "not long", options=(*ONLY_UNIT, *report))
+    coverage = Stage(
+        "coverage",
+        "unit tests with a coverage report",
+        pytest=Pytest(units, "not long", options=report),
+    )
+    default = [*_in_background(static, seeds, logic), loopback, unit]
     return {
-        "quick": [static, unit],
-        "default": [seeds, static, loopback, unit],
-        "ci": [loopback, unit, *_in_background(static, frontend), *_ci_stages(seeds)],
+        "quick": [static, unit, logic],
+        "default": default,
+        "ci": [*default, *_in_background(frontend), *_ci_stages(checkout, real_time, virtual)],
         "long": [
             static,
             frontend,
-            seeds,
-            *_unit_shards(),
-            *_other_shards(),
-            *_end_to_end_shards(),
-            *_seed_shards(first_seed),
+            *_release_checks(),
+            *_long_unit_stages(real_time),
+            *_in_background(seeds, *_long_simulations(virtual, first_seed)),
+            *_long_system_stages(checkout),
         ],
-        "coverage": [Stage("coverage", "unit tests with a coverage report", (coverage,))],
+        "campaigns": [*_campaigns(first_seed), coverage],
+        "coverage": [coverage],
     }
 
 
-def files_in(*paths: str) -> list[str]:
+def files_in(*paths: str, without: tuple[str, ...] = ()) -> tuple[str, ...]:
     """Return the test files at or below these paths."""
-    found = (file for path in paths for file in (ROOT / path, *(ROOT / path).rglob("test_*.py")))
-    return sorted(str(file.relative_to(ROOT)) for file in found if file.is_file())
+    found = {
+        str(file).removeprefix(f"{ROOT}/")
+        for path in paths
+        for file in (ROOT / path, *(ROOT / path).rglob("test_*.py"))
+        if file.is_file()
+    }
+    if without:
+        found -= set(files_in(*without))
+    return tuple(sorted(found))
 
 
 def _in_background(*stages: Stage) -> Iterator[Stage]:
     return (replace(stage, in_background=True) for stage in stages)
 
 
-def _ci_stages(seeds: Stage) -> Iterator[Stage]:
-    slower = f"({SLOWER}) and not long"
-    real_time = (*FEW_EXAMPLES, *(f"--ignore={path}" for path in VIRTUAL_TIME))
-    yield seeds
-    yield Stage(
+def _tests(
+    name: str,
+    description: str,
+    pytest: Pytest,
+    environment: dict[str, str] | None = None,
+    needs: tuple[str, ...] = (),
+) -> Stage:
+    return Stage(name, description, (), pytest, environment or {}, needs, reads=())
+
+
+def _ci_stages(
+    checkout: Checkout, real_time: tuple[str, ...], virtual: tuple[str, ...]
+) -> Iterator[Stage]:
+    # Most files have no slower test, and need not be collected
+    slow_virtual = checkout.with_markers(virtual, SLOWER_MARKERS)
+    slow_real_time = checkout.with_markers(real_time, SLOWER_MARKERS)
+    simulations = _tests(
         "simulations",
-        "slow tests of swarms in virtual time",
-        (Pytest(VIRTUAL_TIME, slower, Access.USER, (*FEW_EXAMPLES, "--timeout=1800")),),
-        in_background=True,
+        "slow tests of decisions and of swarms in virtual time",
+        Pytest(slow_virtual, SLOWER, Access.USER, (FEW_EXAMPLES, PATIENT)),
     )
-    yield _kernel("kernel", "not long", ("tests/guest",))
-    yield Stage(
+    yield from _in_background(simulations)
+    yield _kernel("kernel", "not long", files_in("tests/guest"))
+    yield _tests(
         "unit-slow",
         "other unit tests that are slow, or need root or other programs",
-        (Pytest(("tests",), slower, options=real_time),),
+        Pytest(slow_real_time, SLOWER, options=(FEW_EXAMPLES,)),
     )
-    yield _journeys("journeys", "not long", JOURNEYS, APPLICATIONS, RESTORE_POINTS, PROJECT_DATA)
+    yield _journeys("journeys", "not long")
+    yield _tests("features", "one end-to-end test of each feature", Pytest(FEATURES), needs=HOSTS)
+
+
+def _release_checks() -> Iterator[Stage]:
+    actionlint = ".tools/actionlint/bin/actionlint"
     yield Stage(
-        "features",
-        "one end-to-end test of each feature",
-        (Pytest(FEATURES, options=("--no-loadscope-reorder",)),),
-        needs=HOSTS,
+        "workflow",
+        "the GitHub Actions workflows",
+        ((actionlint,),),
+        needs=(actionlint,),
+        reads=(".github/*",),
     )
-
-
-def _unit_shards() -> Iterator[Stage]:
-    files = sorted(set(files_in("tests")) - set(files_in(*NOT_UNIT, *GUARDS)))
-    data = []
-    for name, part in _split("unit", files, UNIT_SHARDS):
-        data.append(f"build/test/{name}.coverage")
-        yield Stage(
-            name,
-            "a part of all unit tests, with random examples and coverage",
-            (Pytest(part, options=("--cov=swarmpy", "--cov-report=")),),
-            {**MORE_EXAMPLES, "COVERAGE_FILE": str(ROOT / data[-1])},
-        )
-    steps = (
-        ("combine", "--keep", *data),
-        ("report", "--skip-covered"),
-        ("html", "-dbuild/coverage"),
-    )
-    yield Stage(
-        "unit-coverage",
-        "the coverage report of those shards",
-        tuple((".venv/bin/coverage", *step) for step in steps),
-        {"COVERAGE_FILE": "build/test/all.coverage"},
-    )
-
-
-def _other_shards() -> Iterator[Stage]:
+    yield Stage("site", "the manual builds without a broken link", (("scripts/build-docs",),))
     yield Stage(
         "wheels",
         "the pinned dependencies have wheels for every platform",
-        ((".venv/bin/python", "scripts/update-constraints", "--check"),),
+        ((PYTHON, "scripts/update-constraints", "--check"),),
+        reads=(),
     )
+    # It builds the last commit instead of the working tree, so its pass must name that commit.
     yield Stage(
-        "packages", "the wheel and the sdist install and deploy", (("scripts/build-release",),)
+        "packages",
+        f"the wheel and the sdist of {_last_commit()} install and deploy",
+        (("scripts/build-release",),),
+        reads=(),
     )
-    yield Stage("site", "the manual builds without a broken link", (("scripts/build-docs",),))
-    actionlint = ".tools/actionlint/bin/actionlint"
-    yield Stage("workflow", "the GitHub Actions workflow", ((actionlint,),), needs=(actionlint,))
-    for version in OLDER_PYTHONS:
-        python = f".tools/python{version}/bin/python"
-        yield Stage(f"python-{version}", "fast unit tests", (_fast_tests(python),), needs=(python,))
+
+
+def _last_commit() -> str:
+    command = ("git", "rev-parse", "--short", "HEAD")
+    try:
+        return subprocess.check_output(command, cwd=ROOT, stderr=subprocess.PIPE, text=True).strip()
+    except OSError, subprocess.CalledProcessError:
+        return "the last commit"
+
+
+def _long_unit_stages(real_time: tuple[str, ...]) -> Iterator[Stage]:
+    guards = files_in(GUARDS)
+    yield _tests(
+        "all-unit",
+        "unit tests, with random examples",
+        Pytest(tuple(file for file in real_time if file not in guards)),
+        MORE_EXAMPLES,
+    )
     compiled = ("--import-mode=importlib", "--override-ini=pythonpath=build/compiled .")
     yield Stage(
         "compiled-ingress",
         "the ingress tests on compiled code",
-        (
-            (".venv/bin/python", "scripts/compile", "build/compiled"),
-            Pytest(("tests/ingress",), "not interpreted", options=compiled),
-        ),
+        ((PYTHON, "scripts/compile", "build/compiled"),),
+        Pytest(files_in("tests/ingress"), "not interpreted", options=compiled),
         MORE_EXAMPLES,
         needs=("cc",),
+        reads=(),
     )
-    engine_tests = (
+    yield _tests(
+        "guards",
+        "removing a safeguard makes a test fail",
+        Pytest(guards, keeps_files_together=False),
+    )
+
+
+def _long_simulations(virtual: tuple[str, ...], first_seed: int) -> Iterator[Stage]:
+    yield _tests(
+        "all-simulations",
+        "decisions and swarms in virtual time, with random examples",
+        Pytest(virtual, options=(PATIENT,), keeps_files_together=False),
+        MORE_EXAMPLES,
+    )
+    yield _fresh_seeds("operator-seeds", "operator", first_seed, RELEASE_SEEDS)
+
+
+def _long_system_stages(checkout: Checkout) -> Iterator[Stage]:
+    engine_tests = files_in(
         "tests/conformance",
         "tests/runtime/docker",
         "tests/e2e/workloads/test_pods.py",
         "tests/e2e/networking/test_dns.py",
         "tests/e2e/dockerapi/test_engine_routes.py",
     )
-    yield Stage(
+    yield _tests(
         "system-engine",
         "tests of the runtime on the distribution's Docker Engine",
-        (Pytest(engine_tests, "engine and not long"),),
+        Pytest(checkout.with_markers(engine_tests, ["engine"]), "engine and not long"),
         {"SWARMPY_TEST_ENGINE": "system"},
         needs=HOSTS,
     )
-    yield Stage(
-        "guards",
-        "removing a safeguard makes a test or a seed fail",
-        (Pytest(GUARDS, options=("--maxschedchunk=1",), distribution="load"),),
-    )
     yield _kernel("kernel-ipvs", "", (IPVS,))
-    yield _kernel("kernel-others", "", tuple(x for x in files_in("tests/guest") if x != IPVS))
-    yield _journeys("all-journeys", "", JOURNEYS)
-    yield _journeys("applications", "", APPLICATIONS, PROJECT_DATA)
-    yield _journeys("restore-points", "", RESTORE_POINTS)
-    yield Stage(
+    yield _kernel("kernel-others", "", files_in("tests/guest", without=(IPVS,)))
+    yield _journeys("all-journeys", "")
+    yield _tests(
         "two-nodes",
         "two nodes with nftables, IPVS and one of each, in a QEMU guest",
-        (Pytest((TWO_NODES,)),),
+        Pytest(files_in(TWO_NODES)),
         needs=(*HOSTS, "qemu-system-x86_64", "cc"),
     )
+    end_to_end = Pytest(files_in("tests/e2e", without=(TWO_NODES,)))
+    yield _tests("e2e", "end-to-end tests", end_to_end, MORE_EXAMPLES, needs=HOSTS)
 
 
-def _end_to_end_shards() -> Iterator[Stage]:
-    areas: dict[str, list[str]] = {}
-    for file in sorted(set(files_in("tests/e2e")) - set(files_in(TWO_NODES))):
-        area = file.split("/")[2].removeprefix("test_").removesuffix(".py")
-        areas.setdefault(area, []).append(file)
-    for area, files in areas.items():
-        prefix = f"e2e-{area.replace('_', '-')}"
-        for name, part in _split(prefix, files, END_TO_END_SHARDS.get(area, 1)):
-            yield Stage(name, "end-to-end tests", (Pytest(part),), MORE_EXAMPLES, needs=HOSTS)
-
-
-def _seed_shards(first_seed: int) -> Iterator[Stage]:
-    campaign = ("scripts/sandbox", ".venv/bin/python", "-m", "tests.e2e.kill_campaign")
+def _campaigns(first_seed: int) -> Iterator[Stage]:
+    campaign = ("scripts/sandbox", PYTHON, "-m", "tests.e2e.kill_campaign")
     for members in (3, 5):
         yield Stage(
             f"kill-campaign-{members}",
             f"100 faults among {members} real managers, seed {first_seed}",
             ((*campaign, "--faults=100", f"--members={members}", f"--seed={first_seed}"),),
             needs=("root",),
+            reads=("tests/e2e/kill_campaign.py",),
             seeded=True,
         )
-    for name, (options, _, shards) in SIMULATIONS.items():
-        count = -(-_seeds(LONG_SEEDS) // shards)
-        for index in range(shards):
-            first = first_seed + index * count
-            yield Stage(
-                f"sim-{name}-{index + 1}",
-                f"seeds {first} to {first + count - 1}",
-                (_simulate(options, first, count),),
-                seeded=True,
-            )
+    for name in SIMULATIONS:
+        yield _fresh_seeds(f"sim-{name}", name, first_seed, CAMPAIGN_SEEDS)
 
 
-def _split(name: str, files: list[str], count: int) -> Iterator[tuple[str, tuple[str, ...]]]:
-    for index in range(min(count, len(files))):
-        yield (f"{name}-{index + 1}" if count > 1 else name), tuple(files[index::count])
-
-
-def _fast_tests(python: str = Pytest.python) -> Pytest:
-    return Pytest(("tests",), FAST, Access.USER, FEW_EXAMPLES, python=python)
-
-
-def _kernel(name: str, markers: str, paths: tuple[str, ...]) -> Stage:
+def _fresh_seeds(name: str, simulation: str, first: int, default_count: int) -> Stage:
+    (options, _), count = SIMULATIONS[simulation], _seeds(default_count)
     return Stage(
         name,
-        "IPVS and other kernel features, in a QEMU guest",
-        (
-            # An emulated processor would need a minute for this.
-            (".venv/bin/python", "-m", "compileall", "-q", "swarmpy"),
-            Pytest(paths, markers, Access.GUEST),
-        ),
-        {"GUEST_TIMEOUT_S": "2400"},
-        needs=("root", "qemu-system-x86_64"),
+        f"{simulation} seeds {first} to {first + count - 1}",
+        (_simulate(options, first, count),),
+        reads=("scripts/sim",),
+        seeded=True,
     )
 
 
-def _journeys(name: str, markers: str, *files: str) -> Stage:
-    rows = Pytest(files, markers, options=("--maxschedchunk=1",), distribution="load")
-    return Stage(name, "applications under SwarmPy and Docker Compose", (rows,), needs=HOSTS)
+def _kernel(name: str, markers: str, files: tuple[str, ...]) -> Stage:
+    return Stage(
+        name,
+        "IPVS and other kernel features, in a QEMU guest",
+        # An emulated processor would need a minute for this.
+        ((PYTHON, "-m", "compileall", "-q", "swarmpy"),),
+        Pytest(files, markers, Access.GUEST),
+        {"GUEST_TIMEOUT_S": "2400"},
+        needs=("root", "qemu-system-x86_64"),
+        reads=(),
+    )
+
+
+def _journeys(name: str, markers: str) -> Stage:
+    rows = Pytest(files_in(*JOURNEYS), markers, keeps_files_together=False)
+    return _tests(name, "applications under SwarmPy and Docker Compose", rows, needs=HOSTS)
 
 
 def _seeds(default: int) -> int:
