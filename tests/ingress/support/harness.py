@@ -128,6 +128,7 @@ def run_worker(
         yield running
     finally:
         running.loop.is_stopped = True
+        running.connect().close()  # wakes the loop, which would otherwise wait for its next sweep
         thread.join(TIMEOUT_S)
         assert not thread.is_alive()
         running.loop.close()
