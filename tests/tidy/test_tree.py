@@ -1,6 +1,7 @@
 """Project conventions that can be checked automatically."""
 
 import ast
+import functools
 import graphlib
 import re
 import subprocess
@@ -22,6 +23,11 @@ PAGES = [
         for page in (ROOT / top).rglob("*.md")
     ),
 ]
+DOCSTRING = re.compile(r'(#.*\n)*r?"""\s*[^\s"]')
+OWN_IMPORT = re.compile(
+    r"^ *(?:lazy )?(import swarmpy.*|from swarmpy\S* import (?:\([^)]*\)|.*))", re.MULTILINE
+)
+"""Parsing whole modules would take seconds."""
 DOCS_PAGE = re.compile(r"(?<![/\w])docs/[\w/-]+\.md")
 BANNED = re.compile(r"pickle\.\w|import pickle|yaml\.load\(|shell=True|(?<![.\w])eval\(|os\.system")
 
@@ -30,6 +36,7 @@ def named(path: Path) -> str:
     return str(path.relative_to(ROOT))
 
 
+@functools.cache
 def anchors(page: Path) -> set[str]:
     """Return the anchors that GitHub generates for the headings of a Markdown page."""
     headings = re.findall(r"^#+ (.*)$", page.read_text(), re.MULTILINE)
@@ -41,9 +48,7 @@ def test_every_package_has_a_readme() -> None:
 
 
 def test_every_module_has_a_docstring() -> None:
-    assert [
-        named(path) for path in SOURCES if not ast.get_docstring(ast.parse(path.read_text()))
-    ] == []
+    assert [named(path) for path in SOURCES if not DOCSTRING.match(path.read_text())] == []
 
 
 def test_no_module_deserializes_or_runs_untrusted_code() -> None:
@@ -59,7 +64,7 @@ def test_no_pattern_has_a_possessive_group() -> None:
 def private_imports(source: str, package: str) -> list[str]:
     """Return the names with a leading underscore that a module imports from our other packages."""
     imported = []
-    for node in ast.walk(ast.parse(source)):
+    for node in ast.parse("\n".join(OWN_IMPORT.findall(source))).body:
         if isinstance(node, ast.Import):
             imported += (alias.name for alias in node.names)
         elif isinstance(node, ast.ImportFrom):
@@ -92,7 +97,7 @@ def test_links_in_the_docs_resolve() -> None:
     for page in PAGES:
         for path, anchor in re.findall(r"\]\(([^)#:\s]*)(?:#([^)]*))?\)", page.read_text()):
             target = page.parent / path if path else page
-            if not target.exists() or (anchor and anchor not in anchors(target)):
+            if not target.exists() or (anchor and anchor not in anchors(target.resolve())):
                 broken.append(f"{named(page)}: {path}#{anchor}")
     assert broken == []
 
@@ -120,9 +125,10 @@ def test_scripts_are_valid_shell() -> None:
 
 def test_tests_named_in_the_readme_exist() -> None:
     tests = "".join(path.read_text() for path in (ROOT / "tests").rglob("test_*.py"))
+    defined = set(re.findall(r"def (test_\w+)\(", tests))
     named = re.findall(r"`(test_\w+)`", (ROOT / "tests" / "README.md").read_text())
     assert len(named) > 40
-    assert [name for name in named if f"def {name}(" not in tests] == []
+    assert [name for name in named if name not in defined] == []
 
 
 # A function, the fields that it replaces, and the modules that derive or write those fields.
