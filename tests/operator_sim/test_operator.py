@@ -41,6 +41,18 @@ UPDATE = with_versions(
 )
 
 
+@pytest.fixture(scope="module")
+def update_and_wait():
+    return simulate(replace(UPDATE, steps=(*UPDATE.steps, Step("wait", wait_s=2))))
+
+
+@pytest.fixture(scope="module")
+def update_stop_and_start():
+    first, second = (File((replace(WEB, release=n), Service("db", release=n))) for n in (1, 2))
+    steps = (Step("deploy", file=first), Step("deploy", file=second, name="db"))
+    return simulate(with_versions(Scenario((*steps, Step("stack-stop"), Step("stack-start")))))
+
+
 def test_a_good_update_keeps_every_promise():
     run = simulate(UPDATE)
     old, new = run.tasks
@@ -62,8 +74,8 @@ def test_a_good_update_keeps_every_promise():
         ("false-rollback", lambda run: run.results[1].history[0].update(outcome="failed")),
     ],
 )
-def test_one_wrong_observation_is_a_violation(kind, falsify):
-    run = simulate(replace(UPDATE, steps=(*UPDATE.steps, Step("wait", wait_s=2))))
+def test_one_wrong_observation_is_a_violation(update_and_wait, kind, falsify):
+    run = deepcopy(update_and_wait)
     run.results[2].history = run.results[1].history
     falsify(run)
     assert [violation.kind for violation in check(run)] == [kind]
@@ -77,10 +89,8 @@ def test_one_wrong_observation_is_a_violation(kind, falsify):
         ("runs-while-stopped", lambda web, ends_s: setattr(web[1], "started_s", ends_s[2] + 1)),
     ],
 )
-def test_stops_and_deployments_of_one_service_are_checked(kind, falsify):
-    first, second = (File((replace(WEB, release=n), Service("db", release=n))) for n in (1, 2))
-    steps = (Step("deploy", file=first), Step("deploy", file=second, name="db"))
-    run = simulate(with_versions(Scenario((*steps, Step("stack-stop"), Step("stack-start")))))
+def test_stops_and_deployments_of_one_service_are_checked(update_stop_and_start, kind, falsify):
+    run = deepcopy(update_stop_and_start)
     assert check(run) == []
     web = [task for task in run.tasks if task.service == "web"]
     falsify(web, [result.command.ended_s for result in run.results])
