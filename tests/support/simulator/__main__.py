@@ -1,6 +1,8 @@
 """The scripts/sim command: replays one seed and prints its trace, or runs many seeds."""
 
 import argparse
+import gc
+import multiprocessing
 import sys
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import ProcessPoolExecutor
@@ -66,7 +68,8 @@ def _outcomes(
     if processes <= 1:
         yield from map(run, seeds)
         return
-    with ProcessPoolExecutor(processes) as pool:
+    # A process that is not forked would import all of SwarmPy again.
+    with ProcessPoolExecutor(processes, multiprocessing.get_context("fork")) as pool:
         yield from pool.map(run, seeds)
 
 
@@ -84,4 +87,5 @@ def _print_lines(*lines: str) -> None:
 
 
 if __name__ == "__main__":
+    gc.freeze()  # the collection after each run need not visit the modules
     sys.exit(main())
