@@ -165,7 +165,7 @@ class FaultyDisk:
         self._check(path)
         if self._fails:
             raise _error(errno.EIO, path)
-        if path.parent not in self._dirs:
+        if path not in self._files and path.parent not in self._dirs:
             raise _error(errno.ENOENT, path.parent)
         if self._free_bytes is not None and size:
             if size > self._free_bytes:

@@ -87,16 +87,16 @@ class MemoryChannel:
         self._probe: asyncio.Task[None] | None = None
 
     def unary_unary(self, path: str, *serializers: Any, **options: Any) -> Callable[..., Any]:
-        return self._multi_callable(path, (False, False), *serializers, **options)
+        return _MultiCallable(self, (False, False), path, *serializers, **options)
 
     def unary_stream(self, path: str, *serializers: Any, **options: Any) -> Callable[..., Any]:
-        return self._multi_callable(path, (False, True), *serializers, **options)
+        return _MultiCallable(self, (False, True), path, *serializers, **options)
 
     def stream_unary(self, path: str, *serializers: Any, **options: Any) -> Callable[..., Any]:
-        return self._multi_callable(path, (True, False), *serializers, **options)
+        return _MultiCallable(self, (True, False), path, *serializers, **options)
 
     def stream_stream(self, path: str, *serializers: Any, **options: Any) -> Callable[..., Any]:
-        return self._multi_callable(path, (True, True), *serializers, **options)
+        return _MultiCallable(self, (True, True), path, *serializers, **options)
 
     async def close(self, grace: float | None = None) -> None:
         """Cancel all active calls, after the grace period if one is given."""
@@ -158,38 +158,49 @@ class MemoryChannel:
 
     # --- calls
 
-    def _multi_callable(
+    def start_call(self, path: str, method: Method, timeout_s: float | None, metadata: Any) -> Call:
+        if self._closed:
+            raise grpc.aio.UsageError("Channel is closed.")
+        call = Call(
+            method, Begin(path, pairs(metadata), self._identity(), timeout_s), self._connect
+        )
+        self._calls[call] = None
+        call.add_done_callback(lambda _: self._calls.pop(call, None))
+        return call
+
+
+class _MultiCallable:
+    """One method of a stub. A stub has up to 150 and uses few, so creating one does no work."""
+
+    __slots__ = ("_channel", "_deserialize", "_path", "_serialize", "_streams")
+
+    def __init__(
         self,
-        path: str,
+        channel: MemoryChannel,
         streams: tuple[bool, bool],
+        path: str,
         request_serializer: Callable[[Any], bytes] | None = None,
         response_deserializer: Callable[[bytes], Any] | None = None,
         **_options: Any,
-    ) -> Callable[..., Any]:
-        method = Method(
-            request_serializer or _passthrough, response_deserializer or _passthrough, *streams
-        )
+    ) -> None:
+        self._channel = channel
+        self._streams = streams
+        self._path = path
+        self._serialize = request_serializer or _passthrough
+        self._deserialize = response_deserializer or _passthrough
 
-        def call(
-            request: Any = None,
-            *,
-            timeout: float | None = None,
-            metadata: Any = None,
-            **_call_options: Any,
-        ) -> Call:
-            if self._closed:
-                raise grpc.aio.UsageError("Channel is closed.")
-            rpc = Call(
-                method,
-                Begin(path, pairs(metadata), self._identity(), timeout),
-                self._connect,
-            )
-            self._calls[rpc] = None
-            rpc.add_done_callback(lambda _: self._calls.pop(rpc, None))
-            if request is not None:
-                rpc.feed(request)
-            return rpc
-
+    def __call__(
+        self,
+        request: Any = None,
+        *,
+        timeout: float | None = None,
+        metadata: Any = None,
+        **_options: Any,
+    ) -> Call:
+        method = Method(self._serialize, self._deserialize, *self._streams)
+        call = self._channel.start_call(self._path, method, timeout, metadata)
+        if request is not None:
+            call.feed(request)
         return call
 
 

@@ -124,9 +124,10 @@ class Invariants:
                     self._story.blame(f"task {change.id} {violation} (index {commit.index})")
         for violation in overfull(view):
             self._story.blame(f"{violation} (index {commit.index})")
-        for violation in (*twice_by_name(view, self._running_on()), *away_from_volumes(view)):
+        running_on = self._running_on()
+        for violation in (*twice_by_name(view, running_on), *away_from_volumes(view)):
             self._story.blame(f"{violation} (seen by {node_id} at index {commit.index})")
-        for violation in misplaced(view, self._running_on()):
+        for violation in misplaced(view, running_on):
             self._story.blame(f"{violation} (seen by {node_id} at index {commit.index})")
 
 
@@ -188,10 +189,11 @@ def overfull(view: View) -> list[str]:
     generic: defaultdict[tuple[str, str], int] = defaultdict(int)
     for task in view.tasks:
         if has_node(task) and not is_terminated(task):
-            for kind, count in reservations_of(task.spec).generic.items():
+            reserved = reservations_of(task.spec)
+            for kind, count in reserved.generic.items():
                 generic[task.node_id, kind] += count
-            cpus[task.node_id] += reservations_of(task.spec).nano_cpus
-            memory[task.node_id] += reservations_of(task.spec).memory_bytes
+            cpus[task.node_id] += reserved.nano_cpus
+            memory[task.node_id] += reserved.memory_bytes
     return [
         f"node {node.id} is overcommitted"
         for node in view.nodes
