@@ -13,6 +13,7 @@ import re
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass
+from functools import cache
 from typing import Any, Protocol
 
 import grpc
@@ -82,6 +83,7 @@ def _bind_method(
     )
 
 
+@cache
 def snake_case(name: str) -> str:
     """Return "list_nodes" for "ListNodes"."""
     return re.sub(r"(?<!^)(?=[A-Z])", "_", name).lower()
