@@ -158,7 +158,7 @@ class _VirtualSyncClient(SyncClient):
     def run(self, awaitable):
         return self._program.call(awaitable)
 
-    def _start(self, work):
+    def submit(self, work):
         """Only one thread runs at a time, so the work is done at once."""
         future = Future()
         future.set_result(self.run(work))
