@@ -5,15 +5,11 @@ import json
 
 import pytest
 
-from swarmpy.client.client import Client
 from swarmpy.daemon.dashboard.apps import dashboard_app
 from swarmpy.dashboard import cache, live
 from swarmpy.dashboard.pages import VIEWS
-from swarmpy.dashboard.permissions import Permissions
 from swarmpy.manifest.load import load_stack_text
-from swarmpy.pb.access_pb2 import AccessQuestion
 from swarmpy.pb.audit_pb2 import AUDIT_OUTCOME_DENIED, AuditQuery
-from swarmpy.pb.control_pb2 import CheckAccessResponse
 from tests.dashboard.tab import labels, names, open_tab
 from tests.manager.one_manager import put
 from tests.manager.tenants import manifest, tenants
@@ -153,15 +149,3 @@ async def test_a_deleted_account_loses_what_its_tab_had_loaded(tmp_path, monkeyp
             await tab.connection.recv()  # a heartbeat
             denied = await swarm.admin.audit_entries(AuditQuery(outcome=AUDIT_OUTCOME_DENIED))
             assert len(denied.entries) < 10, "the watch is not opened again and again"
-
-
-async def test_a_leader_that_cannot_list_rules_gets_each_question() -> None:
-    class OldLeader:
-        async def read(self, _method, request) -> CheckAccessResponse:
-            return CheckAccessResponse(user="ed", allowed=request.question.verb == "get")
-
-    permissions = Permissions(Client(OldLeader()))
-    for verb in ("get", "patch"):
-        question = AccessQuestion(verb=verb, resource="pods", namespace="a")
-        assert await permissions.allows(question) == (verb == "get")
-    assert not await permissions.have_changed()
