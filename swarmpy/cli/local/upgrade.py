@@ -129,7 +129,10 @@ def _upgrade_node(
 
 
 def _install(prefix: Prefix, source: str | None, flags: UpgradeFlags) -> Path:
-    """Install `source` without making it current, and return its environment."""
+    """Install `source` without making it current, and return its environment.
+
+    This version's installer only builds the package, and then runs the installer in it.
+    """
     if source is None:
         return own_environment()
     if installed := [path for path in prefix.installed() if path.name == source]:

@@ -8,6 +8,7 @@ import sys
 import time
 from collections.abc import Iterator
 from dataclasses import dataclass
+from pathlib import Path
 
 from swarmpy.client.transport.local import LocalClient
 from swarmpy.core.cluster.protocol_versions import UPGRADE_REMEDY
@@ -38,7 +39,10 @@ from swarmpy.daemon.diagnostics.conditions import Reason
 from swarmpy.daemon.diagnostics.firewall import check_firewall, daemon_sockets
 from swarmpy.daemon.diagnostics.firewall_advice import Port
 from swarmpy.daemon.diagnostics.readiness import wait_until_ready
+from swarmpy.daemon.install import interpreter
+from swarmpy.daemon.install.layout import python_of_process
 from swarmpy.daemon.keys.renewal import validity_problem
+from swarmpy.daemon.lifecycle.processes import listening_pid
 from swarmpy.daemon.lifecycle.startup_log import log_location
 from swarmpy.daemon.roles.backends import (
     encryption_backend,
@@ -100,7 +104,7 @@ def check(settings: Settings) -> list[Finding]:
     """Run all checks and return the results in the order in which problems should be fixed."""
     dashboard = _dashboard(settings)
     return [
-        _python(),
+        _python(settings),
         _engine(settings),
         _disk(settings),
         _open_files(),
@@ -124,9 +128,18 @@ def _dashboard(settings: Settings) -> Port | None:
     return Port(status.dashboard_port, is_for_nodes=status.dashboard_has_host)
 
 
-def _python() -> Finding:
-    version = ".".join(map(str, sys.version_info[:3]))
-    return Finding("python", sys.version_info >= (3, 11), version, "install Python 3.11 or newer")
+def _python(settings: Settings) -> Finding:
+    """Describe the Python of the running daemon, which may differ from that of this command."""
+    if is_member(settings.state_dir):
+        settings = load(settings.state_dir, LocalDisk())
+    pid = listening_pid(settings.socket_path)
+    python = (python_of_process(pid) if pid else None) or Path(sys.executable)
+    try:
+        return Finding("python", ok=True, what=interpreter.describe(python))
+    except OSError as error:
+        what = f"the daemon cannot start again: {error.filename}: {error.strerror}"
+        remedy = "repair the installation: docs/reference/installation.md"
+        return Finding("python", ok=False, what=what, remedy=remedy)
 
 
 def _engine(settings: Settings) -> Finding:

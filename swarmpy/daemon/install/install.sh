@@ -2,13 +2,15 @@
 # Installs SwarmPy into its own Python environment. It never prompts, never starts or stops a node,
 # and changes nothing when the same build is already installed.
 #
-# `swarmpy upgrade` runs this script too, so an older script installs newer packages. From a package
-# it may use only `swarmpy --version`, `swarmpy --help`, and the files and modules named below.
+# Each package is installed by its own copy of this script, to which an older copy passes its
+# arguments. So the path of the script in the package and its options must stay.
 set -eu
 
-# Each release of uv fixes the Python builds that it downloads, and their checksums.
+# Each release of uv fixes the Python builds that it downloads, and their checksums, so
+# UV_VERSION must know PINNED_PYTHON.
 UV_VERSION=0.14.1
-MANAGED_PYTHON=3.15
+PINNED_PYTHON=3.15.3
+INSTALLER=swarmpy/daemon/install/install.sh
 APT_LOCK_WAIT_S=600
 
 usage() {
@@ -23,9 +25,12 @@ dependencies get the versions that SOURCE pins in swarmpy/constraints.txt.
                   root, ~/.local/share/swarmpy otherwise.
   --bin-dir DIR   Link the swarmpy command into DIR. Default: /usr/local/bin for
                   root, ~/.local/bin otherwise, and PREFIX/bin with another prefix.
-  --python PATH   The Python to use, 3.11 or newer. Default: that of the current
-                  installation, the system's, a newer package of the
-                  distribution, or else a build that uv downloads into the prefix.
+  --python PATH   The Python to use, 3.15 or newer. Default: that of the current
+                  installation, one on the host, or else a pinned version that uv
+                  downloads into the prefix.
+  --python-archive FILE
+                  Unpack this Python into the prefix and use it: a .tar.gz file
+                  with python/bin/python3, for a host without internet access.
   --with-docker   Install Docker Engine if there is none: the distribution's, or
                   on RHEL and its rebuilds that of Docker's repository.
   --no-apt        Do not install system packages, with either apt-get or dnf.
@@ -56,12 +61,12 @@ quietly() {
 }
 
 parse_arguments() {
-    source='' prefix='' bin_dir='' python='' with_docker='' packages=yes compile=yes
-    activate=yes advice=yes
+    source='' prefix='' bin_dir='' python='' python_archive=''
+    with_docker='' packages=yes compile=yes activate=yes advice=yes
     while [ $# -gt 0 ]; do
         case $1 in
-        --prefix=* | --bin-dir=* | --python=*) set_option "${1%%=*}" "${1#*=}" ;;
-        --prefix | --bin-dir | --python) set_option "$1" "${2:-}" && shift ;;
+        --prefix=* | --bin-dir=* | --python=* | --python-archive=*) set_option "${1%%=*}" "${1#*=}" ;;
+        --prefix | --bin-dir | --python | --python-archive) set_option "$1" "${2:-}" && shift ;;
         --with-docker) with_docker=yes ;;
         --no-apt) packages='' ;;
         --no-compile) compile='' ;;
@@ -76,6 +81,8 @@ parse_arguments() {
         esac
         shift
     done
+    [ -z "$python" ] || [ -z "$python_archive" ] ||
+        fail "--python and --python-archive cannot be combined" "give only one" 2
 }
 
 set_option() {
@@ -86,6 +93,12 @@ set_option() {
     --python)
         python=$(command -v "$2") || fail "--python $2: not found" "give the path of a Python" 2
         python=$(realpath -s -- "$python")
+        is_supported "$python" || fail "$python is not Python 3.15 or newer" "use another --python" 2
+        ;;
+    --python-archive)
+        [ -f "$2" ] && [ -r "$2" ] ||
+            fail "--python-archive $2: cannot read that file" "check the path of the archive" 2
+        python_archive=$(realpath -- "$2")
         ;;
     esac
 }
@@ -109,7 +122,7 @@ choose_directories() {
 classify_source() {
     if [ -z "$source" ]; then
         source=$(realpath -m -- "$(dirname "$(realpath -m -- "$0")")/../../..")
-        [ -f "$source/swarmpy/daemon/install/install.sh" ] && [ -f "$source/pyproject.toml" ] ||
+        [ -f "$source/$INSTALLER" ] && [ -f "$source/pyproject.toml" ] ||
             fail "no source was given, and this script is not in a checkout" \
                 "give a checkout, a wheel or a git URL" 2
     fi
@@ -133,7 +146,7 @@ classify_source() {
     esac
 }
 
-is_supported() { "$1" -I -c 'import sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null; }
+is_supported() { "$1" -I -c 'import sys; sys.exit(sys.version_info < (3, 15))' 2>/dev/null; }
 is_final() { "$1" -I -c 'import sys; sys.exit(sys.version_info.releaselevel != "final")'; }
 has_venv() { "$1" -I -c 'import ensurepip, venv' 2>/dev/null; }
 has_headers() {
@@ -220,62 +233,111 @@ install_hint() {
 # require_package PACKAGE PROBLEM
 require_package() { install_packages "$1" || fail "$2" "$(install_hint "$1")"; }
 
-# Sets `python`. Pre-releases are skipped: Ubuntu 22.04's python3.11 is 3.11.0rc1.
+# Sets `python` to the Python of the current installation, or to another one on the host.
 find_python() {
-    for name in /usr/bin/python3 python3 python3.15 python3.14 python3.13 python3.12 python3.11 \
-        "$prefix"/uv-python/cpython-3.*.*/bin/python3; do
-        if have "$name" && is_supported "$name" && is_final "$name"; then
-            python=$(command -v "$name")
-            return
+    python=$(realpath -m "$prefix/current/bin/python")
+    case $python in
+    "$prefix"/uv-python/cpython-*) ;; # uv has downloaded it, so it follows the pin
+    *) ! is_supported "$python" || return 0 ;;
+    esac
+    for name in /usr/bin/python3.15 python3.15 /usr/bin/python3 python3; do
+        if python=$(command -v "$name") && is_supported "$python" && is_final "$python"; then
+            return 0
         fi
     done
     return 1
 }
 
-install_packaged_python() {
-    if [ ! -x /usr/bin/python3 ] && install_packages python3 && find_python; then return; fi
-    for python_package in python3.12 python3.11; do
-        is_available "$python_package" || continue
-        case $candidate in *~*) continue ;; esac # a pre-release
-        if install_packages "$python_package" && find_python; then return; fi
-    done
+# Sets `staging`, a directory for a Python that is not checked yet. TMPDIR may not allow programs.
+create_staging() {
+    lock_prefix
+    staging=$prefix/.new-python
+    rm -rf "$staging"
+    mkdir "$staging"
+}
+
+# keep_python DIRECTORY NAME: moves a Python from `staging` into the prefix, and sets `python`.
+keep_python() {
+    mkdir -p "$prefix/uv-python"
+    rm -rf "$prefix/uv-python/$2" # it is damaged, or it would have been used
+    sync -f "$1"
+    mv "$1" "$prefix/uv-python/$2"
+    rm -rf "$staging"
+    staging=''
+    python=$prefix/uv-python/$2/bin/python3
+}
+
+# check_python DIRECTORY: fails with the reason on stdout unless SwarmPy can run on that Python.
+check_python() {
+    if [ ! -x "$1/bin/python3" ]; then
+        echo "it does not contain python/bin/python3"
+    elif ! release=$("$1/bin/python3" -V 2>/dev/null); then
+        echo "its Python does not run on this host, which is $(uname -m)"
+    elif ! is_supported "$1/bin/python3"; then
+        echo "it contains $release, and SwarmPy needs 3.15 or newer"
+    elif ! quietly "$1/bin/python3" -I -c 'import ctypes, ensurepip, ssl, venv'; then
+        echo "its standard library is incomplete"
+    else
+        return 0
+    fi
     return 1
 }
 
-# Sets `uv`. Without one on the PATH, the system's old Python installs it for this run only.
-obtain_uv() {
-    uv=$(command -v uv) && return
+unpack_python() {
+    name=archive-$(sha256sum <"$python_archive" | cut -c 1-16)
+    python=$prefix/uv-python/$name/bin/python3
+    ! is_supported "$python" || return 0
+    step "Unpacking the Python archive"
+    create_staging
+    remedy="use the install_only archive of Python $PINNED_PYTHON for $(uname -m) from python-build-standalone"
+    quietly tar -x -z --no-same-owner --no-same-permissions -f "$python_archive" -C "$staging" ||
+        fail "cannot unpack the Python archive" "check the free space in $prefix, and $remedy" 2
+    problem=$(check_python "$staging/python") ||
+        fail "the Python archive cannot be used: $problem" "$remedy" 2
+    keep_python "$staging/python" "$name"
+}
+
+# Installs uv into `staging`, with the host's older Python.
+install_uv() {
     old_python=$(command -v /usr/bin/python3 || command -v python3) ||
         fail "Python is not installed" "$(install_hint python3)"
     has_venv "$old_python" ||
         require_package python3-venv "$old_python cannot create virtual environments"
-    uv=$work/uv/bin/uv
-    quietly "$old_python" -I -m venv "$work/uv" &&
-        quietly "$work/uv/bin/python" -I -m pip --disable-pip-version-check --no-input \
+    quietly "$old_python" -I -m venv "$staging/uv" &&
+        quietly "$staging/uv/bin/python" -I -m pip --disable-pip-version-check --no-input \
             install --only-binary :all: "uv==$UV_VERSION"
 }
 
-install_managed_python() {
-    step "This host has no release of Python 3.11 or newer; downloading Python $MANAGED_PYTHON with uv"
-    create_prefix
-    # The hints name no option, because `swarmpy machine` shows them too.
-    otherwise="or put a Python 3.11 or newer on the PATH, for example as /usr/local/bin/python$MANAGED_PYTHON"
-    [ "$manager" != dnf ] || otherwise="or enable the repository that has python3.12 (AppStream on RHEL)"
-    obtain_uv || fail "SwarmPy needs Python 3.11 or newer, and uv, which downloads it, cannot be installed" \
+download_python() {
+    for python in "$prefix/uv-python/cpython-$PINNED_PYTHON"-*/bin/python3; do
+        ! is_supported "$python" || return 0
+    done
+    step "This host has no Python 3.15 of its own; downloading Python $PINNED_PYTHON with uv"
+    create_staging
+    otherwise="install Python 3.15, or pass --python-archive FILE to install.sh or swarmpy machine"
+    install_uv || fail "cannot install uv, which downloads Python $PINNED_PYTHON" \
         "give pip access to a package index, $otherwise"
     # uv reads settings from the working directory and its parents, which others may own.
-    quietly env -C / UV_PYTHON_INSTALL_DIR="$prefix/uv-python" UV_PYTHON_INSTALL_BIN=0 UV_NO_CACHE=1 \
-        UV_SYSTEM_CERTS=1 "$uv" python install "$MANAGED_PYTHON" && find_python ||
-        fail "SwarmPy needs Python 3.11 or newer, and uv cannot download it" \
+    quietly env -C / UV_PYTHON_INSTALL_DIR="$staging" UV_PYTHON_INSTALL_BIN=0 UV_NO_CACHE=1 \
+        UV_SYSTEM_CERTS=1 "$staging/uv/bin/uv" python install "$PINNED_PYTHON" ||
+        fail "uv cannot download Python $PINNED_PYTHON" \
             "allow HTTPS to releases.astral.sh and github.com, $otherwise"
+    set -- "$staging/cpython-$PINNED_PYTHON"-*
+    problem=$(check_python "$1") || fail "uv's download cannot be used: $problem" "$otherwise"
+    keep_python "$1" "${1##*/}"
 }
 
 # Sets `python`, and `package`, the name of its package.
 obtain_python() {
-    current=$(realpath -m "$prefix/current/bin/python")
-    if [ -z "$python" ] && is_supported "$current"; then python=$current; fi
-    [ -n "$python" ] || find_python || install_packaged_python || install_managed_python
-    is_supported "$python" || fail "$python is not Python 3.11 or newer" "use another --python" 2
+    if [ -n "$python_archive" ]; then
+        unpack_python
+    elif [ -z "$python" ] && ! find_python; then
+        # The distribution's Python is either new enough, or it installs uv.
+        have python3 || install_packages python3 || true
+        find_python || download_python
+    fi
+    # `python3` may later become another version, which would not find the packages.
+    python=$("$python" -I -c 'import os, sys; print(os.path.realpath(sys.executable))')
     is_final "$python" || warn "$python is a pre-release of Python"
     package=$("$python" -I -c 'import sys; print("python%d.%d" % sys.version_info[:2])')
     venv_package=$package
@@ -325,9 +387,9 @@ install_docker() {
 # Builds from Git need these, and some distributions do not install them with the engine.
 install_builder() {
     docker buildx version >/dev/null 2>&1 && return 0
-    for package in docker-cli docker-buildx; do
-        ! is_available "$package" || install_packages "$package" ||
-            warn "$package is not installed; only builds from a Git repository need it"
+    for name in docker-cli docker-buildx; do
+        ! is_available "$name" || install_packages "$name" ||
+            warn "$name is not installed; only builds from a Git repository need it"
     done
 }
 
@@ -348,13 +410,11 @@ install_kernel_modules() {
         warn "Docker Engine and network policies need kernel-modules-extra; install it and reboot"
 }
 
+# A repair installs the wheel that a version has kept.
+is_repair() { case $source in "$prefix"/versions/*/*.whl) ;; *) return 1 ;; esac }
+
 install_system_packages() {
-    detect_system
-    check_snap_docker
-    obtain_python
-    # A repair installs the wheel that a version has kept. It may run unattended.
-    case $with_docker$source in "$prefix"/versions/*.whl) return ;; esac
-    [ "$kind" != git ] || have git || require_package git "a git URL needs git"
+    if is_repair && [ -z "$with_docker" ]; then return; fi # it may run unattended
     if [ "$(id -u)" = 0 ]; then
         [ "$manager" != dnf ] || install_kernel_modules
         have nft || install_packages --no-install-recommends nftables ||
@@ -377,60 +437,73 @@ build_wheel() {
         fail "cannot create a virtual environment in $work" "check the free space, or set TMPDIR"
     wheel=$source
     [ "$kind" != wheel ] || return 0
+    [ "$kind" != git ] || have git || require_package git "a git URL needs git"
     step "Building the package"
-    GIT_TERMINAL_PROMPT=0 run_pip wheel --no-deps --wheel-dir "$work/wheel" "$source" ||
+    # If the source needs a newer Python, its own installer obtains that.
+    GIT_TERMINAL_PROMPT=0 run_pip wheel --no-deps --ignore-requires-python \
+        --wheel-dir "$work/wheel" "$source" ||
         fail "cannot build a package from the source" \
             "see the output above; pip needs access to a package index"
     set -- "$work"/wheel/*.whl
     wheel=$1
 }
 
-# Sets `version`, and `digest`, which tells different builds of one version apart. Extracts the
-# wheel's constraints, if it has any, to $work/swarmpy.
+# hand_over ARGUMENT...: if the package has another installer, runs that instead, and exits.
+hand_over() {
+    extract='import sys, zipfile; zipfile.ZipFile(sys.argv[1]).extract(*sys.argv[2:])'
+    "$python" -I -c "$extract" "$wheel" "$INSTALLER" "$work" 2>/dev/null ||
+        fail "$source is not a package of SwarmPy" "check the source" 2
+    if [ -f "$0" ] && [ "$(cat "$0")" = "$(cat "$work/$INSTALLER")" ]; then return; fi
+    step "Continuing with the package's own installer"
+    exec 9<&- # releases the lock of the prefix
+    PATH=$user_path sh "$work/$INSTALLER" "$@"
+    exit
+}
+
+# Sets `version`, and `digest`, which tells the builds of one version apart: it covers the files,
+# the requirements and the path of the Python. Extracts the wheel's constraints to $work/swarmpy.
 inspect_wheel() {
-    description=$("$python" -I - "$wheel" "$work" 2>/dev/null <<'EOF'
+    description=$("$python" -I - "$wheel" "$work" "$python" 2>/dev/null <<'EOF'
 import email, hashlib, sys, zipfile
 
-with zipfile.ZipFile(sys.argv[1]) as wheel:
+path, work, python = sys.argv[1:]
+with zipfile.ZipFile(path) as wheel:
     names = sorted(wheel.namelist())
-    wheel.getinfo("swarmpy/daemon/install/install.sh")
     [metadata] = [name for name in names if name.endswith(".dist-info/METADATA")]
     headers = email.message_from_bytes(wheel.read(metadata))
-    digest = hashlib.sha256(repr(sorted(headers.get_all("Requires-Dist", []))).encode())
+    digest = hashlib.sha256(repr([python, *sorted(headers.get_all("Requires-Dist", []))]).encode())
     for name in names:
         if ".dist-info/" not in name:
             digest.update(name.encode() + hashlib.sha256(wheel.read(name)).digest())
-    if "swarmpy/constraints.txt" in names:
-        wheel.extractall(sys.argv[2], ["swarmpy/constraints.txt", "swarmpy/build-constraints.txt"])
-        # The installer of 0.2.0 ignores the pins, so what it made of this wheel is another build.
-        digest.update(b"pinned")
+    wheel.extractall(work, ["swarmpy/constraints.txt", "swarmpy/build-constraints.txt"])
 print(headers["Version"], digest.hexdigest())
 EOF
-    ) || fail "$source is not a package of SwarmPy 0.2.0 or newer" "check the source" 2
+    ) || fail "$source is damaged or incomplete" "check the source" 2
     version=${description% *} digest=${description#* }
     case $version in
     [!0-9]* | *[!0-9A-Za-z.+]*) fail "$source has the invalid version '$version'" "check the source" 2 ;;
     esac
 }
 
-create_prefix() {
+lock_prefix() {
     mkdir -p "$prefix/versions" 2>/dev/null && [ -w "$prefix/versions" ] ||
         fail "cannot write $prefix" "run as root, or use another --prefix"
-}
-
-lock_prefix() {
-    create_prefix
     exec 9<"$prefix/versions"
     flock -n 9 || fail "another installation into $prefix is in progress" "wait until it has finished"
 }
 
-# Sets `target`. An installation is complete once it has the file `digest`, and is never overwritten.
+# Sets `target`. An installation is complete once it has the file `digest`. Only a repair replaces it.
 choose_target() {
+    # The node's unit names the directory, so a repair keeps it although the Python changes.
+    target=${source%/*}
+    if is_repair && ! starts "$target" 2>/dev/null; then return; fi
+    for target in "$prefix/versions/$version" "$prefix/versions/$version"+*; do
+        [ "$(cat "$target/digest" 2>/dev/null)" != "$digest" ] || return 0
+    done
     target=$prefix/versions/$version
-    other=$target+$(printf %.8s "$digest")
-    if [ -e "$other/digest" ] || { [ -e "$target/digest" ] && [ "$(cat "$target/digest")" != "$digest" ]; }; then
-        target=$other
-    fi
+    while [ -e "$target/digest" ]; do
+        target=$target+$(printf %.8s "$digest")
+    done
 }
 
 # configured NAME: print a setting from the output of `pip config list`, with pip's precedence.
@@ -443,7 +516,6 @@ configured() {
 # Adds the wheel's constraints to the user's own. Older versions of pip apply PIP_CONSTRAINT to
 # builds and have no other setting for them; 26.2 and newer apply only PIP_BUILD_CONSTRAINT.
 apply_constraints() {
-    [ -d "$work/swarmpy" ] || return 0
     # pip splits the variables at spaces, which a URL does not contain.
     pins=$("$python" -I -c 'import pathlib, sys; print(pathlib.Path(sys.argv[1]).resolve().as_uri())' "$work/swarmpy")
     run_pip config list || fail "cannot read pip's configuration" "see the output above"
@@ -464,9 +536,7 @@ create_environment() {
     [ ! -e "$target/digest" ] || build=$prefix/.repairing-${target##*/}
     rm -rf "$build"
     incomplete=$build
-    # `python3` may later become another version, which would not find the packages.
-    versioned=$("$python" -I -c 'import os, sys; print(os.path.realpath(sys.executable))')
-    quietly "${versioned:-$python}" -m venv --without-pip "$build" &&
+    quietly "$python" -m venv --without-pip "$build" &&
         run_pip --python "$build/bin/python" install "$wheel" ||
         fail "cannot install SwarmPy $version and its dependencies" \
             "see the output above; pip needs 200 MB of free space, and a package index or wheelhouse with the versions in swarmpy/constraints.txt, which your own constraints must allow"
@@ -529,7 +599,7 @@ EOF
     cat >"$build/repair.sh" <<EOF
 # Installs this version again, with a Python that the host has. Takes the options of install.sh.
 target=$quoted
-sh "\$target/lib/$package/site-packages/swarmpy/daemon/install/install.sh" --no-activate \\
+sh "\$target/lib/$package/site-packages/$INSTALLER" --no-activate \\
     --prefix "\${target%/versions/*}" $([ -n "$compile" ] || echo --no-compile) "\$@" "\$target"/*.whl || exit
 # systemd gives up on a unit that it starts while the installation is incomplete.
 systemctl start --no-block --all --state=failed 'swarmpy*.service' 2>/dev/null || true
@@ -548,9 +618,10 @@ compile_ingress() {
     fi
     step "Compiling the ingress router; this takes a few minutes"
     module=swarmpy.daemon.install.compile_ingress
+    # A portable Python may name a compiler that the host does not have.
     "$build/bin/python" -m $module --requirements >"$work/requirements" &&
         run_pip install --target "$work/compiler" --requirement "$work/requirements" &&
-        quietly env PYTHONPATH="$work/compiler" nice "$build/bin/python" -m $module ||
+        quietly env CC="${CC:-cc}" PYTHONPATH="$work/compiler" nice "$build/bin/python" -m $module ||
         warn "the ingress router could not be compiled; it runs as Python code instead"
 }
 
@@ -560,6 +631,12 @@ print_docker_advice() {
 Docker Engine is not installed, and SwarmPy needs it to run containers. Run this
 script again with --with-docker, or follow https://docs.docker.com/engine/install/.
 EOF
+}
+
+clean_up() {
+    rm -rf "$work" ${staging:+"$staging"} ${incomplete:+"$incomplete"}
+    # A first installation that found no usable Python leaves no empty directories.
+    [ -z "$staging" ] || rmdir "$prefix/versions" "$prefix" 2>/dev/null || true
 }
 
 main() {
@@ -572,13 +649,17 @@ main() {
     unset PYTHONPATH PYTHONHOME PIP_USER PIP_TARGET PIP_PREFIX HATCH_BUILD_HOOKS_ENABLE
     export PYTHONSAFEPATH=1
     umask 022
-    incomplete='' work=$(mktemp -d)
-    trap 'rm -rf "$work" ${incomplete:+"$incomplete"}' EXIT
+    incomplete='' staging='' work=$(mktemp -d)
+    trap clean_up EXIT
     trap 'exit 130' HUP INT TERM
 
-    install_system_packages
+    detect_system
+    check_snap_docker
+    obtain_python
     build_wheel
+    hand_over "$@"
     inspect_wheel
+    install_system_packages
     lock_prefix
     choose_target
     # An environment stops working when a distribution upgrade replaces its Python.

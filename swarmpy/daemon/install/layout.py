@@ -4,7 +4,7 @@ PREFIX/versions/NAME/    one virtual environment per build; `digest` marks it as
                          and `repair.sh` creates it again from its wheel
 PREFIX/current           a symlink to one of them
 PREFIX/links             the paths of the symlinks into `current`: the command and completions
-PREFIX/uv-python/        the Python that uv has downloaded, if the host has no suitable one
+PREFIX/uv-python/NAME/   a portable Python: `cpython-*` from uv, or `archive-*` from an archive
 """
 
 import contextlib
@@ -35,6 +35,10 @@ class Prefix:
     @property
     def current(self) -> Path:
         return self.path / "current"
+
+    @property
+    def pythons(self) -> Path:
+        return self.path / "uv-python"
 
     def installed(self) -> list[Path]:
         """Return the directories of the complete installations."""
@@ -86,16 +90,28 @@ class Prefix:
         """Remove the versions that are not current, in `keep` or in use, and return them.
 
         Task supervisors and the WireGuard process outlive the daemon that started them, and still
-        need their version's files.
+        need their version's files. A Python that no version or process uses is removed too.
         """
         kept = {*keep, self.current.resolve(), *running_environments().values()}
         kept.update(path for path in self.installed() if units_using(path))
         with _try_lock(self.versions) as is_locked:  # install.sh holds this lock
-            unused = [path for path in self.installed() if is_locked and path not in kept]
+            if not is_locked:
+                return []
+            unused = [path for path in self.installed() if path not in kept]
             for path in unused:
                 (path / "digest").unlink()
                 shutil.rmtree(path)
+            self._prune_pythons()
         return unused
+
+    def _prune_pythons(self) -> None:
+        in_use = {(path / "bin" / "python").resolve() for path in self.installed()}
+        in_use.update(_running_programs())
+        for path in list(self.pythons.glob("*")):
+            if path.is_symlink() or not path.is_dir():  # uv's own links and files
+                continue
+            if not any(program.is_relative_to(path) for program in in_use):
+                shutil.rmtree(path)
 
     def remove(self) -> None:
         """Remove all versions and links. Files that the installer did not create are kept."""
@@ -106,7 +122,7 @@ class Prefix:
         (self.path / "links").unlink(missing_ok=True)
         shutil.rmtree(self.versions)
         with contextlib.suppress(FileNotFoundError):
-            shutil.rmtree(self.path / "uv-python")
+            shutil.rmtree(self.pythons)
         parents = {parent for link in links for parent in link.parents} | {self.path}
         for directory in sorted(parents, reverse=True):
             if directory.is_relative_to(self.path):
@@ -126,16 +142,22 @@ def prefix_of(environment: Path) -> Prefix | None:
     return None
 
 
-def environment_of_process(pid: int) -> Path | None:
-    """Return the Python environment that a process was started from, if it has one."""
+def python_of_process(pid: int) -> Path | None:
+    """Return the path with which a process was started, if it is that of a Python."""
     try:
         command_line = Path(f"/proc/{pid}/cmdline").read_bytes()
     except OSError:
         return None
     program = Path(os.fsdecode(command_line.partition(b"\0")[0]))
     if program.is_absolute() and program.name.startswith("python"):
-        return program.parent.parent.resolve()
+        return program
     return None
+
+
+def environment_of_process(pid: int) -> Path | None:
+    """Return the Python environment that a process was started from, if it has one."""
+    python = python_of_process(pid)
+    return python.parent.parent.resolve() if python else None
 
 
 def running_environments() -> dict[int, Path]:
@@ -152,6 +174,12 @@ def units_using(directory: Path) -> list[Path]:
             if f"{directory}/" in unit.read_text(errors="replace"):
                 found.append(unit)
     return found
+
+
+def _running_programs() -> Iterator[Path]:
+    for link in Path("/proc").glob("[0-9]*/exe"):
+        with contextlib.suppress(OSError):  # it has exited, or belongs to another user
+            yield link.readlink()
 
 
 def _replace_symlink(link: Path, target: Path) -> None:

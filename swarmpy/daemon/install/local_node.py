@@ -10,7 +10,7 @@ from pathlib import Path
 from swarmpy import SyncClient
 from swarmpy.daemon.diagnostics.conditions import Reason
 from swarmpy.daemon.diagnostics.readiness import wait_until_ready
-from swarmpy.daemon.install.layout import environment_of_process, own_environment
+from swarmpy.daemon.install.layout import environment_of_process
 from swarmpy.daemon.install.upgrade import Installation, RunningDaemon
 from swarmpy.daemon.lifecycle.processes import is_alive, listening_pid
 from swarmpy.daemon.settings import Settings, settings_file
@@ -20,8 +20,8 @@ from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER
 from swarmpy.raft.storage.disk import LocalDisk
 from swarmpy.security.node_identity import StoredIdentity
 
-FIRST_RELEASE = "0.1.0"
-"""It has no `swarmpy restart`, and cannot read an encrypted TLS key."""
+UNMARKED_FORMAT = 2
+"""The format of a state directory that records none."""
 POLL_S = 0.5
 SETTLE_S = 5.0
 """How long a node may take to get ready before an upgrade, for example after an election."""
@@ -70,17 +70,10 @@ class LocalNode:
 
     def state_format(self) -> int:
         recorded = json.loads(settings_file(self.settings.state_dir).read_bytes())
-        if "state_format" in recorded:
-            return int(recorded["state_format"])
-        identity = self._identity()
-        return 1 if identity and not identity.is_sealed else 2
+        return int(recorded.get("state_format", UNMARKED_FORMAT))
 
     def restart(self, installation: Installation) -> None:
         environment = installation.environment
-        if installation.version == FIRST_RELEASE:
-            self._run(own_environment(), "stop")
-            self._run(environment, "start")
-            return
         try:
             self._run(environment, "restart", "--timeout", f"{self.timeout_s:g}s")
         except Unhealthy:

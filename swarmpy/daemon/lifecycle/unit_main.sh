@@ -82,13 +82,9 @@ export SWARMPY_SUPERVISOR_PID=$$
 run "$@"
 if [ "$code" != 0 ] && is_broken; then
     echo "error: the Python that SwarmPy was installed with has been removed or replaced" >&2
-    if [ -e "$environment/repair.sh" ]; then
-        # This start fails first: apt may be waiting for it, and the repair may need apt's lock.
-        echo 0 >"$delay_file"
-        echo "hint: wait while the unit runs $environment/repair.sh" >&2
-    else
-        echo "hint: as root, run: install.sh SOURCE && swarmpy restart" >&2
-    fi
+    # This start fails first: apt may be waiting for it, and the repair may need apt's lock.
+    echo 0 >"$delay_file"
+    echo "hint: wait while the unit runs $environment/repair.sh" >&2
 fi
 [ "$code" = 0 ] || echo "the daemon exited with code $code" >&2
 # Status 2 would leave the unit failed, which ends the traffic process.

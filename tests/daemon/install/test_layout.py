@@ -1,5 +1,6 @@
 """Activating, pruning and removing installations, and the installer's usage errors."""
 
+import shutil
 import subprocess
 import sys
 import tomllib
@@ -7,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from swarmpy.daemon.install import compile_ingress, layout
+from swarmpy.daemon.install import compile_ingress, interpreter, layout
 from swarmpy.daemon.install.activate import activate
 from swarmpy.daemon.install.layout import INSTALLER, Prefix
 from swarmpy.errors import StateConflict, WrongState
@@ -59,6 +60,48 @@ def test_pruning_spares_versions_that_are_in_use(prefix, tmp_path):
     assert prefix.installed() == [running, in_unit, previous, current]
 
 
+def portable_python(prefix, name, environment=None):
+    python = prefix.pythons / name / "bin" / "python3.15"
+    python.parent.mkdir(parents=True)
+    python.write_text("#!/bin/sh\necho Python 3.15.2")
+    python.chmod(0o755)
+    if environment:
+        (environment / "bin" / "python").symlink_to(python)
+    return python
+
+
+def test_pruning_spares_the_pythons_of_kept_versions_and_of_processes(prefix):
+    unused, previous, current = (installed(prefix, name) for name in "123")
+    prefix.activate(current)
+    for environment in (unused, previous, current):
+        portable_python(prefix, environment.name, environment)
+    running = shutil.copy("/bin/sh", portable_python(prefix, "running"))
+    with subprocess.Popen([running], stdin=subprocess.PIPE):
+        prefix.prune(keep=[previous])
+        assert {path.name for path in prefix.pythons.iterdir()} == {"2", "3", "running"}
+    prefix.prune(keep=[])
+    assert [path.name for path in prefix.pythons.iterdir()] == ["3"]
+
+
+@pytest.mark.parametrize(
+    ("name", "updater"),
+    [
+        ("cpython-3.15.2", "an upgrade of SwarmPy updates it"),
+        ("archive-1", "a newer --python-archive"),
+        ("../../own", "SwarmPy did not install it"),
+        ("../../usr", "package manager"),
+    ],
+)
+def test_the_description_of_a_python_says_who_updates_it(prefix, monkeypatch, name, updater):
+    monkeypatch.setattr(interpreter, "SYSTEM_DIRECTORY", prefix.path.parent / "usr/bin")
+    environment = installed(prefix, "1")
+    prefix.pythons.mkdir()
+    python = portable_python(prefix, name, environment).resolve()
+    description = interpreter.describe(environment / "bin" / "python")
+    assert description.startswith(f"3.15.2 ({python}); ")
+    assert updater in description
+
+
 def test_removal_keeps_what_was_not_installed(prefix, tmp_path):
     environment = installed(prefix, "1")
     for directory in ("kept", "removed"):
@@ -89,7 +132,9 @@ def test_one_change_at_a_time(prefix):
         (["."], "is not a checkout of SwarmPy"),
         (["swarmpy"], "is not a checkout, a wheel, an sdist or a git URL"),
         (["--python", "python0"], "--python python0: not found"),
-        (["--python=false"], "is not Python 3.11 or newer"),
+        (["--python=false"], "is not Python 3.15 or newer"),
+        (["--python-archive", "missing"], "--python-archive missing: cannot read"),
+        (["--python", sys.executable, "--python-archive", INSTALLER], "cannot be combined"),
         (["--prefix=a b"], "contains a space"),
     ],
 )

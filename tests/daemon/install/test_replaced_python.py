@@ -40,10 +40,9 @@ def test_a_repair_is_repeated_with_back_off_until_it_succeeds(tmp_path):
     ("files", "hint"),
     [
         (["digest", "repair.sh"], "/repair.sh"),
-        (["digest"], "install.sh SOURCE && swarmpy restart"),
         ([], ""),
     ],
-    ids=["this installer", "an earlier installer", "not installed by install.sh"],
+    ids=["installed by install.sh", "not installed by install.sh"],
 )
 def test_the_log_names_the_repair(tmp_path, files, hint):
     for name in files:
@@ -59,7 +58,8 @@ target=$PWD/version build=$PWD/version wheel=$PWD/swarmpy.whl package=python3 co
 mkdir -p version/bin && touch "$wheel" version/bin/swarmpy version/digest
 prepare_repair
 version/bin/swarmpy 2>before || true
-for skipped in install_system_packages build_wheel inspect_wheel lock_prefix choose_target; do
+for skipped in obtain_python build_wheel hand_over inspect_wheel install_system_packages \\
+    lock_prefix choose_target; do
     eval "$skipped() { :; }"
 done
 create_environment() { echo rebuilt; }
