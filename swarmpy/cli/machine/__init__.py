@@ -58,6 +58,15 @@ class PackageFlags:
             show_default=False,
         ),
     ] = None
+    python_archive: Annotated[
+        Path | None,
+        typer.Option(
+            metavar="FILE",
+            help="Send this portable Python, a .tar.gz file, and install SwarmPy with it. "
+            "Default: a host without Python 3.15 downloads it.",
+            show_default=False,
+        ),
+    ] = None
     no_compile: Annotated[
         bool,
         typer.Option(
@@ -98,7 +107,7 @@ class SetupFlags(PackageFlags):
                 )
         own = {"--advertise-addr": self.advertise_addr, "--hostname": self.hostname}
         words += [f"{name}={value}" for name, value in own.items() if value]
-        package = Package.build(self.wheelhouse)
+        package = Package.build(self.wheelhouse, self.python_archive)
         return provision.Setup(package, not self.no_docker, not self.no_compile, words)
 
 
@@ -283,7 +292,8 @@ def upgrade(
         raise InvalidInput("name the hosts to upgrade, or use --all, but not both")
     if flags.backup is not None and (flags.no_backup or not flags.all):
         raise InvalidInput("--backup needs --all, and cannot be combined with --no-backup")
-    procedure = Upgrade(Package.build(flags.wheelhouse), flags.host_flags())
+    package = Package.build(flags.wheelhouse, flags.python_archive)
+    procedure = Upgrade(package, flags.host_flags())
     if machines:
         procedure.hosts(machines)
         return

@@ -17,11 +17,14 @@ from typing import IO
 
 import swarmpy
 from swarmpy import __version__
+from swarmpy.cli.machine.host import Host
+from swarmpy.cli.machine.python_archive import PythonArchive
 from swarmpy.errors import InvalidInput, WrongState
 
 PACKAGE_DIR = Path(swarmpy.__file__).parent
 INSTALLER = PACKAGE_DIR / "daemon" / "install" / "install.sh"
 WHEEL_NAME = f"swarmpy-{__version__}-py3-none-any.whl"
+PYTHON_NAME = "python.tar.gz"
 ENTRY_POINT = "swarmpy.cli.main:main"
 BUILD_PRODUCTS = frozenset({".pyc", ".so", ".pyd"})
 """They depend on the client's platform. The installer makes the host's own."""
@@ -34,36 +37,58 @@ class Package:
     wheel: bytes
     dependencies: tuple[Path, ...]
     """The wheels of a wheelhouse. Without them, the host's pip uses its own configuration."""
+    python: PythonArchive | None
+    """Without it, the installer uses a Python of the host, or downloads one."""
 
     @classmethod
-    def build(cls, wheelhouse: Path | None) -> Package:
-        """Raises InvalidInput if the wheelhouse is unusable, and WrongState."""
-        return cls(build_wheel(), () if wheelhouse is None else _wheels_in(wheelhouse))
+    def build(cls, wheelhouse: Path | None, python_archive: Path | None) -> Package:
+        """Raises InvalidInput if the wheelhouse or the archive is unusable, and WrongState."""
+        dependencies = () if wheelhouse is None else _wheels_in(wheelhouse)
+        python = None if python_archive is None else PythonArchive.read(python_archive)
+        return cls(build_wheel(), dependencies, python)
 
     @property
     def size_bytes(self) -> int:
-        return len(self.wheel) + sum(path.stat().st_size for path in self.dependencies)
+        return len(self.wheel) + sum(path.stat().st_size for path in self._files().values())
+
+    def check_host(self, host: Host) -> None:
+        """Raises InvalidInput if the package cannot run on the host."""
+        if self.python is not None:
+            self.python.check_host(host)
 
     def unpack_script(self) -> str:
-        """Return shell commands that unpack standard input, and set `$installer` and `$wheel`."""
+        """Return shell commands that unpack standard input, for `install_command`."""
         commands = [
             "dir=$(mktemp -d -p /var/tmp swarmpy.XXXXXX) || exit",
             'trap "rm -rf $dir" EXIT',
             'log=$(tar -x -f - -C "$dir" 2>&1) || { echo "error: cannot unpack the package in '
             '/var/tmp: $log" | head -n 1; echo "hint: check the free disk space"; exit 1; } >&2',
-            f'installer="$dir/install.sh" wheel="$dir/"{shlex.quote(WHEEL_NAME)}',
         ]
         if self.dependencies:
             commands.append('export PIP_NO_INDEX=1 PIP_FIND_LINKS="$dir/wheelhouse"')
         return "; ".join(commands)
+
+    def install_command(self, *options: str) -> str:
+        """Return the shell command that runs the unpacked installer with these options."""
+        words = ['sh "$dir/install.sh"', *map(shlex.quote, options)]
+        if self.python is not None:
+            words.append(f'--python-archive "$dir/{PYTHON_NAME}"')
+        return " ".join([*words, f'"$dir/"{shlex.quote(WHEEL_NAME)}'])
 
     def write_archive(self, pipe: IO[bytes]) -> None:
         """Write the input for `unpack_script`."""
         with tarfile.open(fileobj=pipe, mode="w|") as archive:
             _add(archive, "install.sh", INSTALLER.read_bytes())
             _add(archive, WHEEL_NAME, self.wheel)
-            for path in self.dependencies:
-                _add(archive, f"wheelhouse/{path.name}", path.read_bytes())
+            for name, path in self._files().items():
+                _add(archive, name, path.read_bytes())
+
+    def _files(self) -> dict[str, Path]:
+        """Return the user's files, by their names on the host."""
+        files = {f"wheelhouse/{path.name}": path for path in self.dependencies}
+        if self.python is not None:
+            files[PYTHON_NAME] = self.python.path
+        return files
 
 
 def build_wheel(package_dir: Path = PACKAGE_DIR) -> bytes:

@@ -52,6 +52,7 @@ def init(address: SshAddress, name: str, setup: Setup) -> None:
     report(address, "Checking the host")
     with log_in(address) as host:
         facts = inspect_host(host)
+        setup.package.check_host(host)
         if existing is not None:
             _check_replaceable(existing, address, facts.node)
         if facts.node is None:
@@ -100,6 +101,7 @@ def add(
         report(address, "Checking the host")
         with log_in(address) as host:
             facts = inspect_host(host)
+            setup.package.check_host(host)
             replacement = Replacement(client, host, replaced, facts.node) if replaced else None
             if replacement is None:
                 node = _add_host(client, host, facts, role, setup)
@@ -230,8 +232,8 @@ def _install(host: Host, facts: HostFacts, setup: Setup) -> None:
     if setup.installs_engine and not facts.has_engine:
         options.append("--with-docker")
     host.report(f"Sending SwarmPy {__version__} ({setup.package.size_bytes / 1e6:.1f} MB)")
-    script = f'{setup.package.unpack_script()}; sh "$installer" --no-advice {shlex.join(options)}'
-    host.run(f'{script} "$wheel"', setup.package.write_archive)
+    install = setup.package.install_command("--no-advice", *options)
+    host.run(f"{setup.package.unpack_script()}; {install}", setup.package.write_archive)
     _doctor(host)
 
 

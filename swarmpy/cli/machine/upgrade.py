@@ -48,6 +48,7 @@ class Upgrade:
                 found = host.facts().node
                 if node is not None:
                     inventory.require_node(host, found, node)
+                self.package.check_host(host)
                 is_member = found is not None and found.cluster_id == cluster_id
                 self._upgrade(host, unlock_key if is_member else "")
             render.echo(f"✔ {address.host} runs SwarmPy {__version__}")
@@ -67,6 +68,8 @@ class Upgrade:
                 node.id: rolling.log_in_to(logins, inventory.address_of(node), node)
                 for node in swarm.nodes
             }
+            for host in hosts.values():
+                self.package.check_host(host)
             unlock_key = rolling.unlock_key(client)
             if backup_file is not None:
                 backup(backup_file)
@@ -86,18 +89,14 @@ class Upgrade:
             self.package.write_archive(pipe)
 
         upgrade = f'printf "%s\\n" "$key" | swarmpy upgrade {shlex.join(self.flags)}'
-        options = "--no-compile" if "--no-compile" in self.flags else ""
+        options = ["--no-compile"] if "--no-compile" in self.flags else []
         if host.facts().has_installation:
-            # The host's own installer may be that of 0.2.0, which ignores the pinned versions.
-            command = (
-                f'new=$(sh "$installer" --no-activate {options} "$wheel") && '
-                f'{upgrade} "${{new##*/}}" >&2'
-            )
-        else:  # installed with pip, as the first release was
-            command = (
-                f'sh "$installer" --no-advice {options} "$wheel" && '
-                f'PATH="/usr/local/bin:$PATH" && {upgrade} >&2'
-            )
+            # Not `swarmpy upgrade WHEEL`: that of 0.7 runs its own installer, with its own Python.
+            install = self.package.install_command("--no-activate", *options)
+            command = f'new=$({install}) && {upgrade} "${{new##*/}}" >&2'
+        else:  # the host's SwarmPy was installed with pip
+            install = self.package.install_command("--no-advice", *options)
+            command = f'{install} && PATH="/usr/local/bin:$PATH" && {upgrade} >&2'
         host.report(f"Sending SwarmPy {__version__} ({self.package.size_bytes / 1e6:.1f} MB)")
         host.run(f"read -r key; {self.package.unpack_script()}; {command}", send)
 

@@ -3,6 +3,7 @@
 import io
 import subprocess
 import sys
+import tarfile
 import tomllib
 import zipfile
 from types import SimpleNamespace
@@ -11,8 +12,9 @@ import pytest
 
 from swarmpy.cli.machine.package import PACKAGE_DIR, WHEEL_NAME, build_wheel
 from swarmpy.cli.machine.provision import inspect_host
+from swarmpy.cli.machine.python_archive import PythonArchive
 from swarmpy.cli.machine.upgrade import next_node
-from swarmpy.errors import WrongState
+from swarmpy.errors import InvalidInput, WrongState
 from swarmpy.pb.control_pb2 import ListNodesResponse
 
 
@@ -28,6 +30,8 @@ from swarmpy.pb.control_pb2 import ListNodesResponse
         ("add root@a -- --token x", "--token cannot be used"),
         ("add root@a --role boss", "not one of worker, manager"),
         ("add root@a --wheelhouse /nowhere", "No such file"),
+        ("add root@a --python-archive /nowhere", "No such file"),
+        ("upgrade --all --python-archive /etc/passwd", "not a .tar.gz file"),
         ("upgrade", "or use --all"),
         ("upgrade root@a --all", "not both"),
         ("upgrade root@a --backup file", "--backup needs --all"),
@@ -37,6 +41,48 @@ def test_bad_input_is_refused_before_ssh_runs(run, monkeypatch, words, message):
     monkeypatch.setenv("PATH", "/nowhere")
     result = run("machine", *words.split())
     assert (result.exit_code, message in result.stderr) == (2, True), result.stderr
+
+
+ARM64 = b"\x7fELF".ljust(18, b"\0") + (183).to_bytes(2, "little")
+
+
+def python_archive(directory, name="python/bin/python3.15", program=ARM64):
+    (directory / "program").write_bytes(program)
+    with tarfile.open(directory / "python.tar.gz", "w:gz") as archive:
+        archive.add(directory / "program", name)
+    return directory / "python.tar.gz"
+
+
+@pytest.mark.parametrize(
+    ("content", "problem"),
+    [
+        ({"name": "python/bin/python3.14"}, "contains Python 3.14"),
+        ({"name": "Python-3.15.3/configure"}, "does not contain python/bin/"),
+        ({"program": b"\xcf\xfa\xed\xfe"}, "not for Linux"),
+    ],
+)
+def test_an_archive_without_a_suitable_python_is_refused(tmp_path, content, problem):
+    with pytest.raises(InvalidInput, match=problem):
+        PythonArchive.read(python_archive(tmp_path, **content))
+
+
+def test_a_truncated_archive_is_refused(tmp_path):
+    path = python_archive(tmp_path)
+    whole = path.read_bytes()
+    for size in range(len(whole)):
+        path.write_bytes(whole[:size])
+        with pytest.raises(InvalidInput, match="damaged"):
+            PythonArchive.read(path)
+
+
+def test_an_archive_is_refused_for_a_host_of_another_architecture(tmp_path):
+    def host(architecture):
+        return SimpleNamespace(run=lambda _: f"{architecture}\n", address=SimpleNamespace(host="a"))
+
+    archive = PythonArchive.read(python_archive(tmp_path))
+    archive.check_host(host("aarch64"))
+    with pytest.raises(InvalidInput, match="is for aarch64, and a is x86_64"):
+        archive.check_host(host("x86_64"))
 
 
 def test_managers_are_upgraded_first_and_the_current_leader_last_among_them():
