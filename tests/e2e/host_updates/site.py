@@ -20,6 +20,13 @@ WEB = {
 }
 
 
+def copy_into(box, directory, *archiver):
+    """Unpack the tar archive that a command on this machine prints."""
+    box.run("mkdir", "-p", directory)
+    archive = subprocess.check_output(archiver)
+    subprocess.run(box.command("tar", "xC", directory), input=archive, check=True)
+
+
 def deploy_process(box):
     keep_alive = '    protocol_version = "HTTP/1.1"\n    def do_GET'
     box.write("/srv/server.py", SERVER.replace("    def do_GET", keep_alive))

@@ -1,6 +1,5 @@
 """A distribution upgrade removes the Python of an installation, and the unit repairs it."""
 
-import subprocess
 import sys
 from pathlib import Path
 
@@ -9,7 +8,7 @@ import pytest
 from swarmpy import __version__
 from tests.e2e.cluster import until
 from tests.e2e.control_plane.test_systemd import UNIT
-from tests.e2e.host_updates.site import deploy_process, serves
+from tests.e2e.host_updates.site import copy_into, deploy_process, serves
 from tests.e2e.paths import REPO_ROOT
 from tests.e2e.systemd_box import systemd_box
 from tests.e2e.upgrade.installer import copy_checkout, offline_pip
@@ -23,14 +22,8 @@ INSTALLATION = f"/opt/swarmpy/versions/{__version__}"
 REPAIR_PROCESSES = r"(repair|install)\.sh|/pip/"
 
 
-def copy_into(box, directory, *archiver):
-    box.run("mkdir", "-p", directory)
-    archive = subprocess.check_output(archiver)
-    subprocess.run(box.command("tar", "xC", directory), input=archive, check=True)
-
-
 def upgrade_from_the_release(box, files):
-    """The release's installer writes repair.sh, as on every host that is upgraded."""
+    """The release's installer writes repair.sh if its Python is new enough for this version."""
     copy_checkout(files / "checkout")
     variables = offline_pip(files, release_tree(LATEST))
     copy_into(box, str(files), "tar", "cC", files, ".")

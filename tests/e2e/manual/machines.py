@@ -1,18 +1,14 @@
 """What the manual's reader starts with: a laptop with the client, and hosts without SwarmPy."""
 
 import os
-import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
-
-import pytest
 
 from tests.e2e.command_line import SWARMPY
 from tests.e2e.hosts import Host
 from tests.e2e.manual.internet import internet, publish_images
 from tests.e2e.manual.reader import HOME, Reader
-from tests.e2e.paths import REPO_ROOT
 from tests.e2e.remote import ssh_hosts
 from tests.e2e.remote.systemd_hosts import systemd_hosts
 from tests.e2e.upgrade.installer import SITE_PACKAGES, offline_pip
@@ -22,22 +18,10 @@ from tests.support.buildx import buildx_config
 ROOTS = "/etc/ssl/certs/ca-certificates.crt"
 
 
-def _host_packages() -> Path:
-    """Return the dependencies for the distribution's Python, which the installer prefers."""
-    python = Path("/usr/bin/python3").resolve().name
-    if python == "python{}.{}".format(*sys.version_info):
-        return Path(SITE_PACKAGES)
-    packages = REPO_ROOT / ".tools" / python / "lib" / python / "site-packages"
-    if not packages.is_dir():
-        pytest.skip(f"the long tier has not installed the packages for {python}")
-    return packages
-
-
 @contextmanager
 def machines(directory: Path, count: int) -> Iterator[Reader]:
     """The hosts are host1, host2 and so on. All names resolve to the test's own servers."""
-    packages = _host_packages()
-    wheels = offline_pip(directory, packages=packages)["PIP_FIND_LINKS"]
+    wheels = offline_pip(directory)["PIP_FIND_LINKS"]
     with (
         systemd_hosts(count, directory / "hosts") as site,
         internet(directory, site.address("h1")) as outside,
@@ -52,10 +36,11 @@ def machines(directory: Path, count: int) -> Iterator[Reader]:
         }
         known = ""
         for name, (box, _) in boxes.items():
-            own = {f"{packages}/certifi/cacert.pem": outside.roots_pem, "/etc/hostname": name}
+            own = {f"{SITE_PACKAGES}/certifi/cacert.pem": outside.roots_pem, "/etc/hostname": name}
             for path, text in (files | own).items():
                 box.write(path, text)
             box.run("hostname", name)
+            box.run("ln", "-sf", str(ssh_hosts.PYTHON), "/usr/local/bin/python3.15")
             box.run("rm", "-f", "/usr/bin/cc")  # compiling the ingress takes minutes
             box.run("systemctl", "restart", "docker")
             known += f"{name} {box.run('cat', '/etc/ssh/host_key.pub').stdout}"

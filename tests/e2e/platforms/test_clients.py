@@ -80,7 +80,8 @@ def arm64(home):
     system = tool("arm64") / "usr"
     (home / "lib").symlink_to(system / "lib")
     qemu = [f"{tool('qemu-user')}/usr/bin/qemu-aarch64", "-cpu", "cortex-a72", "-L", str(home)]
-    command = ["env", f"PYTHONHOME={system}", *qemu, f"{system}/bin/python3.13"]
+    python = tool("arm64-python")
+    command = ["env", f"PYTHONHOME={python}", *qemu, str((python / "bin/python3").resolve())]
     return command, tool("aarch64-manylinux_2_34"), str
 
 

@@ -1,4 +1,4 @@
-"""A host with Debian unstable's sudo-rs, uutils, Python, systemd, Docker Engine and dnf."""
+"""A host with Debian unstable's sudo-rs, uutils, systemd, Docker Engine and dnf."""
 
 import os
 import subprocess
@@ -13,6 +13,7 @@ from tests.e2e.paths import REPO_ROOT
 from tests.e2e.remote.ssh_hosts import new_key
 from tests.e2e.remote.systemd_hosts import SystemdHosts, check_isolated, client_environment
 from tests.e2e.systemd_box import systemd_box
+from tests.e2e.upgrade.portable_python import tool
 
 pytestmark = [pytest.mark.hosts, pytest.mark.timeout(900)]
 
@@ -87,7 +88,8 @@ def test_a_host_is_set_up_rebooted_and_uninstalled(box, image_file, tmp_path, mo
     assert "sudo-rs" in box.run("sudo", "--version").stdout
     assert "uutils" in box.run("realpath", "--version").stdout
     site = allow_login(box, tmp_path)
-    output = site.swarmpy("machine", "init", "deploy@h1")
+    archive = ("--python-archive", str(tool("python.tar.gz")))
+    output = site.swarmpy("machine", "init", "deploy@h1", *archive)
     assert "Installing docker.io" in output
     assert output.count("probe: a container can ") == 4, output
 

@@ -1,4 +1,4 @@
-"""`swarmpy machine` on a host whose setup fails, and on a node of the first release."""
+"""`swarmpy machine` on a host whose setup fails, and on a node that pip has installed."""
 
 import json
 
@@ -7,7 +7,7 @@ import pytest
 from swarmpy import __version__
 from tests.e2e.remote import ssh_hosts
 from tests.e2e.upgrade.installer import SITE_PACKAGES, write_wheel
-from tests.release.checkout import release_tree
+from tests.release.checkout import LATEST, release_tree
 
 pytestmark = [pytest.mark.hosts, pytest.mark.timeout(600)]
 
@@ -57,17 +57,12 @@ def test_a_failed_setup_is_explained_and_can_be_repeated(machines, tmp_path):
     assert laptop.swarmpy("token", "ls", "-q").stdout == ""
 
 
-def test_a_host_of_the_first_release_is_upgraded_and_adopted(machines):
+def test_a_release_that_pip_has_installed_is_upgraded_and_adopted(machines):
     laptop, (_, host) = machines
-    host.exec("sh", "-c", INSTALL_RELEASE, "sh", str(release_tree()), SITE_PACKAGES)
+    host.exec("sh", "-c", INSTALL_RELEASE, "sh", str(release_tree(LATEST)), SITE_PACKAGES)
     laptop.host.exec("ssh", "root@h2", "swarmpy", "init")
-    too_old = laptop.swarmpy("node", "ls", SWARMPY_HOST="ssh://root@h2", code=1).stderr
-    assert "swarmpy machine upgrade" in too_old
-
     upgrade = ("machine", "upgrade", "root@h2", "--no-compile", "--monitor", "1s")
-    assert "more than one minor version" in laptop.swarmpy(*upgrade, code=1).stderr
-    upgraded = laptop.swarmpy(*upgrade, "--force")
-    assert f"runs {__version__} (was 0.1.0)" in upgraded.stderr
+    assert f"runs {__version__} (was {LATEST})" in laptop.swarmpy(*upgrade).stderr
     laptop.swarmpy("machine", "init", "root@h2")
     [node] = json.loads(laptop.swarmpy("machine", "ls", "-o", "json").stdout)
     assert (node["version"], node["ssh"]) == (__version__, "ssh://root@h2")

@@ -19,7 +19,6 @@ import pytest
 
 from swarmpy import __version__
 from tests.e2e.paths import REPO_ROOT
-from tests.release.checkout import RELEASED_PACKAGES
 
 WHEELHOUSE = REPO_ROOT / ".venv" / "wheelhouse"
 SITE_PACKAGES = sysconfig.get_path("purelib")
@@ -57,10 +56,7 @@ def offline_pip(root, release=None, packages=SITE_PACKAGES):
         name = re.match(r"[\w.-]+", requirement)[0]
         released = re.findall(rf"^{re.escape(name)}==(\S+)", pins, re.MULTILINE)
         for number in {version(name), *released}:
-            paths = str(packages)
-            if (RELEASED_PACKAGES / f"{name.replace('-', '_')}-{number}.dist-info").exists():
-                paths += f"\nimport sys; sys.path.insert(0, {str(RELEASED_PACKAGES)!r})"
-            write_wheel(wheels, name, number, {f"{name}.pth": paths})
+            write_wheel(wheels, name, number, {f"{name}.pth": str(packages)})
     return {
         "PIP_CONFIG_FILE": os.devnull,
         "PIP_NO_INDEX": "1",

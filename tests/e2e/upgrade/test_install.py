@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from swarmpy import __version__
+from swarmpy.cli.machine.package import WHEEL_NAME, build_wheel
 from swarmpy.daemon.install.layout import running_environments
 from tests.e2e.cluster import until
 from tests.e2e.upgrade.installer import (
@@ -17,7 +18,7 @@ from tests.e2e.upgrade.installer import (
     edit,
     write_wheel,
 )
-from tests.release.checkout import release_tree
+from tests.release.checkout import FIRST, release_tree
 
 pytestmark = pytest.mark.timeout(600)
 
@@ -111,13 +112,12 @@ def test_a_broken_version_is_rolled_back_and_a_working_one_is_kept(swarm):
     assert not host.prefix.exists()
 
 
-def installed_beside_the_first_release(swarm):
-    """Return a host whose node still runs the first release, and that node's tasks."""
+def test_a_stopped_node_of_the_first_release_is_moved_to_the_new_layout_and_uninstalled(swarm):
     host = InstalledHost(swarm)
     # That release's instructions made the prefix itself a virtual environment.
     host.run(Path(sys.executable).resolve(), "-m", "venv", "--without-pip", host.prefix)
     [packages] = host.prefix.glob("lib/*/site-packages")
-    shutil.copytree(release_tree() / "swarmpy", packages / "swarmpy")
+    shutil.copytree(release_tree(FIRST) / "swarmpy", packages / "swarmpy")
     (packages / "dependencies.pth").write_text(SITE_PACKAGES)
     old_command = host.prefix / "bin" / "swarmpy"
     old_command.write_text(f"#!{host.prefix}/bin/python3\n{ENTRY_POINT}")
@@ -130,12 +130,6 @@ def installed_beside_the_first_release(swarm):
 
     checkout = copy_checkout(host.root / "checkout")
     host.run(checkout / "install.sh", *host.install_flags())
-    assert node_version(host) == "0.1.0"
-    return host, tasks
-
-
-def test_a_host_of_the_first_release_is_moved_to_the_new_layout_and_uninstalled(swarm):
-    host, tasks = installed_beside_the_first_release(swarm)
     assert "this node runs 0.1.0" in host.swarmpy("upgrade", code=1)
     host.swarmpy("stop", "--state-dir", host.state_dir)
     assert f"runs {__version__}" in host.swarmpy("upgrade", "--force", "--monitor", "1s")
@@ -145,25 +139,6 @@ def test_a_host_of_the_first_release_is_moved_to_the_new_layout_and_uninstalled(
 
     assert f"kept {host.prefix}" in leave_and_uninstall(host)
     assert (host.prefix / "bin" / "swarmpy").exists()
-
-
-def test_going_back_to_the_first_release_works_until_the_state_is_converted(swarm):
-    host, tasks = installed_beside_the_first_release(swarm)
-    [package] = host.prefix.glob("current/lib/*/site-packages/swarmpy")
-    early, late = "    tune_gc()\n", '        log.info("node_started"'
-    edit(package / "daemon" / "__main__.py", early, "    1 / 0\n")
-    assert "the node runs 0.1.0 again" in host.swarmpy("upgrade", "--force", code=4)
-    swarm.until_ready(1, managers=1, nodes=1)
-    assert node_version(host) == "0.1.0"
-
-    edit(package / "daemon" / "__main__.py", "    1 / 0\n", early)
-    edit(package / "daemon" / "node.py", late, f"        1 / 0\n{late}")
-    assert "going back is impossible" in host.swarmpy("upgrade", "--force", code=1)
-
-    edit(package / "daemon" / "node.py", "        1 / 0\n", "")
-    host.swarmpy("upgrade", "--force", "--monitor", "1s")
-    assert node_version(host) == __version__
-    assert swarm.task_pids(1) == tasks
 
 
 def test_builds_are_installed_once_and_a_broken_one_leaves_nothing(swarm):
@@ -186,3 +161,15 @@ def test_builds_are_installed_once_and_a_broken_one_leaves_nothing(swarm):
     first, second = host.versions()
     assert second.startswith(f"{first}+")
     assert host.command.resolve().parents[1].name == second
+
+
+def test_the_same_package_with_another_python_is_another_build(swarm):
+    host = InstalledHost(swarm)
+    wheel = host.root / WHEEL_NAME
+    wheel.write_bytes(build_wheel())
+    first = Path(sys.executable).resolve()
+    host.run(first, "-m", "venv", "--copies", "--without-pip", host.root / "other")
+    for python in (first, host.root / "other/bin/python3.15", first):
+        output = host.run("./install.sh", *host.install_flags(), "--python", python, wheel)
+    assert f"already installed in {host.prefix}/versions/{__version__}\n" in output
+    assert len(host.versions()) == 2

@@ -1,8 +1,6 @@
-"""install.sh installs the pinned versions, although newer ones are available."""
+"""Each kind of source is installed by its own installer, and with the versions that it pins."""
 
 import shutil
-import subprocess
-import sys
 import tarfile
 from importlib.metadata import version
 
@@ -10,35 +8,20 @@ import pytest
 
 from swarmpy import __version__
 from swarmpy.cli.machine.package import WHEEL_NAME, build_wheel
+from tests.e2e.paths import REPO_ROOT
 from tests.e2e.upgrade.installer import (
     SITE_PACKAGES,
     WHEELHOUSE,
     InstalledHost,
     copy_checkout,
+    edit,
     write_wheel,
 )
-from tests.release.checkout import environment_for, release_tree
 
 pytestmark = pytest.mark.timeout(600)
 
 NEWEST = "999"
-PACKAGE_ITSELF = """
-import sys
-from pathlib import Path
-from swarmpy.cli.machine.package import WHEEL_NAME, build_wheel
-Path(sys.argv[1], WHEEL_NAME).write_bytes(build_wheel())
-"""
-
-
-def offer_newer_dependency(wheels):
-    write_wheel(wheels, "cronsim", NEWEST, {"cronsim.pth": SITE_PACKAGES})
-
-
-def wheel_without_pins(directory):
-    """Return a wheel of 0.2.0, which has no constraints and whose installer applies none."""
-    command = [sys.executable, "-c", PACKAGE_ITSELF, directory]
-    subprocess.run(command, env=environment_for(release_tree("0.2.0")), check=True)
-    return directory / "swarmpy-0.2.0-py3-none-any.whl"
+NEWER_INSTALLER = 'echo "the newer installer got: $*" >&2; exit 7'
 
 
 def installed_version(host, name):
@@ -51,52 +34,50 @@ def host(swarm):
     host = InstalledHost(swarm)
     (host.root / "tmp dir").mkdir()
     host.environment |= {"PIP_COMPILE": "no", "TMPDIR": str(host.root / "tmp dir")}
-    offer_newer_dependency(host.root / "wheels")
+    write_wheel(host.root / "wheels", "cronsim", NEWEST, {"cronsim.pth": SITE_PACKAGES})
     return host
 
 
-def as_checkout(host):
-    return copy_checkout(host.root / "checkout")
+def as_checkout(_host, checkout):
+    return checkout
 
 
-def as_wheel(host):
-    (host.root / WHEEL_NAME).write_bytes(build_wheel())
+def as_wheel(host, checkout):
+    (host.root / WHEEL_NAME).write_bytes(build_wheel(checkout / "swarmpy"))
     return host.root / WHEEL_NAME
 
 
-def as_sdist(host):
+def as_sdist(host, checkout):
     stem = f"swarmpy-{__version__}"
     with tarfile.open(host.root / f"{stem}.tar.gz", "w:gz", compresslevel=1) as sdist:
-        sdist.add(as_checkout(host), stem)
+        sdist.add(checkout, stem)
     return sdist.name
 
 
-def as_git_url(host):
-    checkout = as_checkout(host)
+def as_git_url(host, checkout):
     git = ["git", "-C", checkout, "-c", "user.name=test", "-c", "user.email=test@example.com"]
     for arguments in (["init"], ["add", "."], ["commit", "-m", "All"]):
         host.run(*git, *arguments)
     return f"file://{checkout}"
 
 
-@pytest.mark.parametrize(
-    "source",
-    [
-        as_checkout,
-        as_wheel,
-        as_sdist,
-        as_git_url,
-    ],
-)
-def test_dependencies_and_build_tools_get_the_pinned_versions(host, source):
+SOURCES = [as_checkout, as_wheel, as_sdist, as_git_url]
+
+
+@pytest.mark.parametrize("source", SOURCES)
+def test_each_kind_of_source_gets_the_pinned_versions_and_deploys_a_stack(swarm, host, source):
     wheels = host.root / "wheels"
     for name in ("setuptools", "hatchling", "pathspec"):
         write_wheel(wheels, name, NEWEST, {f"{name}/__init__.py": "raise SystemExit('too new')"})
     next(wheels.glob("pysyncobj-*.whl")).unlink()
     shutil.copytree(WHEELHOUSE / "sdists", wheels, dirs_exist_ok=True)
-    host.run("./install.sh", *host.install_flags(), source(host))
+    checkout = copy_checkout(host.root / "checkout")
+    host.run("./install.sh", *host.install_flags(), source(host, checkout))
     assert installed_version(host, "cronsim") == version("cronsim")
     assert list(host.prefix.glob("current/lib/*/site-packages/pysyncobj/syncobj.py"))
+    host.swarmpy("init", *swarm.flags(1))
+    swarm.deploy(1, "canary")
+    assert len(swarm.task_pids(1)) == 1
 
 
 @pytest.mark.parametrize("variable", ["PIP_CONSTRAINT", "PIP_CONFIG_FILE"])
@@ -105,7 +86,7 @@ def test_the_users_own_constraints_apply_too(host, variable):
     own.write_text(f"cronsim=={NEWEST}\n")
     config.write_text(f"[global]\nconstraint =\n  /dev/null\n  {own}\n")
     host.environment[variable] = str(own if variable == "PIP_CONSTRAINT" else config)
-    install = ["./install.sh", *host.install_flags(), as_wheel(host)]
+    install = ["./install.sh", *host.install_flags(), as_wheel(host, REPO_ROOT)]
     assert "which your own constraints must allow" in host.run(*install, code=1)
     assert host.versions() == []
     own.write_text(f"cronsim<{NEWEST}\n")
@@ -113,12 +94,13 @@ def test_the_users_own_constraints_apply_too(host, variable):
     assert installed_version(host, "cronsim") == version("cronsim")
 
 
-def test_what_an_older_installer_made_without_the_pins_is_not_reused(host):
-    host.run("./install.sh", *host.install_flags(), wheel_without_pins(host.root))
-    assert host.swarmpy("version").strip() == "0.2.0"
-    wheel = as_wheel(host)
-    host.swarmpy("upgrade", "--no-compile", wheel)
-    assert installed_version(host, "cronsim") == NEWEST
-    host.swarmpy("upgrade", "--no-compile", wheel)
-    assert installed_version(host, "cronsim") == version("cronsim")
-    assert "already installed" in host.swarmpy("upgrade", "--no-compile", wheel)
+@pytest.mark.parametrize("source", SOURCES)
+def test_an_upgrade_runs_the_installer_of_a_source_that_needs_a_newer_python(host, source):
+    host.run("./install.sh", *host.install_flags(), as_wheel(host, REPO_ROOT))
+    checkout = copy_checkout(host.root / "checkout")
+    (checkout / "swarmpy/daemon/install/install.sh").write_text(NEWER_INSTALLER)
+    edit(checkout / "pyproject.toml", 'requires-python = ">=3', 'requires-python = ">=4')
+    newer = source(host, checkout)
+    output = host.swarmpy("upgrade", "--no-compile", newer, code=7)
+    assert f"installer got: --no-activate --prefix {host.prefix} --no-compile {newer}\n" in output
+    assert host.versions() == [__version__]
