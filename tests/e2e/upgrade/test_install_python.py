@@ -30,8 +30,9 @@ QUICK = ("--no-compile", "--monitor=1s")
 DOWNLOADS = {"UV_PYTHON_DOWNLOADS_JSON_URL": "/srv/downloads.json"}
 TWO_COMMANDS = "./install.sh\nswarmpy upgrade"
 """The changelog's steps for a host of 0.7, in a checkout."""
-ONLY_DEBIANS_PYTHON = """
+PLAIN_DEBIAN = """
 rm -f /usr/local/bin/python3* /usr/bin/python3.15
+rm -rf /root/.config/pip /root/.pip    # they would override /etc/pip.conf
 rm -f /usr/bin/cc    # compiling the ingress takes minutes
 """
 
@@ -62,7 +63,7 @@ def start_release(site, files, image_file):
     for box in site.boxes.values():
         copy_into(box, str(files), "tar", "cC", files, ".")
         box.write("/etc/pip.conf", pip_conf)
-        box.run("sh", "-ec", ONLY_DEBIANS_PYTHON)
+        box.run("sh", "-ec", PLAIN_DEBIAN)
         box.run(f"{files}/old/install.sh", "--no-apt", **old_pip)
         load_images(box, image_file)
     first, second = site.boxes.values()

@@ -99,7 +99,7 @@ def test_an_upgrade_runs_the_installer_of_a_source_that_needs_a_newer_python(hos
     host.run("./install.sh", *host.install_flags(), as_wheel(host, REPO_ROOT))
     checkout = copy_checkout(host.root / "checkout")
     (checkout / "swarmpy/daemon/install/install.sh").write_text(NEWER_INSTALLER)
-    edit(checkout / "pyproject.toml", 'requires-python = ">=3', 'requires-python = ">=4')
+    edit(checkout / "pyproject.toml", 'requires-python = ">=3.15"', 'requires-python = ">=3.50"')
     newer = source(host, checkout)
     output = host.swarmpy("upgrade", "--no-compile", newer, code=7)
     assert f"installer got: --no-activate --prefix {host.prefix} --no-compile {newer}\n" in output
