@@ -48,7 +48,6 @@ CAMPAIGN_SEEDS = 2000
 """Of each simulation."""
 MORE_EXAMPLES = {
     "SWARMPY_RANDOM_EXAMPLES": "1",
-    "SWARMPY_CHAOS_SEEDS": "800",
     "SWARMPY_TEST_ALL_LOOKS": "1",
     "SWARMPY_TEST_COMPOSE_SEEDS": "15",
 }
@@ -213,7 +212,7 @@ def _long_unit_stages(real_time: tuple[str, ...]) -> Iterator[Stage]:
         "the ingress tests on compiled code",
         ((PYTHON, "scripts/compile", "build/compiled"),),
         Pytest(files_in("tests/ingress"), "not interpreted", options=compiled),
-        MORE_EXAMPLES,
+        MORE_EXAMPLES | {"SWARMPY_CHAOS_SEEDS": "800"},  # all-unit would find the same faults
         needs=("cc",),
         reads=(),
     )
