@@ -224,6 +224,9 @@ class Host:
     def power_off(self) -> None:
         """Disconnect the host, then kill all of its processes."""
         self.unplug()
+        self._kill_processes()
+
+    def _kill_processes(self) -> None:
         for pid in self.pids():
             with contextlib.suppress(ProcessLookupError):
                 os.kill(pid, signal.SIGKILL)
@@ -258,16 +261,15 @@ class Host:
         run("ip", "-n", FABRIC, "link", "set", self.veth_name, "master", "br0")
 
     def remove(self) -> None:
-        ids = self.docker("ps", "-aq", check=False).split()
-        if ids:
-            self.docker("rm", "-f", *ids, check=False)
-        for number in (signal.SIGTERM, signal.SIGKILL):
-            for pid in self.pids():
-                with contextlib.suppress(ProcessLookupError):
-                    os.kill(pid, number)
-            deadline = time.monotonic() + 5
-            while self.pids() and time.monotonic() < deadline:
-                time.sleep(0.1)
+        """Kill all of the host's processes, and delete its namespaces and cgroups."""
+        deadline = time.monotonic() + 10
+        while self.pids() and time.monotonic() < deadline:
+            self._kill_processes()  # one pass misses the processes that start meanwhile
+            # With cgroup v1, a paused container ends only when it is thawed.
+            for state in self._cgroup_paths("*/freezer.state"):
+                with contextlib.suppress(OSError):
+                    state.write_text("THAWED")
+            time.sleep(0.05)
         run("umount", str(self._mounts), check=False)
         run("ip", "netns", "del", self.namespace, check=False)
         for directory in sorted(self._cgroup_paths("**/"), reverse=True):

@@ -102,8 +102,6 @@ def create_sites(journey: Journey, directory: Path) -> Iterator[dict[Site, Outco
     with contextlib.ExitStack() as stack:
         stack.callback(hosts.down)
         created = hosts.create(count + (journey.compose is not None))
-        for host in created:
-            stack.callback(host.power_off)  # faster than an orderly stop
         port = INGRESS_PORT if {ROUTE, WEB_ROUTE}.intersection(journey.edits) else PUBLISHED_PORT
         client = _client(application, created[0], port, journey.swarmpy)
         swarm = SwarmSite(

@@ -63,7 +63,6 @@ def install(registry, tmp_path, monkeypatch):
         track_files(project)
         git(project, "commit", "--no-gpg-sign", "--message=Start")
         for kind, host in zip((SwarmSite, ComposeSite), hosts.create(2), strict=True):
-            stack.callback(host.power_off)
             client = Client(host.address, PUBLISHED_PORT, 5)
             sites.append(kind([host], tmp_path / kind.__name__, client, project=project))
             sites[-1].install(registry)

@@ -39,8 +39,6 @@ def start(tmp_path, monkeypatch):
     def start(application, edits=(), workers=0):
         stack.callback(hosts.down)
         created = hosts.create(1 + workers)
-        for host in created:
-            stack.callback(host.power_off)
         client = application.client(created[0].address, PUBLISHED_PORT, REQUEST_S)
         site = SwarmSite(
             created, tmp_path / "site", client, ["worker"] * workers, application.project
