@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from tests.e2e.hosts import Host, run
+from tests.e2e.program_image import open_layer
 
 UID = 999
 IMAGE_SETTINGS = (f"USER {UID}", "STOPSIGNAL SIGINT", 'CMD ["/entrypoint"]')
@@ -46,7 +47,7 @@ def write_root_filesystem(archive: Path) -> None:
         "entrypoint": ENTRYPOINT.format(bin=programs),
         "etc/passwd": f"postgres:x:{UID}:{UID}::/data:/bin/sh\n",
     }
-    with tarfile.open(archive, "w", dereference=True) as tar:
+    with open_layer(archive) as tar:
         for path in (*binaries, *sorted(libraries), f"/usr/share/postgresql/{version.name}"):
             tar.add(path)
         tar.add("/usr/share/zoneinfo/UTC")

@@ -13,6 +13,15 @@ import pytest
 from tests.e2e.local_swarm import docker
 
 
+def open_layer(archive: Path, *, dereference: bool = True) -> tarfile.TarFile:
+    """Create a tar file for `docker import`.
+
+    The engine would compress a plain one, which takes most of an import's time. It keeps a gzip
+    file as it is, even one without compression.
+    """
+    return tarfile.open(archive, "w:gz", compresslevel=0, dereference=dereference)
+
+
 def libraries_of(binaries: Iterable[str | Path]) -> list[str]:
     """Return the paths of the shared libraries that these files need."""
     # A Go program may need the dynamic loader although ldd lists nothing for it.
@@ -37,7 +46,7 @@ def build_image(
         pytest.skip(f"{name} is not installed: run scripts/test --ci as root")
     libraries = libraries_of([program, *binaries])
     archive = directory / f"{name}.tar"
-    with tarfile.open(archive, "w", dereference=True) as tar:
+    with open_layer(archive) as tar:
         tar.add(program, f"bin/{name}")
         for library in libraries:
             tar.add(library)

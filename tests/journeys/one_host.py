@@ -4,13 +4,12 @@ import itertools
 import re
 import shlex
 import shutil
-import tarfile
 from functools import partial
 
 from tests.e2e.cluster import until
 from tests.e2e.hosts import run
 from tests.e2e.kubernetes.real_clients import tool
-from tests.e2e.program_image import libraries_of
+from tests.e2e.program_image import libraries_of, open_layer
 from tests.journeys.sites import STACK, WAIT_S, ComposeSite, Site, SwarmSite
 
 STANDBY = "  data:\n    x-swarmpy: {standby: {every: 30s, pool_size: 512m}}\n"
@@ -80,7 +79,7 @@ def add_own_traefik(site: SwarmSite) -> None:
 
 def _import_program(site: Site, image: str, programs: dict[str, str]) -> None:
     archive = site.directory / "program.tar"
-    with tarfile.open(archive, "w", dereference=True) as tar:
+    with open_layer(archive) as tar:
         for name, path in programs.items():
             tar.add(path, f"bin/{name}")
         for path in libraries_of(programs.values()):

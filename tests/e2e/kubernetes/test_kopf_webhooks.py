@@ -6,7 +6,6 @@ import re
 import subprocess
 import sys
 import sysconfig
-import tarfile
 from pathlib import Path
 
 import pytest
@@ -15,6 +14,7 @@ from packaging.requirements import Requirement
 from tests.e2e.cluster import until
 from tests.e2e.kubernetes.real_clients import RealClient, tool, write_kubeconfig
 from tests.e2e.local_swarm import docker, local_swarm
+from tests.e2e.program_image import open_layer
 from tests.kubernetes.reference.client import MERGE, Server, Servers, manifest
 from tests.kubernetes.reference.servers import reference_server
 from tests.kubernetes.reference.webhook_server import issue
@@ -48,7 +48,7 @@ def build_kopf_image(directory):
     files = {python, *(one for one in (*standard, *files_of("kopf")) if one.is_file())}
     argv = ["ldd", python, *(one for one in files if one.suffix == ".so")]
     linked = subprocess.run(argv, capture_output=True, text=True, check=False).stdout
-    with tarfile.open(directory / "kopf.tar", "w", dereference=True) as tar:
+    with open_layer(directory / "kopf.tar") as tar:
         for path in {*map(str, files), *re.findall(r"(/\S+) \(", linked)}:
             tar.add(path)
     settings = (
