@@ -17,6 +17,7 @@ from swarmpy.manager.auth.transfers import NODE_RULES
 from swarmpy.pb.dispatcher_pb2 import AgentMessage, Hello
 from swarmpy.pb.dispatcher_pb2_grpc import DispatcherStub
 from swarmpy.pb.objects_pb2 import NodeDescription
+from swarmpy.pb.storage_pb2 import StorageReport
 from swarmpy.pb.transfer_pb2 import TransferRequest
 from swarmpy.rpc.transfer_port import TransferPort
 from swarmpy.rpc.transfer_stream import FramedStream, in_background
@@ -86,6 +87,9 @@ class Worker:
                     if message.HasField("transfer"):
                         serving = in_background(self.transfers.accept(message.transfer))
                         await stack.enter_async_context(serving)
+                    if message.HasField("storage"):  # a prune would wait for its timeout
+                        report = StorageReport(request_id=message.storage.id)
+                        await call.send(AgentMessage(storage=report))
             await asyncio.Event().wait()
 
 
