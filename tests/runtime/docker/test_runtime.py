@@ -26,6 +26,7 @@ from swarmpy.pb.types_pb2 import (
     PortConfig,
     Resources,
 )
+from swarmpy.runtime.docker import containers
 from swarmpy.runtime.docker.runtime import DockerRuntime
 from tests.conformance.conftest import IMAGE, MakeRuntime
 from tests.dataplane.backends import free_port
@@ -251,15 +252,20 @@ async def test_another_node_on_the_engine_keeps_the_network_of_a_prepared_task(
 
 
 async def test_a_container_waits_for_the_address_of_one_that_stops(
-    runtime: DockerRuntime, task: Callable[..., Task], network: Network
+    runtime: DockerRuntime,
+    task: Callable[..., Task],
+    network: Network,
+    monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     old, new = task("exec sleep 600"), task(number=2)
     for one in (old, new):
         one.addresses.extend([NetworkAddress(network_id=network.id, address="10.199.77.9/24")])
         await runtime.prepare(one, Dependencies({}, {}, {network.id: network}))
     await runtime.start(old.id)
-    with pytest.raises(TaskRefused, match="Address already in use"):
-        await runtime.start(new.id)
+    with monkeypatch.context() as patch:
+        patch.setattr(containers, "ADDRESS_POLLS", 2)  # each failed start takes half a second
+        with pytest.raises(TaskRefused, match="Address already in use"):
+            await runtime.start(new.id)
     starting = asyncio.create_task(runtime.start(new.id))
     await runtime.remove(old.id)
     assert (await starting).running
