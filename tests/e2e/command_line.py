@@ -23,9 +23,12 @@ import sys
 import tempfile
 import threading
 import time
+import weakref
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
+from typing import IO, Any
 
+from swarmpy.daemon.lifecycle.processes import send_signal
 from swarmpy.system.linux import libc
 
 SWARMPY = str(Path(sys.executable).parent / "swarmpy")
@@ -36,12 +39,56 @@ CommandResult = subprocess.CompletedProcess[str]
 MESSAGE_BYTES = 128 * 1024
 EXIT_TIMEOUT_S = 10
 WIPE_TIMEOUT_S = 300
+READ_AT_START = ("PYTHONPATH", "LD_PRELOAD")
+"""Variables that have no effect on a process that is already running."""
 
 CLI, WIPE = "swarmpy.cli.main", "swarmpy.daemon.wipe"
 
 _fork_servers: dict[str, tuple[subprocess.Popen[bytes], socket.socket]] = {}
 """Fork servers, keyed by the module that they run."""
 _starting = threading.Lock()
+
+
+class Command:
+    """A command that runs in the background. Its methods behave like those of `Popen`."""
+
+    def __init__(
+        self,
+        args: Sequence[str],
+        environment: Mapping[str, str],
+        streams: Sequence[IO[Any]],
+        namespaces: Sequence[str] = (),
+        module: str = CLI,
+    ) -> None:
+        """`streams` are its stdin, stdout and stderr."""
+        self._args = list(args)
+        self._exit_code: int | None = None
+        message = json.dumps([self._args, dict(environment), str(Path.cwd()), namespaces])
+        self._replies, remote_end = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
+        weakref.finalize(self, self._replies.close)
+        with remote_end:
+            fds = [*(stream.fileno() for stream in streams), remote_end.fileno()]
+            socket.send_fds(_fork_server(module), [message.encode()], fds)
+        self.pid = int(self._replies.recv(MESSAGE_BYTES))
+
+    def wait(self, timeout_s: float | None = None) -> int:
+        if self._exit_code is None:
+            self._replies.settimeout(timeout_s)
+            try:
+                self._exit_code = int(self._replies.recv(MESSAGE_BYTES))
+            except TimeoutError, BlockingIOError:
+                raise subprocess.TimeoutExpired(self._args, timeout_s or 0) from None
+        return self._exit_code
+
+    def poll(self) -> int | None:
+        try:
+            return self.wait(0)
+        except subprocess.TimeoutExpired:
+            return None
+
+    def send_signal(self, number: int) -> None:
+        if self.poll() is None:
+            send_signal(self.pid, number)
 
 
 def swarmpy(
@@ -60,23 +107,17 @@ def swarmpy(
     Raises:
         TimeoutExpired: the command timed out and was killed.
     """
-    message = json.dumps([list(args), dict(environment), str(Path.cwd()), namespaces]).encode()
     with contextlib.ExitStack() as stack:
         streams = [stack.enter_context(tempfile.TemporaryFile("w+")) for _ in range(3)]
         streams[0].write(stdin)
         streams[0].seek(0)
-        replies, remote_end = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
-        stack.enter_context(replies)
-        with remote_end:
-            fds = [*(stream.fileno() for stream in streams), remote_end.fileno()]
-            socket.send_fds(_fork_server(module), [message], fds)
-        pid = int(replies.recv(MESSAGE_BYTES))
-        replies.settimeout(timeout_s)
+        command = Command(args, environment, streams, namespaces, module)
         try:
-            code = int(replies.recv(MESSAGE_BYTES))
-        except TimeoutError:
-            os.kill(pid, signal.SIGKILL)
-            raise subprocess.TimeoutExpired(list(args), timeout_s) from None
+            code = command.wait(timeout_s)
+        except subprocess.TimeoutExpired:
+            command.send_signal(signal.SIGKILL)
+            command.wait()
+            raise
         for stream in streams:
             stream.seek(0)
         return CommandResult(["swarmpy", *args], code, streams[1].read(), streams[2].read())
@@ -179,8 +220,7 @@ def _prepare(
             libc("setns", namespace.fileno(), 0)
     os.chdir(directory)
     sys.argv = ["swarmpy", *args]
-    # only read when the interpreter starts
-    if environment.get("PYTHONPATH") != os.environ.get("PYTHONPATH"):
+    if any(environment.get(name) != os.environ.get(name) for name in READ_AT_START):
         os.execve(SWARMPY, sys.argv, environment)
     sys.modules["__main__"].__package__ = None
     os.environ.clear()

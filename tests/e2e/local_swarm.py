@@ -12,6 +12,7 @@ import pytest
 
 from swarmpy import SyncClient
 from swarmpy.client.transport.identity import read_stored_identity
+from swarmpy.errors import SwarmPyError
 from tests.e2e import command_line
 from tests.e2e.cluster import until
 from tests.e2e.command_line import CommandResult
@@ -126,6 +127,15 @@ class LocalSwarm(LoopbackSwarm):
                 "nodes": {row.id for row in client.nodes().nodes},
                 "tokens": {row.id for row in client.tokens()},
             }
+
+    def _wipe(self, state_dir: Path) -> None:
+        """Kill the containers first, because one that ignores SIGTERM would delay the teardown."""
+        # The node may have no identity yet, and a container may end by itself meanwhile.
+        with contextlib.suppress(SwarmPyError, subprocess.CalledProcessError):
+            node_id = read_stored_identity(state_dir).node_id
+            if running := docker("ps", "-q", "--filter", f"label=swarmpy.node={node_id}"):
+                docker("kill", *running)
+        super()._wipe(state_dir)
 
     def _register_node(self, number: int) -> None:
         self.nodes.append(LocalNode(f"n{number}", self.address(number), self.dir(number)))

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any
 
 from tests.e2e.cluster import kill_traffic, until
-from tests.e2e.command_line import SWARMPY, CommandResult, swarmpy, wipe
+from tests.e2e.command_line import Command, CommandResult, swarmpy, wipe
 
 START_S = 90.0
 """Timeout for a daemon to start and respond, which can be slow on a loaded machine."""
@@ -32,7 +32,7 @@ services:
     entrypoint: ["{python}", "-c", "import time; time.sleep(3600)"]
     environment: {{PASSWORD: "{canary}"}}
     secrets: [word]
-    deploy: {{replicas: {replicas}}}
+    deploy: {{replicas: {replicas}, update_config: {{monitor: 1s}}}}
 secrets:
   word: {{environment: CANARY}}
 """
@@ -45,7 +45,7 @@ class LoopbackSwarm:
         self.root = root
         self._runtime = runtime
         self._net = f"127.{100 + os.getpid() % 100}.{next(_NETS)}"
-        self._nodes: dict[int, subprocess.Popen[bytes]] = {}
+        self._nodes: dict[int, Command | subprocess.Popen[bytes]] = {}
         self.environment: dict[str, str] = {}
         """Extra variables for commands and daemons that are started later."""
 
@@ -96,15 +96,15 @@ class LoopbackSwarm:
     # --- nodes
 
     def init(self, number: int, *flags: str) -> None:
-        """Initialize a swarm, with the daemon as a child of this process."""
-        self._run(number, [SWARMPY, "init", "--foreground", *self.flags(number), *flags])
+        """Initialize a swarm, with the daemon in the foreground."""
+        self._run_command(number, ["init", "--foreground", *self.flags(number), *flags])
         self.until_responsive(number)
 
     def join(self, number: int, role: str, *flags: str) -> None:
         token = self.swarmpy(1, "token", "create", "--role", role, "-q").stdout.strip()
         address = f"{self.address(1)}:2377"
-        args = [SWARMPY, "join", address, "--token", token, "--foreground"]
-        self._run(number, [*args, *self.flags(number), *flags])
+        args = ["join", address, "--token", token, "--foreground"]
+        self._run_command(number, [*args, *self.flags(number), *flags])
 
     def join_in_background(self, number: int, role: str) -> None:
         """Join without --foreground, as users do, so that the daemon detaches."""
@@ -142,7 +142,7 @@ class LoopbackSwarm:
 
     def stop(self, number: int) -> int:
         """Stop a node with SIGTERM and return its exit code."""
-        self._nodes[number].terminate()
+        self._nodes[number].send_signal(signal.SIGTERM)
         code = self._nodes[number].wait(20)
         del self._nodes[number]
         return code
@@ -151,11 +151,12 @@ class LoopbackSwarm:
         return self._nodes[number].pid
 
     def until_responsive(self, number: int) -> None:
-        until(
-            lambda: self.swarmpy(number, "node", "ls", code=None).returncode == 0,
-            START_S,
-            f"node {number} responds\n{self.log_tail(number)}",
-        )
+        def responds() -> bool:
+            if not (self.dir(number) / "swarmpy.sock").exists():  # cheaper than a command
+                return False
+            return self.swarmpy(number, "node", "ls", code=None).returncode == 0
+
+        until(responds, START_S, f"node {number} responds\n{self.log_tail(number)}")
 
     def until_ready(self, number: int, managers: int, nodes: int) -> None:
         """Wait until `nodes` nodes are ready, of which `managers` are managers."""
@@ -196,7 +197,7 @@ class LoopbackSwarm:
 
     def end(self) -> None:
         for process in self._nodes.values():
-            process.kill()
+            process.send_signal(signal.SIGKILL)
             process.wait()
         for path in self.root.glob("n*/daemon.pid"):  # detached daemons
             pid = int(path.read_text())
@@ -206,9 +207,17 @@ class LoopbackSwarm:
         for directory in self.root.glob("*/"):
             kill_traffic(directory)
         for path in self.root.glob("n*/node.json"):
-            wipe(path.parent)
+            self._wipe(path.parent)
 
     # --- internals
+
+    def _wipe(self, state_dir: Path) -> None:
+        wipe(state_dir)
+
+    def _run_command(self, number: int, args: Sequence[str]) -> None:
+        """Start a command that replaces itself with the node's daemon."""
+        with Path(os.devnull).open() as stdin, (self.root / f"n{number}.log").open("ab") as log:
+            self._nodes[number] = Command(args, self._environment(), [stdin, log, log])
 
     def _run(self, number: int, argv: Sequence[str]) -> None:
         with (self.root / f"n{number}.log").open("ab") as log:
