@@ -21,7 +21,7 @@ services:
     secrets: [word]
     configs: [{{source: page, target: /etc/page}}]
     volumes: ["data:/data"]
-    deploy: {{replicas: 2, update_config: {{parallelism: 0}}}}
+    deploy: {{replicas: 2, update_config: {{parallelism: 0, monitor: 1s}}}}
 volumes: {{data: {{}}}}
 secrets: {{word: {{file: ./word}}}}
 configs: {{page: {{file: ./page}}}}

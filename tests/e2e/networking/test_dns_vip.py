@@ -15,14 +15,15 @@ services:
   web:
     image: swarmpy/hello:1
     networks: [front]
-    deploy: {replicas: 3}
+    deploy: {replicas: 3, update_config: &quick {monitor: 1s}}
   each:
     image: swarmpy/hello:1
     networks: [front]
-    deploy: {replicas: 2, endpoint_mode: dnsrr}
+    deploy: {replicas: 2, endpoint_mode: dnsrr, update_config: *quick}
   client:
     image: swarmpy/hello:1
     networks: [front]
+    deploy: {update_config: *quick}
 networks: {front: {}}
 """
 

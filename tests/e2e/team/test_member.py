@@ -20,7 +20,7 @@ services:
     entrypoint: [env]
     command: [sh, -c, "while true; do cat /version; sleep 0.5; done"]
     stop_grace_period: 0s
-    deploy: {update_config: {monitor: 0s}, rollback_config: {monitor: 0s}}
+    deploy: {update_config: {monitor: 100ms}, rollback_config: {monitor: 100ms}}
 """
 UNBUILT = COMPOSE.replace("build: .", "image: swarmpy/hello:1").replace("cat /version", "echo 0")
 

@@ -25,7 +25,7 @@ def swarm() -> Iterator[LocalSwarm]:
 def create_service(swarm: LocalSwarm, name: str, *flags: str) -> None:
     swarm.must(
         "service", "create", "--name", name, "--timeout", "30s", "--stop-grace-period", "1s",
-        *flags,
+        "--update-monitor", "100ms", *flags,
         "swarmpy/hello:1", "--", "sh", "-c", FOREVER,
     )  # fmt: skip
 
@@ -113,7 +113,7 @@ def test_a_config_change_triggers_a_rolling_update_and_rollback_restores_it(
     swarm: LocalSwarm,
 ) -> None:
     swarm.must("config", "create", "page", "-", stdin="one")
-    create_service(swarm, "roll", "--config", "page:/etc/page", "--update-monitor", "100ms")
+    create_service(swarm, "roll", "--config", "page:/etc/page")
     before = container_of(swarm, "roll")
     assert "version 2" in swarm.must("config", "update", "page", "-", stdin="two")
 
