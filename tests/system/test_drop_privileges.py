@@ -22,9 +22,8 @@ if os.geteuid() == 0:
 @pytest.mark.parametrize("as_root", [True, False])
 def test_no_capability_remains(as_root):
     setup = "" if as_root else KEEP_CAPABILITIES
-    code = (
-        f"import os\nfrom swarmpy import linux\n{setup}\nlinux.drop_privileges()\nprint()\ninput()"
-    )
+    imports = "import os\nfrom swarmpy.system import linux"
+    code = f"{imports}\n{setup}\nlinux.drop_privileges()\nprint()\ninput()"
     command = [sys.executable, "-u", "-c", code]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
         assert process.stdout.readline() == b"\n"
