@@ -1,13 +1,10 @@
 """Cancellation: a TaskGroup that never loses one, and ways to protect work from one."""
 
 import asyncio
-import sys
 from collections.abc import AsyncIterator, Awaitable, Iterable
 from contextlib import asynccontextmanager
 from types import TracebackType
 from typing import TYPE_CHECKING, Any
-
-_RECANCELS = sys.version_info >= (3, 13)
 
 if TYPE_CHECKING:
     TaskGroup = asyncio.TaskGroup  # noqa: TID251  the only allowed use
@@ -16,9 +13,9 @@ else:
     class TaskGroup(asyncio.TaskGroup):  # noqa: TID251  as above
         """Propagates an outer cancellation even if a task fails in the same loop iteration.
 
-        asyncio's TaskGroup raises the task's error in that case, so a caller that retries on errors
-        misses the cancellation (https://github.com/python/cpython/issues/116720). Since 3.13 the
-        caller is cancelled again, but only after the retry has started.
+        asyncio's TaskGroup raises the task's error in that case and cancels the caller again
+        (https://github.com/python/cpython/issues/116720). A caller that retries on errors gets that
+        cancellation only after the retry has started.
         """
 
         async def __aexit__(
@@ -27,15 +24,12 @@ else:
             error: BaseException | None,
             traceback: TracebackType | None,
         ) -> None:
-            task, was_counted = self._parent_task, self._parent_cancel_requested
+            task = self._parent_task
             try:
                 await super().__aexit__(kind, error, traceback)
             except BaseExceptionGroup as failures:
-                if self._parent_cancel_requested and not (was_counted or _RECANCELS):
-                    task.uncancel()  # undo the group's own cancellation of its parent
                 if task.cancelling():
-                    if _RECANCELS:
-                        await asyncio.sleep(0)  # take the cancellation here, not in later cleanup
+                    await asyncio.sleep(0)  # take the cancellation here, not in later cleanup
                     raise asyncio.CancelledError from failures
                 raise
 
@@ -60,8 +54,7 @@ async def cancel_and_wait(tasks: Iterable[asyncio.Task[Any]]) -> None:
 async def shielded[T](work: Awaitable[T]) -> T:
     """Await `work`. If the caller is cancelled, it goes on, and this caller discards its outcome.
 
-    `asyncio.shield` logs a later error as unhandled. Since Python 3.14 it does so even if another
-    caller handles that error.
+    `asyncio.shield` logs a later error as unhandled, even if another caller handles it.
     """
     future = asyncio.ensure_future(work)  # noqa: TID251  it must outlive a cancelled caller
     try:

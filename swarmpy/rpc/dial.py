@@ -1,7 +1,6 @@
 """Opens TLS connections to cluster ports and closes them cleanly."""
 
 import asyncio
-import contextlib
 import ipaddress
 import os
 import socket
@@ -118,9 +117,7 @@ async def close_connection(connection: asyncio.StreamWriter | TlsTransport) -> N
             await connection.wait_closed()
     except OSError, TimeoutError:
         if isinstance(connection, asyncio.StreamWriter):
-            # Early releases of Python 3.11 raise this if a TLS transport is already closed.
-            with contextlib.suppress(AttributeError):
-                connection.transport.abort()
+            connection.transport.abort()
         else:
             connection.abort()
 
