@@ -167,10 +167,10 @@ def start(state_dir: Path, *, restart: bool = False) -> None:
     _systemctl("restart" if restart else "start", unit_of(state_dir).name)
 
 
-def stop(state_dir: Path, *, wait: bool = True) -> None:
+def stop(state_dir: Path) -> None:
     """Stop the daemon and keep its unit, if it has one."""
     if is_available() and (path := unit_of(state_dir)).exists():
-        _systemctl("stop", *(() if wait else ("--no-block",)), path.name)
+        _systemctl("stop", path.name)
 
 
 def remove(state_dir: Path) -> None:

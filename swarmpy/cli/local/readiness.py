@@ -5,7 +5,6 @@ from collections.abc import Sequence
 
 from swarmpy.cli.output import render
 from swarmpy.daemon import bootstrap
-from swarmpy.daemon.addresses import address_conditions
 from swarmpy.daemon.diagnostics.conditions import Reason
 from swarmpy.daemon.diagnostics.readiness import wait_until_ready
 from swarmpy.daemon.lifecycle.startup_log import StartupLog
@@ -22,11 +21,10 @@ NEXT_STEP = frozenset({Reason.LOCKED, Reason.NO_LEADER, Reason.MANAGER_UNREACHAB
 """Conditions that a boot script resolves next, by unlocking or by starting other nodes."""
 
 
-def start_and_wait(settings: Settings, timeout_s: float | None, *, renewed: bool = False) -> None:
+def start_and_wait(settings: Settings, timeout_s: float | None) -> None:
     """Return when the node is ready.
 
     Without `timeout_s`, also return when it only waits for `NEXT_STEP`, after printing that.
-    `renewed` means that the certificate on disk is newer than a running daemon's.
 
     Raises:
         WrongState: the node needs an operator.
@@ -34,22 +32,14 @@ def start_and_wait(settings: Settings, timeout_s: float | None, *, renewed: bool
     """
     if not recovery.is_running(settings):
         bootstrap.start(settings)
-    wait_and_report(settings, timeout_s, renewed=renewed)
+    wait_and_report(settings, timeout_s)
 
 
-def wait_and_report(settings: Settings, timeout_s: float | None, *, renewed: bool = False) -> None:
+def wait_and_report(settings: Settings, timeout_s: float | None) -> None:
     """Like `start_and_wait`, for a daemon that has been started."""
     wait_s = DEFAULT_TIMEOUT_S if timeout_s is None else timeout_s
     status = wait_until_ready(settings, wait_s, _Progress(settings))
-    if status is None and (renewed or not recovery.has_valid_certificate(settings)):
-        _replace_old_daemon(settings)
-        status = wait_until_ready(settings, wait_s, _Progress(settings))
-    if status is None:
-        _raise_for_operator(list(address_conditions(settings)))
-        render.echo(
-            "the daemon is already running, in an older version that does not report readiness"
-        )
-    elif status.ready:
+    if status.ready:
         render.echo("✔ the node is ready")
     elif timeout_s is None and _is_next_step(status.conditions):
         render.echo("the daemon is running, but the node is not ready yet:")
@@ -71,19 +61,6 @@ def _is_next_step(conditions: Sequence[NodeCondition]) -> bool:
     if Reason.LOCKED in reasons:  # a manager renews its certificate once it is unlocked
         reasons -= {Reason.CERTIFICATE_INVALID, Reason.ENGINE_UNAVAILABLE}
     return reasons <= NEXT_STEP
-
-
-def _replace_old_daemon(settings: Settings) -> None:
-    """Restart a daemon of an older version, which never recovers from an expired certificate."""
-    render.echo("restarting the daemon, which runs an older version")
-    bootstrap.stop(settings)
-    if recovery.is_running(settings):
-        raise WrongState(
-            "the daemon runs in the foreground, in an older version that cannot recover from an "
-            "expired certificate",
-            remedy="restart it",
-        )
-    bootstrap.start(settings)
 
 
 def _raise_for_operator(conditions: Sequence[NodeCondition]) -> None:

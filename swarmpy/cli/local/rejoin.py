@@ -42,4 +42,4 @@ def rejoin(
         settings, recovery.with_port(address, CLUSTER_PORT), token, prompt_for_key
     )
     render.echo(f"node {identity.node_id} has a new certificate")
-    start_and_wait(settings, timeout, renewed=True)
+    start_and_wait(settings, timeout)

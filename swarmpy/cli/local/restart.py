@@ -38,8 +38,8 @@ def restart(state_dir: StateDirOption = None, timeout: TimeoutOption = None) -> 
     """
     from swarmpy.cli.local.readiness import wait_and_report  # noqa: PLC0415  # keeps --help fast
     from swarmpy.daemon import bootstrap  # noqa: PLC0415
-    from swarmpy.daemon.lifecycle.restart import restarted  # noqa: PLC0415
+    from swarmpy.daemon.lifecycle.restart import restart_daemon  # noqa: PLC0415
 
     settings = bootstrap.stored_settings(settings_of(state_dir))
-    with restarted(settings, render.warn):
-        wait_and_report(settings, DEFAULT_TIMEOUT_S if timeout is None else timeout)
+    restart_daemon(settings, render.warn)
+    wait_and_report(settings, DEFAULT_TIMEOUT_S if timeout is None else timeout)

@@ -179,10 +179,7 @@ def _local_node(socket_path: Path, state_dir: Path | None) -> LocalNode:
                 "swarmpy init or swarmpy join",
             ) from error
         return node
-    if reported is None:
-        node.set_state("running")
-    else:
-        node.set_reported(reported)
+    node.set_reported(reported)
     return node
 
 

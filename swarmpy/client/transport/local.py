@@ -40,17 +40,14 @@ class LocalClient:
         """Return the kind of key that the node is waiting for. Raises DaemonUnreachable."""
         return asyncio.run(self._lock())
 
-    def status(self, timeout_s: float = CALL_TIMEOUT_S) -> GetStatusResponse | None:
-        """Return whether the node is ready and why not; None from a daemon too old to report it.
+    def status(self, timeout_s: float = CALL_TIMEOUT_S) -> GetStatusResponse:
+        """Return whether the node is ready and why not.
 
         Raises:
             Unavailable, TimedOut: the daemon does not respond.
         """
         request = GetStatusRequest()
-        try:
-            return asyncio.run(self._call(lambda stub: stub.GetStatus(request, timeout=timeout_s)))
-        except WrongState:  # UNIMPLEMENTED
-            return None
+        return asyncio.run(self._call(lambda stub: stub.GetStatus(request, timeout=timeout_s)))
 
     def unlock(self, typed: str) -> None:
         """Unlock the node with a key or passphrase.

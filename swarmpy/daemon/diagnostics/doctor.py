@@ -315,10 +315,7 @@ def _addresses(settings: Settings) -> Iterator[Finding]:
 def _readiness(settings: Settings) -> Iterator[Finding]:
     """Yield the conditions that the daemon reports, except those that `_addresses` covers."""
     status = wait_until_ready(settings, SETTLE_S)
-    if status is None:
-        what = "unknown: the daemon runs an older version that does not report it"
-        yield Finding("ready", ok=True, what=what)
-    elif status.ready:
+    if status.ready:
         yield Finding("ready", ok=True, what="connected to the leader")
     else:
         for condition in status.conditions:

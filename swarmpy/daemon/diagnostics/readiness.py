@@ -17,15 +17,12 @@ def wait_until_ready(
     settings: Settings,
     timeout_s: float,
     on_waiting: Callable[[GetStatusResponse], None] = lambda _status: None,
-) -> GetStatusResponse | None:
-    """Return the status once the node is ready, needs an operator, or the time is up.
-
-    Returns None if the daemon is too old to report a status.
-    """
+) -> GetStatusResponse:
+    """Return the status once the node is ready, needs an operator, or the time is up."""
     deadline_s = time.monotonic() + timeout_s
     while True:
         status = _status(settings)
-        if status is None or status.ready or any(item.needs_operator for item in status.conditions):
+        if status.ready or any(item.needs_operator for item in status.conditions):
             return status
         if time.monotonic() >= deadline_s:
             return status
@@ -33,7 +30,7 @@ def wait_until_ready(
         time.sleep(POLL_S)
 
 
-def _status(settings: Settings) -> GetStatusResponse | None:
+def _status(settings: Settings) -> GetStatusResponse:
     try:
         return LocalClient(settings.socket_path).status()
     except Unavailable, TimedOut:  # also for a moment after an unlock or a change of role

@@ -111,11 +111,11 @@ class LocalNode:
 
     def _not_ready(self, timeout_s: float) -> str:
         status = wait_until_ready(self.settings, timeout_s)
-        return "; ".join(condition.message for condition in status.conditions) if status else ""
+        return "; ".join(condition.message for condition in status.conditions)
 
     def _is_locked(self) -> bool:
         status = wait_until_ready(self.settings, 0)
-        return status is not None and any(one.reason == Reason.LOCKED for one in status.conditions)
+        return any(one.reason == Reason.LOCKED for one in status.conditions)
 
     def _identity(self) -> StoredIdentity | None:
         return StoredIdentity.load(LocalDisk(), self.settings.state_dir)

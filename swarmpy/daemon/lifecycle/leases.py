@@ -1,4 +1,4 @@
-"""Releases the leases that a daemon has left behind, because it crashed or was of release 0.3.
+"""Releases the leases that a daemon has left behind, for example because it crashed.
 
 Otherwise the node's containers would be fenced, and the standbys would take over without the latest
 writes, as soon as the next daemon is late.
@@ -15,14 +15,14 @@ from swarmpy.agent.storage.leases.planned_stop import Stop
 from swarmpy.daemon.addresses import missing_addresses
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.daemon.known_managers import KnownManagers
-from swarmpy.daemon.lifecycle.announcer import stored_identity
 from swarmpy.daemon.roles.backends import create_fence
 from swarmpy.daemon.settings import load
 from swarmpy.daemon.state_lock import lock_state_dir
-from swarmpy.errors import SwarmPyError
+from swarmpy.errors import SwarmPyError, WrongState
 from swarmpy.raft.storage.disk import LocalDisk
 from swarmpy.rpc.grpc_transport import GrpcTransport
 from swarmpy.rpc.transfer_port import TransferPort
+from swarmpy.security.node_identity import StoredIdentity
 
 NOT_RELEASED: Final = (
     "this node has not released the leases of its volumes with failover: auto. Unless it runs and "
@@ -48,7 +48,11 @@ def release_leases(state_dir: Path) -> str:
 
 
 async def _release(state_dir: Path) -> None:
-    identity, clock, disk = stored_identity(state_dir), SystemClock(), LocalDisk()
+    clock, disk = SystemClock(), LocalDisk()
+    stored = StoredIdentity.load(disk, state_dir)
+    if stored is None:
+        raise WrongState(f"{state_dir} contains no certificate")
+    identity = stored.open()
     settings = load(state_dir, disk)
     own = settings.private_address or settings.advertise_address
     parts = LeaseParts(

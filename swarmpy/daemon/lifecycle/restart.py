@@ -1,9 +1,8 @@
 """`swarmpy restart`: replaces a node's daemon with one that runs this process's code."""
 
-import contextlib
 import os
 import signal
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 
 from swarmpy.daemon import bootstrap, config, systemd
 from swarmpy.daemon.lifecycle import leases, processes
@@ -15,9 +14,8 @@ KEPT_VARIABLES = ("SWARMPY_PASSPHRASE", "SWARMPY_LOG", "CREDENTIALS_DIRECTORY")
 """Without systemd, the next daemon inherits these from the previous one unless they are set."""
 
 
-@contextlib.contextmanager
-def restarted(settings: Settings, warn: Callable[[str], None]) -> Iterator[None]:
-    """Restart the daemon, or start it if it is not running. Wait for readiness within the block.
+def restart_daemon(settings: Settings, warn: Callable[[str], None]) -> None:
+    """Restart the daemon, or start it if it is not running. The caller waits for readiness.
 
     Raises:
         InvalidInput: the configuration file has errors; nothing has changed.
@@ -37,30 +35,17 @@ def restarted(settings: Settings, warn: Callable[[str], None]) -> Iterator[None]
     inherited = {} if supervisor is None else processes.environment_of(supervisor)
     environment = {name: inherited[name] for name in KEPT_VARIABLES if name in inherited}
     environment |= os.environ
-    if main_pid is None or processes.handles(main_pid, RESTART_SIGNAL):
-        if main_pid is not None and (supervisor is not None or leases.holds_leases(state_dir)):
-            processes.send_signal(main_pid, RESTART_SIGNAL)
-            processes.wait_for_exit(main_pid)
-        if main_pid is not None and (cause := leases.release_leases(state_dir)):
-            warn(f"{leases.NOT_RELEASED} ({cause})")
-        bootstrap.start(settings, environment, restart=True)
-        yield
-        return
-
-    def stop() -> None:
+    if main_pid is not None and not processes.handles(main_pid, RESTART_SIGNAL):
+        # The daemon has only just been started, so it has nothing to announce or hand over.
         if supervisor is not None:
             processes.send_signal(supervisor, signal.SIGTERM)
-        else:
-            systemd.stop(state_dir, wait=False)
-
-    with contextlib.ExitStack() as stack:
-        if daemon is None:
-            stop()
-        else:
-            from swarmpy.daemon.lifecycle.announcer import announcing  # noqa: PLC0415  slow import
-
-            stack.enter_context(announcing(settings, daemon, stop, warn))
-        processes.wait_for_exit(main_pid)
+            processes.wait_for_exit(supervisor)
         systemd.stop(state_dir)
         bootstrap.start(settings, environment)
-        yield
+        return
+    if main_pid is not None and (supervisor is not None or leases.holds_leases(state_dir)):
+        processes.send_signal(main_pid, RESTART_SIGNAL)
+        processes.wait_for_exit(main_pid)
+    if main_pid is not None and (cause := leases.release_leases(state_dir)):
+        warn(f"{leases.NOT_RELEASED} ({cause})")
+    bootstrap.start(settings, environment, restart=True)

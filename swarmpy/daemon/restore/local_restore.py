@@ -99,7 +99,7 @@ def _log_closed(settings: Settings) -> Iterator[None]:
 
 def _reasons(settings: Settings) -> set[str]:
     status = wait_until_ready(settings, timeout_s=0)
-    return set() if status is None else {item.reason for item in status.conditions}
+    return {item.reason for item in status.conditions}
 
 
 def _is_intact(manager: OfflineManager) -> bool:

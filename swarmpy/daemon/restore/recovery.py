@@ -59,10 +59,6 @@ def reconfigure(before: Settings, after: Settings, managers: Sequence[str]) -> N
         save(after, disk)
 
 
-def has_valid_certificate(settings: Settings) -> bool:
-    return _identity_of(settings).is_valid_at(time.time())
-
-
 def _identity_of(settings: Settings) -> StoredIdentity:
     """Return the node's identity. Raises WrongState or StorageCorrupt if it has none."""
     identity = StoredIdentity.load(LocalDisk(), settings.state_dir)
@@ -86,7 +82,7 @@ def rejoin(settings: Settings, address: str, token: str, prompt: KeyPrompt) -> N
         StorageFull: the state directory cannot be written.
     """
     disk, stored = LocalDisk(), _identity_of(settings)
-    seal = None  # an older daemon may still run, and cannot read a sealed key
+    seal = None
     if stored.is_sealed:
         rng = random.SystemRandom()
         files = KeyFiles(disk, settings.state_dir, stored.node_id, stored.cluster_id, rng)
