@@ -16,7 +16,6 @@ import structlog
 
 from swarmpy.agent.stream import Stream
 from swarmpy.concurrency.task_group import TaskGroup
-from swarmpy.core.auth.pod_security import check_exec_user
 from swarmpy.errors import SwarmPyError, Unavailable
 from swarmpy.interfaces import Runtime
 from swarmpy.interfaces.runtime import ExecOptions
@@ -36,18 +35,13 @@ Input = asyncio.Queue[ExecInput]
 Call = Stream[ExecOutput, ExecInput]
 
 
-async def attach_exec(
-    stub: DispatcherAsyncStub, runtime: Runtime, request: ExecRequest, pod_security: str
-) -> None:
-    """Run the command until it exits or the call is closed. The last frame has the result.
-
-    `pod_security` is the standard that the task was admitted under.
-    """
+async def attach_exec(stub: DispatcherAsyncStub, runtime: Runtime, request: ExecRequest) -> None:
+    """Run the command until it exits or the call is closed. The last frame has the result."""
     call: Call = Stream(stub.AttachExec())  # type: ignore[call-arg]  # the stubs want an iterator
     stdin: Input = asyncio.Queue(INPUT_QUEUE_SIZE)
     try:
         async with TaskGroup() as group:
-            running = group.create_task(_run(call, runtime, request, pod_security, stdin))
+            running = group.create_task(_run(call, runtime, request, stdin))
             await _forward_input(call, stdin if request.stdin else None)
             running.cancel()
     except* SwarmPyError as errors:
@@ -56,13 +50,9 @@ async def attach_exec(
         call.cancel()
 
 
-async def _run(
-    call: Call, runtime: Runtime, request: ExecRequest, pod_security: str, stdin: Input
-) -> None:
+async def _run(call: Call, runtime: Runtime, request: ExecRequest, stdin: Input) -> None:
     await call.send(ExecOutput(request_id=request.id))
     try:
-        # A leader of release 0.6 passes the user on without checking it.
-        check_exec_user(request.user, pod_security)
         if request.port:
             await _relay_port(call, runtime, request, _until_end(stdin))
         else:

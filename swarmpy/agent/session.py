@@ -300,8 +300,7 @@ class Session:
     def _apply_policy(self, policy: OfflinePolicy) -> None:
         self._components.on_offline_policy(policy)
         if (retainer := self._components.logs.retainer) is not None:
-            is_known = policy.HasField("log_retention_s")
-            retainer.set_retention(policy.log_retention_s if is_known else None)
+            retainer.set_retention(policy.log_retention_s)
 
     async def _update_managers(self, managers: Managers) -> None:
         if (relay := self._components.routes.api_relay) is not None:
@@ -327,8 +326,7 @@ class Session:
             if message.HasField("logs"):
                 await publish_logs(self._stub, self._components.logs, message.logs)
             else:
-                level = self._components.worker.pod_security_of(message.exec.task_id)
-                await attach_exec(self._stub, self._components.runtime, message.exec, level)
+                await attach_exec(self._stub, self._components.runtime, message.exec)
 
     async def _send_heartbeats(self, heartbeat_s: float) -> None:
         while True:

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from swarmpy.client.transport.targets import API_PORT, default_socket
-from swarmpy.core.cluster.capabilities import RELEASE_0_2, require_known
+from swarmpy.core.cluster.capabilities import require_known
 from swarmpy.core.cluster.free_disk import DEFAULT_MIN_FREE, MinFreeDisk
 from swarmpy.core.cluster.memory import MIB
 from swarmpy.core.dns.zone import DOMAIN
@@ -376,12 +376,8 @@ def save(settings: Settings, disk: Disk) -> None:
 
 
 def record_capabilities(state_dir: Path, disk: Disk, required: Iterable[str]) -> None:
-    """Record what a manager's copy of the store uses, so that no version without it starts.
-
-    Release 0.2 checks only the format. That is therefore raised only while the store uses a
-    capability that 0.2 lacks.
-    """
-    path, names = settings_file(state_dir), sorted(set(required) - RELEASE_0_2)
+    """Record what a manager's copy of the store uses, so that no version without it starts."""
+    path, names = settings_file(state_dir), sorted(set(required))
     stored = json.loads(disk.read(path))
     if names != stored.get("capabilities", []):
         values = {key: value for key, value in stored.items() if key not in REQUIREMENT_KEYS}

@@ -38,6 +38,7 @@ from swarmpy.manager.auth.credential_check import (
 from swarmpy.manager.auth.permission import require_control
 from swarmpy.manager.auth.rbac import Subject
 from swarmpy.manager.cancel_scope import run_until_first_done
+from swarmpy.manager.client_version import require_supported_client
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.health.slow_disks import slow_disk_error
 from swarmpy.manager.server import (
@@ -49,6 +50,7 @@ from swarmpy.manager.server import (
     invoke,
     prepended,
 )
+from swarmpy.pb.control_pb2 import DeployStackRequest
 from swarmpy.rpc import call_warnings
 from swarmpy.rpc.call_metadata import IMPERSONATE, impersonation_in
 from swarmpy.rpc.grpc_errors import error_of, is_outcome_unknown
@@ -111,6 +113,8 @@ class ControlForwarder:
         caller, peer = ResponseWriter(context), self._peer_of(context)
         metadata = dict(context.invocation_metadata() or ())
         may_forward = FORWARDED not in metadata
+        if may_forward and method.request is DeployStackRequest:
+            require_supported_client(metadata, DeployStackRequest.FromString(request))
         deadline = self._ctx.clock.monotonic() + self._ctx.settings.leader_wait_s
         while True:
             leader = await self._wait_for_leader(deadline, may_forward=may_forward)
@@ -119,7 +123,7 @@ class ControlForwarder:
             account_id = peer.account_id
             if peer.is_manager:
                 account_id = str(metadata.get(FOR_ACCOUNT, ""))
-            certificate = certificate_of(peer, metadata, account_id)
+            certificate = certificate_of(peer, metadata)
             impersonated = impersonation_in(metadata)
             try:
                 if leader != LOCAL:

@@ -71,25 +71,18 @@ class VersionGate:
 
 def managers_lacking(view: View, leader_id: str, capability: Capability) -> list[Node]:
     """Return the nodes that prevent the first use of a capability. The leader has it itself."""
-    lacking = [
+    if capability.name in _required_capabilities(view):
+        return []
+    return [
         node
         for node in view.nodes
-        if node.id != leader_id and gets_raft_log(node) and capability.name not in _confirmed(node)
+        if node.id != leader_id and _gets_raft_log(node) and capability.name not in _confirmed(node)
     ]
-    return [] if lacking and capability.name in required_capabilities(view) else lacking
-
-
-def may_use(view: View, capability: Capability) -> bool:
-    """Return whether the leader may write a capability that is recorded with its first use."""
-    if any(capability.name in cluster.required_capabilities for cluster in view.clusters):
-        return True
-    managers = [node for node in view.nodes if gets_raft_log(node)]
-    return len(managers) == 1 or all(capability.name in _confirmed(node) for node in managers)
 
 
 def require_can_manage(view: View, name: str, capabilities: Collection[str]) -> None:
     """Raise WrongState unless a node with these capabilities can handle the swarm's state."""
-    if missing := sorted(required_capabilities(view).difference(capabilities)):
+    if missing := sorted(_required_capabilities(view).difference(capabilities)):
         raise WrongState(
             f"{name} cannot be a manager: it runs an older version or is restarting, and "
             f"lacks capabilities that this swarm uses: {', '.join(missing)}",
@@ -97,17 +90,12 @@ def require_can_manage(view: View, name: str, capabilities: Collection[str]) -> 
         )
 
 
-def required_capabilities(view: View) -> set[str]:
-    """Return what the state uses. Release 0.2 recorded nothing, so the rows are searched too."""
-    required = {name for cluster in view.clusters for name in cluster.required_capabilities}
-    for table, capabilities in _capabilities_by_table().items():
-        if candidates := [one for one in capabilities if one.name not in required]:
-            required.update(one.name for one in _used(candidates, table, list(view.table(table))))
-    return required
+def _required_capabilities(view: View) -> set[str]:
+    return {name for cluster in view.clusters for name in cluster.required_capabilities}
 
 
 def _capabilities_by_table() -> dict[str, list[Capability]]:
-    """Return, for each table, the capabilities that its rows can use and a node can lack."""
+    """Return, for each table, the capabilities that its rows can use."""
     return {
         schema.name: [
             one
@@ -153,10 +141,9 @@ def _confirmed(node: Node) -> Collection[str]:
     A restart is how a node changes its version, and how a failed upgrade goes back. It ends within
     the restart grace period, when the node is ready or down.
     """
-    reported = capabilities_of(node.description)
-    return MINIMUM.intersection(reported) if node.status.restart_announced_ms else reported
+    return MINIMUM if node.status.restart_announced_ms else capabilities_of(node.description)
 
 
-def gets_raft_log(node: Node) -> bool:
+def _gets_raft_log(node: Node) -> bool:
     """Return whether a node is a manager, is about to become one, or is still being demoted."""
     return NODE_ROLE_MANAGER in {node.spec.role, node.role} or node.HasField("manager")

@@ -140,12 +140,9 @@ class BuildRequest(_message.Message):
     LOGINS_FIELD_NUMBER: _builtins.int
     TIMEOUT_S_FIELD_NUMBER: _builtins.int
     CACHE_MAX_BYTES_FIELD_NUMBER: _builtins.int
-    WANTS_PROGRESS_FIELD_NUMBER: _builtins.int
     namespace: _builtins.str
     timeout_s: _builtins.int
     cache_max_bytes: _builtins.int
-    wants_progress: _builtins.bool
-    """always set; without it, a node of 0.6 sends no partial result"""
     @_builtins.property
     def steps(self) -> _containers.RepeatedCompositeFieldContainer[Global___BuildStep]: ...
     @_builtins.property
@@ -160,11 +157,10 @@ class BuildRequest(_message.Message):
         logins: _abc.Iterable[_objects_pb2.RegistryCredential] | None = ...,
         timeout_s: _builtins.int = ...,
         cache_max_bytes: _builtins.int = ...,
-        wants_progress: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cache_max_bytes", b"cache_max_bytes", "logins", b"logins", "namespace", b"namespace", "steps", b"steps", "timeout_s", b"timeout_s", "wants_progress", b"wants_progress"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cache_max_bytes", b"cache_max_bytes", "logins", b"logins", "namespace", b"namespace", "steps", b"steps", "timeout_s", b"timeout_s"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -729,9 +729,7 @@ class CreateServiceRequest(_message.Message):
     SPEC_FIELD_NUMBER: _builtins.int
     DRY_RUN_FIELD_NUMBER: _builtins.int
     dry_run: _builtins.bool
-    """Only check the request, and return an empty Service. A leader of the first release ignores this
-    field and creates the service.
-    """
+    """Only check the request, and return an empty Service."""
     @_builtins.property
     def spec(self) -> _specs_pb2.ServiceSpec: ...
     def __init__(
@@ -2457,9 +2455,7 @@ class FollowStackRequest(_message.Message):
 
     @_builtins.property
     def spec_fields(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """The fields of spec to change, also to an empty value. Default: those that are set. A leader
-        before 0.5 replaces the whole spec.
-        """
+        """The fields of spec to change, also to an empty value. Default: those that are set."""
 
     def __init__(
         self,
@@ -2594,13 +2590,11 @@ class DeployStackRequest(_message.Message):
     waiting_since_ms: _builtins.int
     """When it was first refused for a migration, from that error. A later request supersedes it."""
     reads_outcome: _builtins.bool
-    """The client takes the result from the revision's outcome. Without this, it is warned if it
-    creates a service, whose tasks can run and still fail their monitor period.
-    """
+    """The client takes the result from the revision's outcome. A leader of 0.7 warns without it."""
     backup_first: _builtins.bool
     """The call may take a minute longer, to make the restore point that the stack's setting asks for."""
     rollback_on_failure: _builtins.bool
-    """If a changed service fails, roll back all changed services. A leader before 0.5 ignores it."""
+    """If a changed service fails, roll back all changed services."""
     reads_findings: _builtins.bool
     """The client shows the response's findings, so it gets no trailers for them."""
     fail_on: _findings_pb2.FindingSeverity.ValueType
@@ -2616,7 +2610,7 @@ class DeployStackRequest(_message.Message):
     ignore_stored: _builtins.bool
     """The client has checked, or its user has accepted, that spec lacks stored values."""
     knows_stack_variables: _builtins.bool
-    """without it, ignore_stored covers only a followed stack"""
+    """always set by SwarmPy's clients; a leader of 0.7 reads it"""
     @_builtins.property
     def spec(self) -> _specs_pb2.StackSpec: ...
     @_builtins.property
@@ -2625,9 +2619,7 @@ class DeployStackRequest(_message.Message):
 
     @_builtins.property
     def keep_content(self) -> _containers.RepeatedCompositeFieldContainer[Global___ObjectName]:
-        """Configs and secrets of spec that keep their deployed content. An older leader ignores this, so
-        check kept_content in a dry run first.
-        """
+        """Configs and secrets of spec that keep their deployed content."""
 
     @_builtins.property
     def bind_sources(self) -> _containers.RepeatedCompositeFieldContainer[_binds_pb2.BindSource]:
@@ -2953,17 +2945,17 @@ class DeployStackResponse(_message.Message):
     kept_content: _builtins.bool
     """keep_content was applied"""
     planned_binds: _builtins.bool
-    """bind_sources was applied; an older leader ignores it"""
+    """always set; a client of 0.7 reads it"""
     deployed_at_ms: _builtins.int
-    """the leader's time; 0 for a dry run and from an older leader"""
+    """the leader's time; 0 for a dry run"""
     revision: _builtins.int
-    """the stack revision that it added or repeated; 0 from an older leader"""
+    """the stack revision that it added or repeated"""
     knows_accept: _builtins.bool
-    """the leader applies the request's accept; one before 0.7 does not"""
+    """always set; a client of 0.7 reads it"""
     base_revision: _builtins.int
     """the newest revision before the call; 0 if there was none"""
     has_findings: _builtins.bool
-    """findings is complete and fail_on was applied; not by an older leader"""
+    """always set; a client of 0.7 reads it"""
     @_builtins.property
     def stack(self) -> _objects_pb2.Stack: ...
     @_builtins.property
@@ -3923,7 +3915,7 @@ class CheckAccessResponse(_message.Message):
     """without a question: changes with the user's rules in any namespace"""
     @_builtins.property
     def rules(self) -> Global___AccessRules:
-        """for rules_in; older managers leave it unset"""
+        """for rules_in"""
 
     def __init__(
         self,
@@ -4339,7 +4331,7 @@ class WatchRequest(_message.Message):
     index_only: _builtins.bool
     """Send one batch without changes, and stay open for as long as `reads` are allowed."""
     outcomes: _builtins.bool
-    """With `stack`: also watch the outcomes of its revisions. A manager before 0.5 sends none."""
+    """With `stack`: also watch the outcomes of its revisions."""
     @_builtins.property
     def tables(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """"services", "tasks", "nodes", "events", ...; empty: all"""
@@ -4382,7 +4374,7 @@ class KubernetesFilter(_message.Message):
     namespace: _builtins.str
     """omits the objects of other namespaces; empty: all namespaces"""
     name: _builtins.str
-    """omits the objects with other names, unless the manager is older"""
+    """omits the objects with other names"""
     @_builtins.property
     def kinds(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """"Deployment"; empty: all kinds"""
@@ -4541,7 +4533,7 @@ class WatchBatch(_message.Message):
     """the changes are a full snapshot; discard earlier state"""
     changed_at: _builtins.int
     """In a resync with `replay` or `index_only`: no watched table or kind, and no permission, has
-    changed after this index. A leader that does not know these options leaves it 0.
+    changed after this index.
     """
     access_changed: _builtins.bool
     """with `replay`: the commit changes accounts, roles or bindings"""

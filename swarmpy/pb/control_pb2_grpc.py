@@ -814,7 +814,7 @@ class ControlServicer:
         raise NotImplementedError('Method not implemented!')
 
     def GetCapabilities(self, request, context):
-        """Returns the leader's capabilities. A manager without this call has at most those of release 0.2.
+        """Returns the leader's capabilities.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -58,7 +58,7 @@ class ControlStub:
     def __new__(cls, channel: _aio.Channel) -> ControlAsyncStub: ...
     GetCluster: _grpc.UnaryUnaryMultiCallable[_control_pb2.GetClusterRequest, _objects_pb2.Cluster]
     GetCapabilities: _grpc.UnaryUnaryMultiCallable[_control_pb2.GetCapabilitiesRequest, _control_pb2.GetCapabilitiesResponse]
-    """Returns the leader's capabilities. A manager without this call has at most those of release 0.2."""
+    """Returns the leader's capabilities."""
     ListEffects: _grpc.UnaryUnaryMultiCallable[_effects_pb2.ListEffectsRequest, _effects_pb2.ListEffectsResponse]
     """Returns what another call would delete, stop, remove or expose, or fails as that call would."""
     UpdateCluster: _grpc.UnaryUnaryMultiCallable[_control_pb2.UpdateClusterRequest, _objects_pb2.Cluster]
@@ -276,7 +276,7 @@ class ControlAsyncStub(ControlStub):
     def __init__(self, channel: _aio.Channel) -> None: ...
     GetCluster: _aio.UnaryUnaryMultiCallable[_control_pb2.GetClusterRequest, _objects_pb2.Cluster]  # type: ignore[assignment]
     GetCapabilities: _aio.UnaryUnaryMultiCallable[_control_pb2.GetCapabilitiesRequest, _control_pb2.GetCapabilitiesResponse]  # type: ignore[assignment]
-    """Returns the leader's capabilities. A manager without this call has at most those of release 0.2."""
+    """Returns the leader's capabilities."""
     ListEffects: _aio.UnaryUnaryMultiCallable[_effects_pb2.ListEffectsRequest, _effects_pb2.ListEffectsResponse]  # type: ignore[assignment]
     """Returns what another call would delete, stop, remove or expose, or fails as that call would."""
     UpdateCluster: _aio.UnaryUnaryMultiCallable[_control_pb2.UpdateClusterRequest, _objects_pb2.Cluster]  # type: ignore[assignment]
@@ -503,7 +503,7 @@ class ControlServicer(metaclass=_abc_1.ABCMeta):
         request: _control_pb2.GetCapabilitiesRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_control_pb2.GetCapabilitiesResponse, _abc.Awaitable[_control_pb2.GetCapabilitiesResponse]]:
-        """Returns the leader's capabilities. A manager without this call has at most those of release 0.2."""
+        """Returns the leader's capabilities."""
 
     @_abc_1.abstractmethod
     def ListEffects(

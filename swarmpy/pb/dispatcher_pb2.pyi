@@ -789,7 +789,7 @@ class GossipAccess(_message.Message):
 
     @_builtins.property
     def foreign_members(self) -> _containers.RepeatedCompositeFieldContainer[_recovery_pb2.ForeignMember]:
-        """Those that are not clones are also in `removed_node_ids`, which nodes of 0.6 know."""
+        """Those that are not clones are also in `removed_node_ids`."""
 
     def __init__(
         self,
@@ -2241,7 +2241,7 @@ class ExecRequest(_message.Message):
 
     @_builtins.property
     def size(self) -> Global___TerminalSize:
-        """of the terminal when argv starts; older nodes ignore it"""
+        """of the terminal when argv starts"""
 
     @_builtins.property
     def environment(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
@@ -2281,7 +2281,7 @@ class ExecInput(_message.Message):
     end: _builtins.bool
     @_builtins.property
     def size(self) -> Global___TerminalSize:
-        """resizes the command's terminal; older nodes ignore it"""
+        """resizes the command's terminal"""
 
     def __init__(
         self,

@@ -216,7 +216,7 @@ class DispatcherServicer:
         raise NotImplementedError('Method not implemented!')
 
     def ListRemovedSlots(self, request, context):
-        """Returns no slots. A node of 0.3 removes the anonymous volumes of those that are returned.
+        """Returns no slots. A restore calls it to see whether the old swarm still has a leader.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -64,7 +64,7 @@ class DispatcherStub:
     DetachNetwork: _grpc.UnaryUnaryMultiCallable[_dispatcher_pb2.DetachNetworkRequest, _dispatcher_pb2.DetachNetworkResponse]
     """Releases such an address."""
     ListRemovedSlots: _grpc.UnaryUnaryMultiCallable[_dispatcher_pb2.ListRemovedSlotsRequest, _dispatcher_pb2.ListRemovedSlotsResponse]
-    """Returns no slots. A node of 0.3 removes the anonymous volumes of those that are returned."""
+    """Returns no slots. A restore calls it to see whether the old swarm still has a leader."""
     SyncLeases: _grpc.UnaryUnaryMultiCallable[_leases_pb2.SyncLeasesRequest, _leases_pb2.SyncLeasesResponse]
     """Renews the calling node's volume leases, and lists those that it renews as a standby."""
     PingNode: _grpc.UnaryUnaryMultiCallable[_dispatcher_pb2.PingNodeRequest, _dispatcher_pb2.PingNodeResponse]
@@ -102,7 +102,7 @@ class DispatcherAsyncStub(DispatcherStub):
     DetachNetwork: _aio.UnaryUnaryMultiCallable[_dispatcher_pb2.DetachNetworkRequest, _dispatcher_pb2.DetachNetworkResponse]  # type: ignore[assignment]
     """Releases such an address."""
     ListRemovedSlots: _aio.UnaryUnaryMultiCallable[_dispatcher_pb2.ListRemovedSlotsRequest, _dispatcher_pb2.ListRemovedSlotsResponse]  # type: ignore[assignment]
-    """Returns no slots. A node of 0.3 removes the anonymous volumes of those that are returned."""
+    """Returns no slots. A restore calls it to see whether the old swarm still has a leader."""
     SyncLeases: _aio.UnaryUnaryMultiCallable[_leases_pb2.SyncLeasesRequest, _leases_pb2.SyncLeasesResponse]  # type: ignore[assignment]
     """Renews the calling node's volume leases, and lists those that it renews as a standby."""
     PingNode: _aio.UnaryUnaryMultiCallable[_dispatcher_pb2.PingNodeRequest, _dispatcher_pb2.PingNodeResponse]  # type: ignore[assignment]
@@ -221,7 +221,7 @@ class DispatcherServicer(metaclass=_abc_1.ABCMeta):
         request: _dispatcher_pb2.ListRemovedSlotsRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_dispatcher_pb2.ListRemovedSlotsResponse, _abc.Awaitable[_dispatcher_pb2.ListRemovedSlotsResponse]]:
-        """Returns no slots. A node of 0.3 removes the anonymous volumes of those that are returned."""
+        """Returns no slots. A restore calls it to see whether the old swarm still has a leader."""
 
     @_abc_1.abstractmethod
     def SyncLeases(

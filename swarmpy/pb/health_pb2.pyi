@@ -42,7 +42,7 @@ Global___CheckObstacle: _TypeAlias = CheckObstacle  # noqa: Y015
 @_typing.final
 class UnhealthyPolicy(_message.Message):
     """When an unhealthy task is replaced. Without a policy, it is replaced at once. A spec without one
-    keeps that of the stored service, because releases before 0.6 do not know it.
+    keeps that of the stored service.
     """
 
     DESCRIPTOR: _descriptor.Descriptor

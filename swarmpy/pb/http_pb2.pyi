@@ -378,9 +378,7 @@ class HttpFilter(_message.Message):
     @_builtins.property
     def ip_allow_list(self) -> Global___IpAllowList: ...
     @_builtins.property
-    def rewrite_path(self) -> Global___PathRewrite:
-        """older nodes respond with 503 for the route's hosts"""
-
+    def rewrite_path(self) -> Global___PathRewrite: ...
     @_builtins.property
     def forward_auth(self) -> Global___ForwardAuth: ...
     def __init__(

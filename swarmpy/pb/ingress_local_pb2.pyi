@@ -426,13 +426,10 @@ class IngressRequests(_message.Message):
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
     REQUESTS_FIELD_NUMBER: _builtins.int
-    UNTOLD_FIELD_NUMBER: _builtins.int
     FOLLOWED_FIELD_NUMBER: _builtins.int
     DROPPED_FIELD_NUMBER: _builtins.int
     MISSED_FIELD_NUMBER: _builtins.int
     CLIENTS_FIELD_NUMBER: _builtins.int
-    untold: _builtins.int
-    """unused; see `dropped`"""
     @_builtins.property
     def requests(self) -> _containers.RepeatedCompositeFieldContainer[Global___IngressRequest]:
         """for the stored log"""
@@ -455,7 +452,6 @@ class IngressRequests(_message.Message):
         self,
         *,
         requests: _abc.Iterable[Global___IngressRequest] | None = ...,
-        untold: _builtins.int = ...,
         followed: _abc.Iterable[Global___IngressRequest] | None = ...,
         dropped: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
         missed: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
@@ -463,7 +459,7 @@ class IngressRequests(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["clients", b"clients", "dropped", b"dropped", "followed", b"followed", "missed", b"missed", "requests", b"requests", "untold", b"untold"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["clients", b"clients", "dropped", b"dropped", "followed", b"followed", "missed", b"missed", "requests", b"requests"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

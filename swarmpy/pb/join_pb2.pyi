@@ -156,7 +156,7 @@ class JoinResponse(_message.Message):
     error_class: _builtins.str
     """in swarmpy/errors.py; empty means TokenRefused"""
     trusted_pem: _builtins.bytes
-    """all roots that the node must trust; empty from an older leader"""
+    """all roots that the node must trust"""
     connect_error: _builtins.str
     """why the manager cannot connect to the joiner's gossip_address"""
     @_builtins.property

@@ -111,7 +111,7 @@ class MetricHistory(_message.Message):
 
     @_builtins.property
     def hosts(self) -> _containers.MessageMap[_builtins.str, Global___HostUsage]:
-        """By node id. Omits nodes that do not respond, are too old, or use an engine on another host."""
+        """By node id. Omits nodes that do not respond, or use an engine on another host."""
 
     @_builtins.property
     def peaks(self) -> _containers.RepeatedCompositeFieldContainer[Global___MetricSeries]:

@@ -637,7 +637,7 @@ class NodeDescription(_message.Message):
 
     @_builtins.property
     def capabilities(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """empty: those of release 0.1 or 0.2, according to `protocols`"""
+        """the names in core/cluster/capabilities.py"""
 
     @_builtins.property
     def ingress_ports(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
@@ -762,9 +762,7 @@ class ClosedPort(_message.Message):
     service_id: _builtins.str
     """set only for a loopback port"""
     conflict: _builtins.str
-    """For a published port, a code from core/network/reserved_ports.py for what keeps it closed.
-    Nodes of 0.5 and earlier send none.
-    """
+    """For a published port, a code from core/network/reserved_ports.py for what keeps it closed."""
     def __init__(
         self,
         *,
@@ -3024,7 +3022,6 @@ class Task(_message.Message):
     RESUMES_ON_NODE_FIELD_NUMBER: _builtins.int
     LAST_NODE_ID_FIELD_NUMBER: _builtins.int
     DISPLACED_FROM_NODE_ID_FIELD_NUMBER: _builtins.int
-    LOCAL_VOLUMES_FIELD_NUMBER: _builtins.int
     IMAGE_DIGESTS_FIELD_NUMBER: _builtins.int
     IMAGE_PLATFORMS_FIELD_NUMBER: _builtins.int
     PUSHED_IMAGES_FIELD_NUMBER: _builtins.int
@@ -3175,10 +3172,6 @@ class Task(_message.Message):
         """nodes that pulled its images in advance; it prefers them"""
 
     @_builtins.property
-    def local_volumes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """no longer set; 0.3 listed the mount sources that no volume declared and that were local"""
-
-    @_builtins.property
     def image_digests(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
         """image -> digest to run"""
 
@@ -3293,7 +3286,6 @@ class Task(_message.Message):
         resumes_on_node: _builtins.bool = ...,
         last_node_id: _builtins.str = ...,
         displaced_from_node_id: _builtins.str = ...,
-        local_volumes: _abc.Iterable[_builtins.str] | None = ...,
         image_digests: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         image_platforms: _abc.Iterable[_builtins.str] | None = ...,
         pushed_images: _abc.Mapping[_builtins.str, _images_pb2.PushedImage] | None = ...,
@@ -3329,7 +3321,7 @@ class Task(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_drain_timeout_s", b"_drain_timeout_s", "_fallback_port", b"_fallback_port", "_offline_restart_ban", b"_offline_restart_ban", "_reuse_from_ms", b"_reuse_from_ms", "data_watch", b"data_watch", "drain_timeout_s", b"drain_timeout_s", "eviction", b"eviction", "fallback_port", b"fallback_port", "health_rule", b"health_rule", "metadata", b"metadata", "offline_restart_ban", b"offline_restart_ban", "one_off", b"one_off", "pod", b"pod", "previous", b"previous", "previous_listening", b"previous_listening", "reuse_from_ms", b"reuse_from_ms", "spec", b"spec", "status", b"status"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_drain_timeout_s", b"_drain_timeout_s", "_fallback_port", b"_fallback_port", "_offline_restart_ban", b"_offline_restart_ban", "_reuse_from_ms", b"_reuse_from_ms", "addresses", b"addresses", "anonymous_volumes", b"anonymous_volumes", "awaited_ports", b"awaited_ports", "bound_by", b"bound_by", "container_dependencies", b"container_dependencies", "created_at_ms", b"created_at_ms", "data_watch", b"data_watch", "desired_state", b"desired_state", "displaced_from_node_id", b"displaced_from_node_id", "drain_s", b"drain_s", "drain_timeout_s", b"drain_timeout_s", "engine_names", b"engine_names", "environment", b"environment", "eviction", b"eviction", "fallback_port", b"fallback_port", "health_rule", b"health_rule", "hostname", b"hostname", "id", b"id", "image_digests", b"image_digests", "image_node_ids", b"image_node_ids", "image_platforms", b"image_platforms", "job_iteration", b"job_iteration", "last_node_id", b"last_node_id", "learns_ports", b"learns_ports", "local_volumes", b"local_volumes", "log_owner_id", b"log_owner_id", "loopback_ports", b"loopback_ports", "may_force_start", b"may_force_start", "may_migrate", b"may_migrate", "metadata", b"metadata", "migration_time_s", b"migration_time_s", "name", b"name", "needs", b"needs", "needs_policies", b"needs_policies", "needs_snapshots", b"needs_snapshots", "node_id", b"node_id", "nominated_node_id", b"nominated_node_id", "offline_restart_ban", b"offline_restart_ban", "one_off", b"one_off", "pending_cause", b"pending_cause", "pending_reason", b"pending_reason", "pod", b"pod", "pod_security", b"pod_security", "ports", b"ports", "predecessor_node_id", b"predecessor_node_id", "preferred_node_ids", b"preferred_node_ids", "previous", b"previous", "previous_listening", b"previous_listening", "pushed_images", b"pushed_images", "required_volumes", b"required_volumes", "resumes_on_node", b"resumes_on_node", "reuse_from_ms", b"reuse_from_ms", "sequence", b"sequence", "service_id", b"service_id", "service_labels", b"service_labels", "service_name", b"service_name", "skips_image_health_check", b"skips_image_health_check", "slot", b"slot", "spec", b"spec", "spec_version", b"spec_version", "stack_name", b"stack_name", "start_after_ms", b"start_after_ms", "status", b"status", "stop_first", b"stop_first", "unready_since_ms", b"unready_since_ms", "updated_at_ms", b"updated_at_ms", "version", b"version", "volume_constraints", b"volume_constraints", "volume_drivers", b"volume_drivers", "volumes", b"volumes", "workload", b"workload"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_drain_timeout_s", b"_drain_timeout_s", "_fallback_port", b"_fallback_port", "_offline_restart_ban", b"_offline_restart_ban", "_reuse_from_ms", b"_reuse_from_ms", "addresses", b"addresses", "anonymous_volumes", b"anonymous_volumes", "awaited_ports", b"awaited_ports", "bound_by", b"bound_by", "container_dependencies", b"container_dependencies", "created_at_ms", b"created_at_ms", "data_watch", b"data_watch", "desired_state", b"desired_state", "displaced_from_node_id", b"displaced_from_node_id", "drain_s", b"drain_s", "drain_timeout_s", b"drain_timeout_s", "engine_names", b"engine_names", "environment", b"environment", "eviction", b"eviction", "fallback_port", b"fallback_port", "health_rule", b"health_rule", "hostname", b"hostname", "id", b"id", "image_digests", b"image_digests", "image_node_ids", b"image_node_ids", "image_platforms", b"image_platforms", "job_iteration", b"job_iteration", "last_node_id", b"last_node_id", "learns_ports", b"learns_ports", "log_owner_id", b"log_owner_id", "loopback_ports", b"loopback_ports", "may_force_start", b"may_force_start", "may_migrate", b"may_migrate", "metadata", b"metadata", "migration_time_s", b"migration_time_s", "name", b"name", "needs", b"needs", "needs_policies", b"needs_policies", "needs_snapshots", b"needs_snapshots", "node_id", b"node_id", "nominated_node_id", b"nominated_node_id", "offline_restart_ban", b"offline_restart_ban", "one_off", b"one_off", "pending_cause", b"pending_cause", "pending_reason", b"pending_reason", "pod", b"pod", "pod_security", b"pod_security", "ports", b"ports", "predecessor_node_id", b"predecessor_node_id", "preferred_node_ids", b"preferred_node_ids", "previous", b"previous", "previous_listening", b"previous_listening", "pushed_images", b"pushed_images", "required_volumes", b"required_volumes", "resumes_on_node", b"resumes_on_node", "reuse_from_ms", b"reuse_from_ms", "sequence", b"sequence", "service_id", b"service_id", "service_labels", b"service_labels", "service_name", b"service_name", "skips_image_health_check", b"skips_image_health_check", "slot", b"slot", "spec", b"spec", "spec_version", b"spec_version", "stack_name", b"stack_name", "start_after_ms", b"start_after_ms", "status", b"status", "stop_first", b"stop_first", "unready_since_ms", b"unready_since_ms", "updated_at_ms", b"updated_at_ms", "version", b"version", "volume_constraints", b"volume_constraints", "volume_drivers", b"volume_drivers", "volumes", b"volumes", "workload", b"workload"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__drain_timeout_s: _TypeAlias = _typing.Literal["drain_timeout_s"]  # noqa: Y015
     _WhichOneofArgType__drain_timeout_s: _TypeAlias = _typing.Literal["_drain_timeout_s", b"_drain_timeout_s"]  # noqa: Y015

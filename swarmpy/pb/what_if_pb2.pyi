@@ -96,7 +96,7 @@ class NodeLoss(_message.Message):
 
     @_builtins.property
     def drain(self) -> Global___DrainForecast:
-        """if the node is drained instead; a leader of 0.4 omits it"""
+        """if the node is drained instead"""
 
     @_builtins.property
     def reboot(self) -> Global___RebootForecast:

@@ -38,7 +38,6 @@ _CHANNEL: Final[list[tuple[str, int]]] = [
     *KEEPALIVE,
     # A frozen process still acknowledges TCP segments, and gRPC would wait 60 s for its ping reply.
     ("grpc.http2.ping_timeout_ms", 5_000),
-    # Older managers close a connection after three pings without a response between them.
     ("grpc.keepalive_permit_without_calls", 0),
     ("grpc.initial_reconnect_backoff_ms", 100),
     ("grpc.max_reconnect_backoff_ms", 2_000),

@@ -121,8 +121,7 @@ def _transport_failure(error: grpc.aio.AioRpcError) -> SwarmPyError:
         case grpc.StatusCode.RESOURCE_EXHAUSTED if "larger than max" in details:
             return InvalidInput(
                 f"the message is too large for this connection: {details}",
-                remedy="split the request, or upgrade all managers: older versions accept only "
-                "4 MiB (docs/reference/limits.md)",
+                remedy="split the request (docs/reference/limits.md)",
             )
         case grpc.StatusCode.DEADLINE_EXCEEDED:
             return TimedOut("the request timed out", remedy="try again or use a longer --timeout")

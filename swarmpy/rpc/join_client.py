@@ -22,7 +22,6 @@ from swarmpy.errors import (
     PermissionDenied,
     TokenRefused,
     Unavailable,
-    WrongState,
     error_classes,
 )
 from swarmpy.pb.join_pb2 import JoinOffer, JoinRequest, JoinResponse
@@ -85,7 +84,7 @@ async def rejoin(
 
     Raises:
         PermissionDenied: the node was removed, or the grace period is over.
-        WrongState: the leader's version cannot renew, or the clocks are too far apart.
+        WrongState: the leader refuses this version, or the clocks are too far apart.
         TokenRefused, InvalidInput, Unavailable: as `join`.
     """
     key_pem, csr_pem = new_key_and_csr()
@@ -105,13 +104,6 @@ async def rejoin(
             )
         request.token_id, request.secret = token.token_id, token.secret
     response = await _exchange(address, ca_digests, request)
-    if response.node_id != identity.node_id:  # an older leader took the request for a join
-        raise WrongState(
-            f"the leader runs an older version and registered a new node, {response.node_id}, "
-            "instead of restoring this one; this node is unchanged",
-            remedy=f"swarmpy node rm --force {response.node_id}, upgrade the managers, and "
-            "repeat with a new token",
-        )
     renewed = NodeIdentity.read(response.certificate_pem, key_pem, response.ca_certificate_pem)
     return renewed, response
 

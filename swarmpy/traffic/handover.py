@@ -1,7 +1,7 @@
 """The protocol with which a traffic process passes its listening sockets to its replacement.
 
-The two may be different versions, and a daemon of release 0.4 can take either part, so a change
-needs a new `GREETING`. Each message is one packet on STATE_DIR/handover.sock:
+The two may be different versions, so a change needs a new `GREETING`. Each message is one
+packet on STATE_DIR/handover.sock:
 
     previous                          next
     GREETING                    ──>

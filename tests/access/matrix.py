@@ -13,7 +13,6 @@ import grpc
 from swarmpy.client.client import Client
 from swarmpy.client.transport.connection import Connection
 from swarmpy.core.auth.rbac import USER_PREFIX
-from swarmpy.core.cluster.capabilities import CAPABILITIES, KUBERNETES_OBJECTS
 from swarmpy.errors import Conflict
 from swarmpy.manifest.load import load_stack_text
 from swarmpy.pb.control_pb2 import ApplyObjectsRequest
@@ -140,13 +139,6 @@ def _restore_table(writer, current, saved):
                 edited.version = version
 
 
-async def _report(store, capabilities):
-    async with store.update() as tx:
-        for row in store.view.nodes:
-            with tx.nodes.edit(row.id) as node:
-                node.description.capabilities[:] = capabilities
-
-
 async def _populate(admin, store, name):
     spec = compose(name)
     [service] = (await admin.deploy(spec)).services
@@ -181,13 +173,11 @@ async def matrix(*, stores_kubernetes_objects=False):
             connection = Connection([address], grpc.aio.insecure_channel, metadata=metadata)
             return await stack.enter_async_context(Client(connection))
 
-        await _report(store, CAPABILITIES.keys() - {KUBERNETES_OBJECTS.name})
         admin = await connect()
         for name in (OWN, FOREIGN):
             await _populate(admin, store, name)
-        if stores_kubernetes_objects:  # this starts a migration, whose writes would conflict
-            await _report(store, CAPABILITIES)
-            await store.until(lambda view: bool(view.cluster.kubernetes_format), ("clusters",))
+        if stores_kubernetes_objects:
+            await managers.start_migration()
         found = Matrix(managers, admin)
         for role in ROLES:
             found.clients[role] = await connect(("who", f"account:{found.account_id(role)}"))

@@ -234,20 +234,6 @@ async def test_a_command_that_cannot_run_returns_an_error(harness: AgentHarness)
 
 
 @agent_test
-async def test_a_restricted_task_gets_no_root_from_an_older_leader(harness: AgentHarness) -> None:
-    restricted = task()
-    restricted.pod_security = "restricted"
-    await harness.start_manager()
-    harness.manager.assign(restricted)
-    harness.start_agent()
-    await harness.until_state("t1", TASK_STATE_RUNNING)
-    request = ExecRequest(id="r1", task_id="t1", argv=["echo"], user="0")
-    harness.manager.send(ManagerMessage(exec=request))
-    await harness.until(lambda: len(harness.manager.output) > 1)
-    assert "a number other than 0" in harness.manager.output[1].error
-
-
-@agent_test
 async def test_an_agent_measures_the_requested_tasks(harness: AgentHarness) -> None:
     await harness.start_manager()
     harness.start_agent()

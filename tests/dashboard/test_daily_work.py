@@ -6,7 +6,6 @@ import json
 
 import pytest
 
-from swarmpy.core.cluster.capabilities import CAPABILITIES
 from swarmpy.core.model.file_versions import newest_of
 from swarmpy.dashboard.pages import logs
 from swarmpy.errors import NotFound, Unavailable
@@ -17,7 +16,7 @@ from swarmpy.pb.objects_pb2 import VOLUME_BINDING_BOUND, Event, Volume
 from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER
 from swarmpy.pb.users_pb2 import AddUserResponse
 from tests.dashboard.tab import labels, names, open_tab
-from tests.manager.kubernetes.swarm import config_map, new, stored, upgraded, write
+from tests.manager.kubernetes.swarm import config_map, migrated, new, stored, write
 from tests.manager.one_manager import put
 from tests.manager.team import team
 from tests.manager.tenants import tenants
@@ -102,7 +101,7 @@ async def test_a_member_rotates_a_stacks_secret_and_its_service_follows() -> Non
 async def test_rotating_a_kubernetes_secret_changes_its_object_too() -> None:
     fields = {"metadata": {"annotations": {"a": "b"}}, "type": "example.com/login"}
     secret = new("v1", "Secret", "db", data={"user": "YQ==", "pw": "YQ=="}, **fields)
-    async with upgraded() as swarm, open_tab(swarm.ed) as tab:
+    async with migrated() as swarm, open_tab(swarm.ed) as tab:
         await write(swarm.admin, secret, config_map())
         await take(tab, await row_of(tab, "secrets", "a_db"), "Rotate", user=b"b", pw=b"c")
         assert dict(newest(swarm, "secrets", "a_db").spec.entries) == {"user": b"b", "pw": b"c"}
@@ -262,8 +261,6 @@ async def test_a_volume_shows_its_last_backup_and_its_standby() -> None:
     )
     async with tenants() as swarm, open_tab(swarm.admin) as tab:
         async with swarm.store.update() as tx:
-            with tx.clusters.edit(tx.view.cluster.id) as cluster:
-                cluster.required_capabilities[:] = CAPABILITIES  # a manager is not connected
             tx.volumes.create(row)
         [shown] = (one for one in (await tab.open("volumes"))["rows"] if one["name"] == "data")
     assert shown["scope"] == "bound"

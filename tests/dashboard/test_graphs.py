@@ -11,7 +11,6 @@ from tests.manager.tenants import tenants
 
 async def test_a_range_has_means_and_peaks_and_a_null_for_each_gap():
     async with tenants() as swarm, open_tab(swarm.admin) as tab:
-        await swarm.upgrade()
         start_ms = time.time_ns() // 1_000_000 // HOUR_MS * HOUR_MS - 3 * HOUR_MS
         for offset_ms, memory_bytes in ((0, 10), (30_000, 30), (HOUR_MS, 5)):
             values = sample_values({}, {swarm.service("b_web").id: [0, memory_bytes]})

@@ -2,9 +2,6 @@
 
 import pytest
 
-from swarmpy.core.cluster.capabilities import RELEASE_0_5, STACK_VARIABLES
-from swarmpy.manifest.load import load_stack_text
-from swarmpy.pb.control_pb2 import DeployStackRequest
 from swarmpy.pb.transaction_pb2 import Changes
 from tests.gitops.make_golden import GOLDEN, SOURCE
 from tests.gitops.team import FOLLOW, simulated
@@ -117,16 +114,6 @@ async def test_kubernetes_manifests_use_the_variables(team):
 
 
 @simulated()
-async def test_a_0_5_client_is_told_that_it_lacks_the_variables(team):
-    await team.run(f"{SET} KEY=real")
-    spec = load_stack_text("services: {web: {image: web}}", name="shop", deployed={}).spec
-    request = DeployStackRequest(spec=spec, ignore_stored=True, reads_findings=True)
-    response = await team.client().connection.write(lambda c: c.DeployStack, request)
-    risk = response.findings[0]
-    assert (risk.code, risk.facts["names"]) == ("StoredValuesUnused", "KEY")
-
-
-@simulated()
 async def test_a_source_of_an_earlier_release_stays_whole_and_unreadable(team):
     [golden] = Changes.FromString(GOLDEN.read_bytes()).git_source
     await team.invite("bob")
@@ -141,23 +128,6 @@ async def test_a_source_of_an_earlier_release_stays_whole_and_unreadable(team):
         SOURCE.secrets,
         SOURCE.owner,
     )
-
-
-@simulated(managers=3)
-async def test_with_a_0_5_manager_a_followed_stack_stores_only_what_that_one_can_read(team):
-    leader_id = team.cluster.leader().daemon.manager._ctx.node_id
-
-    def report_as_0_5(tx):
-        with tx.nodes.edit(next(x.id for x in tx.view.nodes if x.id != leader_id)) as node:
-            node.description.capabilities[:] = sorted(RELEASE_0_5)
-
-    team.push("Add web", WEB)
-    await write(team, report_as_0_5)
-    await team.run(f"{FOLLOW} --env-file {file(team, 'KEY=real')}")
-    assert STACK_VARIABLES.name in await team.run(f"{SET} KEY=other", 1)
-    assert (environment(team), await values(team)) == ({"KEY": "real"}, {"KEY": None})
-    assert [one.secrets.variables for one in team.view.git_sources] == ["KEY=real"]
-    assert STACK_VARIABLES.name not in team.view.cluster.required_capabilities
 
 
 @simulated()

@@ -4,7 +4,6 @@ import time
 from contextlib import AsyncExitStack, asynccontextmanager
 
 from swarmpy.client.client import Client
-from swarmpy.core.cluster.capabilities import CAPABILITIES
 from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER, NODE_STATE_READY
 from swarmpy.rpc.grpc_transport import GrpcTransport
 from swarmpy.security.certificates import new_key_and_csr
@@ -49,7 +48,6 @@ async def team(audit_dir=None):
         async with swarm.store.update() as tx:
             for node_id in ("m1", "m2"):
                 with tx.nodes.edit(node_id) as node:
-                    node.description.capabilities[:] = sorted(CAPABILITIES)
                     node.status.state = NODE_STATE_READY
                     node.manager.kubernetes_address = f"{node_id}:6443"
                     node.manager.docker_address = f"{node_id}:2374"

@@ -7,7 +7,6 @@ import yaml
 
 from swarmpy.client.client import Client
 from swarmpy.client.transport.connection import Connection
-from swarmpy.core.cluster.capabilities import CAPABILITIES, KUBERNETES_OBJECTS
 from swarmpy.kubernetes.decode.load import load_objects
 from swarmpy.manager.kubernetes.derived import KIND_OF_TABLE
 from swarmpy.pb.control_pb2 import ApplyObjectsRequest
@@ -96,15 +95,6 @@ class Tenants:
 
     def service(self, name):
         return self.store.view.services.resolve(name)
-
-    async def upgrade(self):
-        """Let every node report all capabilities, but the one that starts a migration."""
-        async with self.store.update() as tx:
-            for row in self.store.view.nodes:
-                with tx.nodes.edit(row.id) as node:
-                    node.description.capabilities[:] = CAPABILITIES.keys() - {
-                        KUBERNETES_OBJECTS.name
-                    }
 
     async def bind(self, role, where=""):
         """Give ed a cluster role in a namespace, or everywhere."""

@@ -37,7 +37,7 @@ from swarmpy.pb.types_pb2 import (
     TaskState,
 )
 from tests.manager.kubernetes import swarm as kubernetes
-from tests.manager.one_manager import LEADER, leader_context, put
+from tests.manager.one_manager import leader_context, put
 from tests.manager.stopped_clock import StoppedClock
 from tests.support import builders
 from tests.support.operation_count import assert_same_cost, counting_lines
@@ -112,7 +112,6 @@ async def leader_with(count: int, make: Callable[[str], ServiceSpec]) -> AsyncIt
         networks=[Network(id="n1", spec=NetworkSpec(name="net", subnet="10.64.0.0/16"))],
         services=[init_service(Service(id=f"id{n}", spec=make(f"s{n}"))) for n in range(count)],
     )
-    await kubernetes.upgrade(ctx.store, LEADER, *(f"w{number}" for number in range(3)))
     async with asyncio.TaskGroup() as group:
         leader = Leader(ctx, clock)
         running = group.create_task(leader.state.run())

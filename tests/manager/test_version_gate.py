@@ -1,4 +1,4 @@
-"""One registry entry keeps a later feature away from managers of release 0.6, on every path."""
+"""One registry entry keeps a later feature away from managers of release 0.7, on every path."""
 
 from dataclasses import replace
 
@@ -7,7 +7,8 @@ import pytest
 
 from swarmpy.client.client import Client
 from swarmpy.client.transport.connection import Connection
-from swarmpy.core.cluster.capabilities import CAPABILITIES, RELEASE_0_3, RELEASE_0_7, Capability
+from swarmpy.core.cluster import capabilities as registry
+from swarmpy.core.cluster.capabilities import CAPABILITIES, RELEASE_0_7, Capability
 from swarmpy.core.cluster.protocol_versions import SUPPORTED, to_wire
 from swarmpy.core.model.field_search import can_have
 from swarmpy.core.scheduler.filters.base import TaskRequirements
@@ -15,14 +16,13 @@ from swarmpy.core.scheduler.filters.pipeline import NODE_FILTERS, applicable_fil
 from swarmpy.core.scheduler.node_info import NodeInfo
 from swarmpy.errors import NotFound, SwarmPyError, WrongState
 from swarmpy.manager.api.cluster import Clusters
-from swarmpy.manager.version_gate import may_use
 from swarmpy.pb.control_pb2 import (
     DESCRIPTOR,
     CreateConfigRequest,
     ExecClientFrame,
     GetCapabilitiesResponse,
 )
-from swarmpy.pb.objects_pb2 import Config, CronJob, Node, Route, Service, Task, Volume
+from swarmpy.pb.objects_pb2 import Config, Node, Route, Service, Task, Volume
 from swarmpy.pb.types_pb2 import (
     NODE_ROLE_MANAGER,
     NODE_ROLE_WORKER,
@@ -38,7 +38,7 @@ from tests.support import builders
 from tests.support.operation_count import counting_lines
 
 LATER = Capability("config-labels", "label a config", fields=("ConfigSpec.labels",))
-"""It pretends that release 0.6 does not know this field."""
+"""It pretends that release 0.7 does not know this field."""
 REFUSAL = "cannot label a config: these nodes lack the capability config-labels, .*: "
 NEW = [*RELEASE_0_7, LATER.name]
 
@@ -49,7 +49,7 @@ def later_feature(monkeypatch):
 
 
 def node(node_id, capabilities=RELEASE_0_7, role=NODE_ROLE_MANAGER):
-    """Return a ready node, by default of release 0.6."""
+    """Return a ready node, by default of release 0.7."""
     row = builders.node(node_id, role=role)
     row.description.protocols.extend(to_wire(SUPPORTED))
     row.description.capabilities.extend(capabilities)
@@ -93,7 +93,6 @@ def down(row):
 
 async def test_a_manager_that_is_down_is_judged_by_what_it_last_reported():
     ctx = await leader_with(down(node("m2", NEW)), down(node("m3")))
-    assert not may_use(ctx.store.view, LATER)
     with pytest.raises(WrongState, match=REFUSAL + "m3"):
         await put(ctx.store, configs=[labelled()])
     await ctx.write(lambda tx: tx.nodes.delete("m3"))
@@ -101,7 +100,7 @@ async def test_a_manager_that_is_down_is_judged_by_what_it_last_reported():
     assert ctx.store.view.cluster.required_capabilities == [LATER.name]
 
 
-async def test_a_manager_that_is_restarting_is_believed_only_up_to_0_6():
+async def test_a_manager_that_is_restarting_is_believed_only_up_to_0_7():
     absent = node("m2", NEW)
     absent.status.restart_announced_ms = 1
     ctx = await leader_with(absent)
@@ -113,23 +112,15 @@ async def test_a_manager_that_is_restarting_is_believed_only_up_to_0_6():
 
 
 @pytest.mark.parametrize("state", [NODE_STATE_READY, NODE_STATE_DOWN])
-async def test_a_manager_that_has_not_connected_since_release_0_3_lacks_what_0_4_added(state):
-    stored = node("m2", RELEASE_0_3)
+async def test_a_manager_that_has_not_connected_since_an_old_release_prevents_only_new_uses(state):
+    """The record stops that manager if it is started with its old version."""
+    stored = node("m2", ["base"])
     stored.status.state = state
     ctx = await leader_with(stored)
-    with pytest.raises(WrongState, match=r"capability data-locations, .*: m2"):
-        await put(ctx.store, volumes=[Volume(id="v", anonymous={"target": "/data"})])
-    await put(ctx.store, volumes=[Volume(id="v", implicit=True)])
-
-
-@pytest.mark.parametrize("state", [NODE_STATE_READY, NODE_STATE_DOWN])
-async def test_a_manager_that_has_not_connected_since_release_0_2_lacks_what_0_3_added(state):
-    stored = node("m2", ())
-    stored.status.state = state
-    ctx = await leader_with(stored)
-    with pytest.raises(WrongState, match=r"capability bound-volumes, .*: m2"):
-        await put(ctx.store, volumes=[Volume(id="v", implicit=True)])
-    await put(ctx.store, volumes=[Volume(id="v", hold={"owner_id": "backup"})])
+    await put(ctx.store, volumes=[Volume(id="v", anonymous={"target": "/data"})])
+    assert ctx.store.view.cluster.required_capabilities == ["data-locations"]
+    with pytest.raises(WrongState, match=REFUSAL + "m2"):
+        await put(ctx.store, configs=[labelled()])
 
 
 async def test_after_the_first_use_an_absent_manager_prevents_no_write():
@@ -147,17 +138,6 @@ async def test_only_a_node_with_what_the_state_has_used_is_promoted():
     with pytest.raises(WrongState, match=r"node old cannot be a manager: .* uses: config-labels"):
         await ctx.write(promote("old"))
     await ctx.write(promote("new"))
-
-
-async def test_what_release_0_2_stored_counts_although_it_is_not_recorded():
-    ctx = await leader_with(builders.node("first-release"))
-    check, ctx.store.check = ctx.store.check, lambda _tx: None
-    await put(ctx.store, volumes=[Volume(id="v", move={"id": "1"})])
-    ctx.store.check = check
-    with pytest.raises(WrongState, match="this swarm uses: volume-moves"):
-        await ctx.write(promote("first-release"))
-    await put(ctx.store, nodes=[Node(id="joining", role=NODE_ROLE_MANAGER)])
-    await put(ctx.store, volumes=[Volume(id="w", move={"id": "2"})])
 
 
 async def test_a_downgraded_manager_is_marked_incompatible(swarm):
@@ -193,7 +173,10 @@ async def test_a_follower_does_not_forward_the_field_to_an_older_leader():
         assert (await create(request)).spec.labels == {"a": "b"}
 
 
-async def test_a_follower_does_not_forward_the_field_in_a_stream_to_an_older_leader():
+async def test_a_follower_does_not_forward_the_field_in_a_stream_to_an_older_leader(monkeypatch):
+    later = Capability("exec-argument", "run a command", fields=("ExecRequest.user",))
+    monkeypatch.setitem(CAPABILITIES, later.name, later)
+
     async def run(**options):
         first = ExecClientFrame(start={"task_id": "t1", "argv": ["id"], **options})
         with convert_grpc_errors():
@@ -201,7 +184,7 @@ async def test_a_follower_does_not_forward_the_field_in_a_stream_to_an_older_lea
 
     async with two_managers() as managers, managers.channel("m2") as channel:
         await advertise(managers, m1=RELEASE_0_7, m2=NEW)
-        with pytest.raises(SwarmPyError, match=r"lack the capability exec-options.*: m1"):
+        with pytest.raises(SwarmPyError, match=r"lack the capability exec-argument.*: m1"):
             await run(user="33")
         with pytest.raises(NotFound, match="t1"):  # from the leader
             await run()
@@ -233,30 +216,19 @@ async def test_the_sdk_does_not_send_the_field_to_an_older_leader(monkeypatch):
         await create_on_leader()
 
 
-@pytest.mark.parametrize("schedule", ["@every 5s", "5 * * * * *", "0 0 ? * 1"])
-async def test_a_schedule_that_release_0_2_cannot_parse_is_not_stored_beside_it(schedule):
-    ctx = await leader_with(node("m2", ()))
-    with pytest.raises(WrongState, match="capability extended-schedules"):
-        await put(ctx.store, cron_jobs=[CronJob(id="c", spec={"name": "c", "schedule": schedule})])
-    for name, plain in (("a", "@daily"), ("b", "0 0 * * 1")):
-        await put(ctx.store, cron_jobs=[CronJob(id=name, spec={"name": name, "schedule": plain})])
-
-
-@pytest.mark.parametrize(
-    ("name", "container"),
-    [
-        ("native-sub-paths", {"mounts": [{"sub_path": "a"}]}),
-        ("hook-users", {"post_start": {"user": "root"}}),
-        ("shared-pid", {"host": {"pid": "container:web"}}),
-    ],
-)
-async def test_a_feature_of_tasks_needs_every_manager_and_the_node(name, container):
-    ctx, task = await leader_with(node("m2", ())), {"containers": [container]}
-    with pytest.raises(WrongState, match=f"capability {name}"):
+async def test_a_feature_of_tasks_needs_every_manager_and_the_node(monkeypatch):
+    monkeypatch.setattr(registry, "_NEEDED_BY_TASKS", {})
+    monkeypatch.setitem(CAPABILITIES, "task-users", LATER)  # so that the name is removed afterwards
+    del CAPABILITIES["task-users"]
+    registry._register_for_tasks(
+        "task-users", "set a user", lambda spec: any(one.user for one in spec.containers)
+    )
+    ctx, task = await leader_with(node("m2")), {"containers": [{"user": "33"}]}
+    with pytest.raises(WrongState, match="capability task-users"):
         await put(ctx.store, services=[Service(id="s", spec={"name": "s", "task": task})])
     need = TaskRequirements.of(Task(spec=task))
     filters = applicable_filters(NODE_FILTERS, need)
-    nodes = node("old", ()), node("new", [name])
+    nodes = node("old"), node("new", [*RELEASE_0_7, "task-users"])
     assert [pass_all(filters, need, NodeInfo(one)) for one in nodes] == [False, True]
 
 

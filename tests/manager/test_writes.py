@@ -219,10 +219,9 @@ def spec(name: str, port: int = 0) -> ServiceSpec:
 async def test_a_call_is_checked_against_the_open_batch_and_every_call_is_audited(
     tmp_path, caller, last, error, outcome
 ) -> None:
-    async with kubernetes.upgraded(tmp_path) as swarm:
+    async with kubernetes.migrated(tmp_path) as swarm:
         quota = kubernetes.new("v1", "ResourceQuota", "q", spec={"hard": {"pods": "2"}})
         await kubernetes.write(swarm.admin, quota)
-        await swarm.upgrade()
         await swarm.ed.create_service(spec("a_w"))  # the swarm records the capabilities it uses
         quorum, calls = swarm.managers.quorum, []
         writes = swarm.managers.managers["m1"]._ctx._writes

@@ -3,8 +3,9 @@
 import asyncio
 import random
 import time
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import AsyncExitStack, asynccontextmanager
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -14,6 +15,8 @@ from swarmpy.daemon.clock import SystemClock
 from swarmpy.interfaces import RpcServer
 from swarmpy.kubernetes.backend import Backend
 from swarmpy.manager.bootstrap import bootstrap_cluster
+from swarmpy.manager.kubernetes.interface import Object
+from swarmpy.manager.kubernetes.migration import migrate
 from swarmpy.manager.manager import Manager
 from swarmpy.manager.metric_history.archive import MetricArchive
 from swarmpy.manager.server import Context
@@ -28,6 +31,7 @@ from swarmpy.rpc.error_interceptor import ErrorInterceptor
 from swarmpy.rpc.peer import LOCAL, Peer, account_peer, peer_of
 from swarmpy.store.ids import IdSource
 from swarmpy.store.store import Store
+from swarmpy.store.view import View
 from tests.manager.fake_quorum import FakeConsensus, FakeQuorum
 from tests.manager.one_manager import AUTHORITY, GOSSIP_KEY, put
 from tests.support import builders
@@ -103,6 +107,16 @@ def _identify_peer(context: Context) -> Peer:
     return Peer(node_id, NODE_ROLE_MANAGER if kind == "manager" else NODE_ROLE_WORKER, "c1")
 
 
+class PausedMigration(Backend):
+    """Stores no Kubernetes objects for native ones at first, since that conflicts with tests."""
+
+    is_paused = True
+
+    def unmigrated(self, view: View, namespace: str) -> Iterator[Object]:
+        if not self.is_paused:
+            yield from super().unmigrated(view, namespace)
+
+
 class Managers:
     """Managers m1 and m2, with m1 as the leader."""
 
@@ -115,6 +129,7 @@ class Managers:
             node_id: AuditLog(audit_dir / node_id) for node_id in ("m1", "m2") if audit_dir
         }
         self.quorum = FakeQuorum()
+        self.kubernetes = PausedMigration()
         self.backup_engine = FakeBackupEngine({}, {}, SystemClock())
         self.transports = {node_id: Loopback(node_id) for node_id in ("m1", "m2")}
         self.stores: dict[str, Store] = {}
@@ -140,7 +155,7 @@ class Managers:
             identify_peer=_identify_peer,
             audit=self.audit_logs.get(node_id),
             metric_archive=self.archives[node_id],
-            kubernetes=Backend(),
+            kubernetes=self.kubernetes,
             backup_engine=lambda: self.backup_engine,
         )
         server = grpc.aio.server(interceptors=[ErrorInterceptor()])
@@ -149,6 +164,14 @@ class Managers:
         await server.start()
         self.stores[node_id], self.managers[node_id] = store, manager
         self.servers[node_id], self.addresses[node_id] = server, f"127.0.0.1:{port}"
+
+    async def start_migration(self) -> None:
+        """Store Kubernetes objects for the existing native objects, and let the leader continue."""
+        self.kubernetes.is_paused = False
+        ctx = self.managers["m1"]._ctx
+        for namespace in sorted(["", *(stack.name for stack in ctx.store.view.stacks)]):
+            while await ctx.write(partial(migrate, ctx, self.kubernetes, namespace)):
+                pass
 
     def status(self, node_id: str) -> ManagerStatus:
         return ManagerStatus(raft_address=f"{node_id}:2377", api_address=self.addresses[node_id])

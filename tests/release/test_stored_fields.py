@@ -11,28 +11,13 @@ from google.protobuf.descriptor_pool import DescriptorPool
 
 from swarmpy.core.cluster.capabilities import (
     CAPABILITIES,
-    RELEASE_0_1,
-    RELEASE_0_2,
-    RELEASE_0_3,
-    RELEASE_0_4,
-    RELEASE_0_5,
-    RELEASE_0_6,
-    RELEASE_0_7,
+    MINIMUM,
 )
 from swarmpy.core.model.field_search import PACKAGE_PREFIX, names_in
 from swarmpy.pb import control_pb2
 from swarmpy.store.tables import SCHEMAS
-from tests.release.checkout import LATEST, RELEASES, environment_for, release_tree
+from tests.release.checkout import LATEST, environment_for, release_tree
 
-RELEASED = {
-    "0.1.0": RELEASE_0_1,
-    "0.2.0": RELEASE_0_2,
-    "0.3.0": RELEASE_0_3,
-    "0.4.0": RELEASE_0_4,
-    "0.5.0": RELEASE_0_5,
-    "0.6.0": RELEASE_0_6,
-    "0.7.0": RELEASE_0_7,
-}
 SAFE_TO_IGNORE: dict[str, str] = {}
 """New fields and enum values that a manager of the latest release may ignore -> why.
 
@@ -75,8 +60,8 @@ def descriptors_of(version):
 
 
 @pytest.fixture(scope="module")
-def pools():
-    return {version: descriptors_of(version) for version in RELEASES}
+def latest():
+    return descriptors_of(LATEST)
 
 
 def new_names(pool, covered):
@@ -102,29 +87,26 @@ def new_names(pool, covered):
     return found - released - covered
 
 
-def test_every_unreleased_field_is_tied_to_a_new_capability_or_safe_to_ignore(pools):
-    new = [one for one in CAPABILITIES.values() if one.name not in RELEASED[LATEST]]
+def test_every_unreleased_field_is_tied_to_a_new_capability_or_safe_to_ignore(latest):
+    new = [one for one in CAPABILITIES.values() if one.name not in MINIMUM]
     tied = {name for capability in new for name in capability.fields}
-    assert new_names(pools[LATEST], tied) == SAFE_TO_IGNORE.keys(), (
+    assert new_names(latest, tied) == SAFE_TO_IGNORE.keys(), (
         "list the field in a new capability (core/cluster/capabilities.py) or in SAFE_TO_IGNORE"
     )
 
 
-def test_the_walk_finds_new_fields_of_rows_and_requests(pools):
-    found = new_names(pools["0.1.0"], {"Volume.move"})
+def test_the_walk_finds_new_fields_of_rows_and_requests():
+    found = new_names(descriptors_of("0.1.0"), {"Volume.move"})
     assert {"Volume.hold", "TaskSpec.pod", "UpdateClusterRequest.acme_external_account"} <= found
     assert not {"Volume.move", "VolumeHold.owner_id", "Volume.spec"} & found
 
 
-@pytest.mark.parametrize(("version", "names"), RELEASED.items())
-def test_the_capabilities_of_a_release_have_exactly_its_tables(pools, version, names):
-    fields = pools[version].FindMessageTypeByName(f"{PACKAGE_PREFIX}Changes").fields_by_name
+def test_the_capabilities_of_the_latest_release_have_exactly_its_tables(latest):
+    fields = latest.FindMessageTypeByName(f"{PACKAGE_PREFIX}Changes").fields_by_name
     released = {schema.name for schema in SCHEMAS if schema.field in fields}
-    assert {table for name in names for table in CAPABILITIES[name].tables} == released
+    assert {table for name in MINIMUM for table in CAPABILITIES[name].tables} == released
 
 
 def test_the_capabilities_of_the_latest_release_keep_their_tables_and_fields():
-    current = {
-        name: [*CAPABILITIES[name].tables, *CAPABILITIES[name].fields] for name in RELEASED[LATEST]
-    }
+    current = {name: [*CAPABILITIES[name].tables, *CAPABILITIES[name].fields] for name in MINIMUM}
     assert current == json.loads(output_of(LATEST, PRINT_CAPABILITIES))

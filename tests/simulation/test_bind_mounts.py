@@ -3,7 +3,6 @@
 import grpc
 import pytest
 
-from swarmpy.core.cluster.capabilities import RELEASE_0_3
 from swarmpy.core.findings.finding import is_risk
 from swarmpy.core.model.task import is_running
 from swarmpy.kubernetes.decode.load import load_objects
@@ -220,21 +219,6 @@ def test_a_service_runs_on_the_node_with_its_device(simulate):
         await shop.deploy(file.replace("app", "other"))
         await shop.send(spec=StackSpec(name="shop"), revision=1)
         assert shop.db_nodes() == ["w2", "w2"]
-
-    simulate(scenario)
-
-
-def test_a_node_that_does_not_check_for_links_gets_no_task_under_baseline(simulate):
-    async def scenario(shop):
-        await shop.swarm.client().ApplyObjects(load_objects([("ns", BASELINE)]).builder.request())
-        async with shop.swarm.stores()["m1"].update() as tx:
-            with tx.nodes.edit("w1") as old:
-                old.description.capabilities[:] = sorted(RELEASE_0_3)
-        for host in shop.swarm.hosts.values():
-            host.runtime.paths[DATA] = PATH_STATE_PRESENT
-        await shop.deploy(SHOP.replace("replicas: 2", "mode: global"))
-        assert sorted(shop.db_nodes()) == ["m1", "w2"]  # w3 has a taint
-        assert any("upgrade w1" in task.pending_reason for task in shop.tasks("shop_db"))
 
     simulate(scenario)
 

@@ -5,9 +5,9 @@ import asyncio
 import grpc
 import pytest
 
-from swarmpy.core.cluster.capabilities import RELEASE_0_4
 from swarmpy.core.findings.finding import is_risk
 from swarmpy.core.model.task import is_running
+from swarmpy.core.storage.binds.follow import Follower
 from swarmpy.kubernetes.decode.load import load_objects
 from swarmpy.manager.brokers.storage import StorageBroker
 from swarmpy.pb import control_pb2 as api
@@ -47,16 +47,10 @@ async def deploy(shop, text=WEB, **fields):
 
 
 async def deploy_as_0_4(shop, text):
-    async def set_capabilities(names):
-        async with shop.swarm.stores()["m1"].update() as tx:
-            for name in shop.swarm.hosts:
-                with tx.nodes.edit(name) as node:
-                    node.description.capabilities[:] = names
-
-    current = shop.swarm.newest_view().nodes.get("m1").description.capabilities[:]
-    await set_capabilities(sorted(RELEASE_0_4))
-    await deploy(shop, text)
-    await set_capabilities(current)
+    """Store the stack as release 0.4 did, which seeded a directory and kept no record of it."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(Follower, "query", None)
+        await deploy(shop, text)
     assert not list(shop.swarm.newest_view().secrets)
 
 

@@ -4,11 +4,9 @@ from dataclasses import replace
 
 import pytest
 
-from swarmpy.core.cluster.capabilities import RELEASE_0_3
 from swarmpy.core.model.task import is_live
 from swarmpy.errors import InUse
 from swarmpy.pb import control_pb2 as api
-from swarmpy.pb import objects_pb2 as o
 from swarmpy.pb import specs_pb2 as s
 from swarmpy.pb import types_pb2 as t
 from tests.operator_sim.oracle import check
@@ -278,23 +276,6 @@ async def test_a_retiring_service_keeps_its_network_port_and_data_from_other_sta
     await apply("s", plain("other"))
     assert (names(scene), scene.view.networks.by("name", "s_net")) == (["s_other", "x_db"], [])
     assert scene.view.tasks.get(task.id).node_id
-
-
-@simulated
-async def test_a_swarm_with_an_older_manager_removes_at_once(scene):
-    await scene.apply(plain("db"))
-    async with scene.swarm.stores()["m1"].update() as tx:
-        old = tx.nodes.create(o.Node(id="m2", spec=s.NodeSpec(role=t.NODE_ROLE_MANAGER)))
-        old.description.capabilities[:] = sorted(RELEASE_0_3)
-    await scene.apply(broken(plain("other")), dry_run=True)
-    assert [(one.name, one.deferred) for one in scene.response.changes] == [
-        ("s_other", False),
-        ("s_db", False),
-    ]
-    assert any(text.startswith("s_db will be removed at once") for text in scene.warnings)
-    async with scene.swarm.stores()["m1"].update() as tx:
-        tx.nodes.delete("m2")
-    await scene.swarm.run_for(5)
 
 
 @pytest.mark.sample(1)

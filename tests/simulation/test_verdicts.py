@@ -564,21 +564,6 @@ async def test_the_error_says_whether_an_update_without_a_node_goes_on(client, s
     assert remedy in caught.value.remedy
 
 
-@simulated
-async def test_a_client_that_does_not_read_the_outcome_is_warned_of_new_services(client, swarm):
-    async def is_warned(*services):
-        call = swarm.client().DeployStack(DeployStackRequest(spec=shop(*services)), timeout=15)
-        await call
-        return "can still fail" in str(list(await call.trailing_metadata()))
-
-    warnings = []
-    with call_warnings.handled_by(warnings.append):
-        await deploy(client, app(1))
-    assert warnings == []
-    assert not await is_warned(app(2))
-    assert await is_warned(app(2, name="renamed"))
-
-
 @pytest.mark.parametrize("case", ["global", "job", "paused"])
 @pytest.mark.parametrize("limits", [{}, {"unplaced_s": 10.01}], ids=["stored", "as 0.4"])
 @simulated

@@ -99,8 +99,8 @@ class LogRetainer:
 
     # --- the leader
 
-    def set_retention(self, retention_s: float | None) -> None:
-        """Apply the cluster setting. A leader of release 0.6 sends none."""
+    def set_retention(self, retention_s: float) -> None:
+        """Apply the cluster setting."""
         if retention_s != self._retention_s:
             self._retention_s = retention_s
             self._check_due.set()

@@ -152,11 +152,6 @@ class Worker:
         runner = self._runners.get(task_id)
         return None if runner is None else runner.task
 
-    def pod_security_of(self, task_id: str) -> str:
-        """Return the standard that a task was admitted under; "" if it is not on this node."""
-        runner = self._runners.get(task_id)
-        return "" if runner is None else runner.task.pod_security
-
     def pid_of(self, task_id: str) -> int | None:
         """Implements `PidLookup`."""
         runner = self._runners.get(task_id)

@@ -199,7 +199,7 @@ def _report_ports(client: SyncClient, progress: Progress, nodes: Sequence[Node])
         closed = closed_ports(service, nodes)
         for message, port in closed.items():
             remedy = port_remedies.published_port_remedy(port)
-            has_remedy = port_remedies.conflict_of(port) == reserved_ports.ENGINE_CONFLICT
+            has_remedy = port.conflict == reserved_ports.ENGINE_CONFLICT
             render.warn(message if has_remedy else f"{message}; {remedy}")
         tasks = client.tasks(service=service.id) if one.has_loopback_ports else []
         names = list(map(node_display_name, loopback.nodes_of(tasks, nodes)))

@@ -1,8 +1,8 @@
 """Decides which address is a network's gateway if a service requests the default one.
 
 The Compose loader cannot see the swarm, so it only proposes another gateway in the network's spec.
-The leader settles the proposal for each deployment, before it records the revision. A client does
-that itself for a leader that is too old. Afterwards, no static address is a gateway.
+The leader settles the proposal for each deployment, before it records the revision. Afterwards, no
+static address is a gateway.
 """
 
 from collections.abc import Callable, Collection, Iterable, Iterator

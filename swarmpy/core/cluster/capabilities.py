@@ -10,14 +10,14 @@ such call. They are checked
 
 Names are sent and stored, so a released one never changes. Neither do its tables and fields, which
 older nodes that advertise the name would not know: an extension is a new capability. An entry stays
-when every supported release has it (`MINIMUM`), because older nodes and stored state still name it.
+when every supported release has it (`MINIMUM`), because other nodes and stored state name it, and
+the leader still records its first use.
 """
 
-from collections.abc import Callable, Collection, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any, Final
 
-from swarmpy.core.cluster.protocol_versions import DISPATCHER, from_wire
 from swarmpy.core.model.binds import delivered_mounts, mounts_project_directory, needs_link_check
 from swarmpy.core.model.file_versions import family_of
 from swarmpy.core.model.kubernetes.kubernetes_index import ENDPOINT_KINDS
@@ -84,10 +84,13 @@ def _register_for_tasks(
     return capability
 
 
-def capabilities_for(spec: TaskSpec, pod_security: str = "") -> frozenset[Capability]:
-    """Return what a node needs to run a task that was admitted under this standard."""
-    needed = frozenset(one for one, is_used in _NEEDED_BY_TASKS.items() if is_used(spec))
-    return needed | {STACK_DIRECTORIES} if needs_link_check(spec, pod_security) else needed
+def capabilities_for(spec: TaskSpec) -> frozenset[Capability]:
+    """Return what a node needs to run a task, apart from what every node has."""
+    return frozenset(
+        capability
+        for capability, is_used in _NEEDED_BY_TASKS.items()
+        if capability.name not in MINIMUM and is_used(spec)
+    )
 
 
 def _has_long_name(row: Any) -> bool:
@@ -493,54 +496,39 @@ WEBHOOKS: Final = _register(
     values={"kubernetes_objects": configures_webhooks},
 )
 
-RELEASE_0_1: Final = frozenset({"base"})
-RELEASE_0_2: Final = RELEASE_0_1 | {
-    "acme-external-account", "ca-rotation", "credential-revocation", "dashboard", "disk-usage",
-    "image-cleanup", "impersonation", "kubernetes-address", "kubernetes-objects", "large-writes",
-    "pod-security", "pushed-images", "service-dry-run", "sub-paths", "transfers", "volume-holds",
-    "volume-moves",
-}  # fmt: skip
-"""What the two releases have that advertise nothing. These sets never change."""
-RELEASE_0_3: Final = RELEASE_0_2 | {
-    "acme-dns", "bind-directories", "bound-volumes", "canary-updates", "compression",
-    "custom-scale", "extended-schedules", "forward-auth", "hook-users", "inert-objects",
-    "kubernetes-events", "long-names", "loopback-ports", "manual-endpoints", "native-sub-paths",
-    "notifications", "one-off-tasks", "orphaned-workloads", "pod-metadata", "preserved-paths",
-    "project-files", "reserved-ports", "shared-pid", "single-sign-on", "standalone-objects",
-    "trusted-proxies", "undeclared-ports", "users", "volume-backups", "volume-standbys", "webhooks",
-}  # fmt: skip
-RELEASE_0_4: Final = RELEASE_0_3 | {
-    "append-only-repositories", "data-locations", "deferred-removal", "device-nodes", "git-sources",
-    "partial-deployments", "pool-lists", "scoped-logins", "stack-directories", "stopped-services",
-    "tmpfs-options",
-}  # fmt: skip
-RELEASE_0_5: Final = RELEASE_0_4 | {
-    "data-watch", "delivered-files", "deployment-messages", "git-builds", "git-settings",
-    "planned-reboots", "public-addresses", "route-claims", "stack-backups",
-}  # fmt: skip
-RELEASE_0_6: Final = RELEASE_0_5 | {
-    "fail-on", "git-rebuilds", "maintenance-pages", "node-waits", "restore-points",
-    "restricted-parts", "stack-restores", "stack-variables", "task-prefixes", "unhealthy-policies",
-}  # fmt: skip
-RELEASE_0_7: Final = RELEASE_0_6 | {
-    "access-log", "backend-tls", "backup-files", "event-owners", "exec-options", "image-summaries",
-    "metric-ranges", "network-gateways", "optional-timezone", "restored-releases", "retained-logs",
-    "trusted-headers", "volume-sizes",
-}  # fmt: skip
-"""What the later releases advertise. These sets never change either."""
+RELEASE_0_7: Final = frozenset({
+    "access-log", "acme-dns", "acme-external-account", "append-only-repositories", "backend-tls",
+    "backup-files", "base", "bind-directories", "bound-volumes", "ca-rotation", "canary-updates",
+    "compression", "credential-revocation", "custom-scale", "dashboard", "data-locations",
+    "data-watch", "deferred-removal", "delivered-files", "deployment-messages", "device-nodes",
+    "disk-usage", "event-owners", "exec-options", "extended-schedules", "fail-on", "forward-auth",
+    "git-builds", "git-rebuilds", "git-settings", "git-sources", "hook-users", "image-cleanup",
+    "image-summaries", "impersonation", "inert-objects", "kubernetes-address", "kubernetes-events",
+    "kubernetes-objects", "large-writes", "long-names", "loopback-ports", "maintenance-pages",
+    "manual-endpoints", "metric-ranges", "native-sub-paths", "network-gateways", "node-waits",
+    "notifications", "one-off-tasks", "optional-timezone", "orphaned-workloads",
+    "partial-deployments", "planned-reboots", "pod-metadata", "pod-security", "pool-lists",
+    "preserved-paths", "project-files", "public-addresses", "pushed-images", "reserved-ports",
+    "restore-points", "restored-releases", "restricted-parts", "retained-logs", "route-claims",
+    "scoped-logins", "service-dry-run", "shared-pid", "single-sign-on", "stack-backups",
+    "stack-directories", "stack-restores", "stack-variables", "standalone-objects",
+    "stopped-services", "sub-paths", "task-prefixes", "tmpfs-options", "transfers",
+    "trusted-headers", "trusted-proxies", "undeclared-ports", "unhealthy-policies", "users",
+    "volume-backups", "volume-holds", "volume-moves", "volume-sizes", "volume-standbys", "webhooks",
+})  # fmt: skip
+"""What that release advertises. This set never changes."""
 MINIMUM: Final = RELEASE_0_7
 """What the oldest release has that may be in a swarm with this version.
 
-The leader admits no node with less, so these need no check before something is sent to a node. A
-stored node can still have less: its description is replaced only when it connects.
+The leader admits no node with less, so these need no check. The stored description of a node can
+have less, if it has not connected since it joined or since an upgrade with all nodes stopped. Such
+a node takes part in nothing until it connects, and by then it has them.
 """
 
 
-def capabilities_of(node: NodeDescription | JoinRequest) -> Collection[str]:
-    """Return the names of what a node has. One that has never connected counts as 0.1."""
-    if node.capabilities:
-        return node.capabilities
-    return RELEASE_0_2 if from_wire(node.protocols)[DISPATCHER].newest >= 2 else RELEASE_0_1
+def capabilities_of(node: NodeDescription | JoinRequest) -> frozenset[str]:
+    """Return the names of what a node has, or will have when the leader admits it."""
+    return MINIMUM.union(node.capabilities)
 
 
 def require_supported_release(name: str, node: NodeDescription | JoinRequest) -> None:
@@ -556,25 +544,20 @@ def require_supported_release(name: str, node: NodeDescription | JoinRequest) ->
 
 
 def has_capability(node: Node, capability: Capability) -> bool:
-    return capability.name in capabilities_of(node.description)
+    return capability.name in MINIMUM or capability.name in node.description.capabilities
 
 
-def require_capability(nodes: Iterable[Node], capability: Capability, operation: str = "") -> None:
-    """Raise WrongState, naming the nodes, unless all have the capability.
-
-    `operation` replaces the capability's description in the message.
-    """
+def require_capability(nodes: Iterable[Node], capability: Capability) -> None:
+    """Raise WrongState, naming the nodes, unless all have the capability."""
     if lacking := [node for node in nodes if not has_capability(node, capability)]:
         names = (node.description.hostname or node.id for node in lacking)
-        raise missing_capability(names, capability, operation)
+        raise missing_capability(names, capability)
 
 
-def missing_capability(
-    node_names: Iterable[str], capability: Capability, operation: str = ""
-) -> WrongState:
+def missing_capability(node_names: Iterable[str], capability: Capability) -> WrongState:
     """Return the error for nodes that lack a capability."""
     return WrongState(
-        f"cannot {operation or capability.description}: these nodes lack the capability "
+        f"cannot {capability.description}: these nodes lack the capability "
         f"{capability.name}, because they run an older version or have never connected: "
         + ", ".join(sorted(node_names)),
         remedy="upgrade and start them (docs/operations/upgrades.md), "

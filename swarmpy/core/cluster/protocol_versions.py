@@ -6,7 +6,7 @@ refused if there is none: the leader checks its ranges when it joins and wheneve
 connects, and those of gossip and tunnel also against every connected node.
 
     raft        chosen by TLS ALPN (`swarmpy-raft/N`)
-    dispatcher  both ends list their ranges when the session opens; only release 0.1 lacks version 2
+    dispatcher  both ends list their ranges when the session opens
     gossip      each packet and stream carries its version
     tunnel      a node announces version 2 by gossip; it adds the tunnels for task ports
 """
@@ -62,7 +62,7 @@ def to_wire(supported: Supported) -> list[ProtocolVersions]:
 def from_wire(advertised: Iterable[ProtocolVersions]) -> Supported:
     """Return a peer's versions of the protocols that this node knows.
 
-    A protocol that the peer does not list has version 1: the first release lists none.
+    A protocol that the peer does not list has version 1.
     """
     listed = {
         entry.protocol: VersionRange(entry.min_version, entry.max_version) for entry in advertised

@@ -14,7 +14,6 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from swarmpy.core.cluster.capabilities import IMAGE_SUMMARIES, has_capability
 from swarmpy.core.container.cleanup import Workloads, image_key, task_specs
 from swarmpy.core.container.images import canonical_repository, images_of, is_tagged_name
 from swarmpy.core.container.platforms import can_run, has_engine, platform_name, unable_warnings
@@ -231,8 +230,7 @@ def can_stay_in_engine(nodes: Collection[Node]) -> bool:
 
     With a second engine in the swarm, the second copy would need that export at once.
     """
-    is_supported = all(has_capability(node, IMAGE_SUMMARIES) for node in nodes)
-    return is_supported and sum(map(has_engine, nodes)) == 1
+    return sum(map(has_engine, nodes)) == 1
 
 
 def resolved_image(nodes: Iterable[Node], image: PushedImage) -> ResolvedPushedImage:

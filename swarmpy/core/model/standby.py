@@ -3,12 +3,11 @@
 import re
 from typing import Final
 
-from swarmpy.core.cluster.capabilities import VOLUME_STANDBYS, has_capability
 from swarmpy.core.findings.causes import cause_of
 from swarmpy.core.model.volumes import is_moving, is_per_node
 from swarmpy.errors import InvalidInput
 from swarmpy.pb.causes_pb2 import CAUSE_CONVERSION
-from swarmpy.pb.objects_pb2 import Node, Volume
+from swarmpy.pb.objects_pb2 import Volume
 from swarmpy.pb.standby_pb2 import (
     FAILOVER_MODE_AUTO,
     VOLUME_STORAGE_DIRECTORY,
@@ -43,13 +42,6 @@ def wanted_storage(volume: Volume) -> VolumeStorage.ValueType:
     """Return the storage that the spec of a volume with a single copy calls for."""
     has_standby = volume.spec.HasField("standby")
     return VOLUME_STORAGE_SUBVOLUME if has_standby else VOLUME_STORAGE_DIRECTORY
-
-
-def snapshots_error(node: Node) -> str:
-    """Return why a node cannot store a volume in a subvolume or be its standby, or ""."""
-    if not has_capability(node, VOLUME_STANDBYS):
-        return "it runs an older version of SwarmPy"
-    return node.description.snapshots_error
 
 
 def check_snapshot_id(text: str) -> None:

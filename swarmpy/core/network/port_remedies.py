@@ -26,14 +26,6 @@ _SETTINGS: Final = {
     reserved.METRICS: "metrics_port or metrics_tls_port",
 }
 _PURPOSES: Final = (*_SETTINGS, reserved.DASHBOARD, reserved.OVERLAYS)
-_OLD_TEXTS: Final = {
-    **{f"reserved for {purpose}": purpose for purpose in _PURPOSES},
-    "the ingress uses this port": reserved.INGRESS_CONFLICT,
-    "constrain the service to another node": reserved.ENGINE_CONFLICT,
-    "in use by systemd-resolved": reserved.RESOLVED,
-    "in use by SwarmPy": reserved.SWARMPY,
-}
-"""What nodes of 0.5 and earlier send. Do not change this when a message is reworded."""
 
 
 def reserved_reason(purpose: str) -> str:
@@ -54,17 +46,9 @@ def reserved_remedy(purpose: str) -> str:
     return f"{OTHER_PORT}, or {move}" if move else OTHER_PORT
 
 
-def conflict_of(closed: ClosedPort) -> str:
-    """Return the code for what keeps a published port closed."""
-    if closed.conflict:
-        return closed.conflict
-    codes = (code for text, code in _OLD_TEXTS.items() if text in closed.reason)
-    return next(codes, reserved.OTHER_CONFLICT)
-
-
 def published_port_remedy(closed: ClosedPort) -> str:
     """Return what to do about a published port that a node cannot open."""
-    conflict = conflict_of(closed)
+    conflict = closed.conflict
     is_dns = closed.port == reserved.DNS_PORT
     if conflict in _PURPOSES:
         return reserved_remedy(conflict)

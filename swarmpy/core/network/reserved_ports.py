@@ -81,10 +81,6 @@ def listeners_of(node: Node) -> dict[PortKey, str]:
         (PROTOCOL_TCP, manager.kubernetes_address, KUBERNETES_API),
         (PROTOCOL_TCP, manager.api_address, CONTROL_API),
         (PROTOCOL_TCP, manager.raft_address, RAFT),
-        # A node of release 0.2 reports no `listeners`.
-        (PROTOCOL_TCP, description.metrics_address, METRICS),
-        (PROTOCOL_TCP, node.status.gossip_address, GOSSIP),
-        (PROTOCOL_UDP, node.status.gossip_address, GOSSIP),
     ):
         if (port := address.rpartition(":")[2]).isdecimal():
             found[protocol, int(port)] = purpose

@@ -6,8 +6,8 @@ the ports to everyone else.
 
 A node announces its end of the tunnels by gossip in two steps: first its address and key, so that
 peers accept its packets, and then that it is ready, so that peers send through the tunnel. A
-member that is not ready (it runs the first release, or cannot create tunnels) keeps using the
-ports directly, and is allowed to by its address.
+member that is not ready (it cannot create tunnels, for example) keeps using the ports directly,
+and is allowed to by its address.
 """
 
 from collections.abc import Collection, Iterable, Iterator, Mapping

@@ -81,7 +81,6 @@ def build_request(
         namespace=namespace,
         timeout_s=TIMEOUT_S,
         cache_max_bytes=CACHE_MAX_BYTES,
-        wants_progress=True,
     )
     request.logins.extend(sorted((x for x in logins if x.namespace == namespace), key=rank))
     indexes = {one.image: index for index, job in enumerate(jobs) for one in job.builds}

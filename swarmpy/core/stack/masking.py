@@ -77,10 +77,7 @@ def _is_credential(header: str) -> bool:
 
 
 def masked(change: FieldChange) -> FieldChange:
-    """Return a change without environment values.
-
-    It works on the text, so that it also covers the plans of older managers.
-    """
+    """Return a change without environment values."""
     if _VARIABLE.search(change.field):
         before, after = change.before and "(old value)", change.after and "(new value)"
     else:

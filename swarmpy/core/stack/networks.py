@@ -4,8 +4,6 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 
 from swarmpy.core.allocator.subnets import clashing_network, overlap_of
-from swarmpy.core.cluster.capabilities import NETWORK_GATEWAYS, has_capability
-from swarmpy.core.model.events import node_display_name
 from swarmpy.core.model.references import task_spec
 from swarmpy.core.network.host_subnets import describe_overlaps
 from swarmpy.core.network.kubernetes_service import POD_NETWORK
@@ -53,7 +51,7 @@ def plan_networks(
         network = by_name.get(spec.name)
         if network is None:
             reject_subnet_overlap(spec, (*existing, *create), nodes)
-            reject_unusable_gateway(spec, nodes)
+            reject_unusable_gateway(spec)
             create.append(Network(id=new_id(), stack_id=stack_id, spec=spec))
             actions[spec.name] = "created"
         elif network.stack_id != stack_id:
@@ -94,19 +92,16 @@ def reject_subnet_overlap(
             )
 
 
-def gateway_obstacle(spec: NetworkSpec, nodes: Iterable[Node]) -> str:
+def gateway_obstacle(spec: NetworkSpec) -> str:
     """Return why a new network must have the default gateway, or "" if it may have another."""
     if spec.name == POD_NETWORK:
         return "the network of Kubernetes pods cannot have another gateway"
-    older = (node for node in nodes if not has_capability(node, NETWORK_GATEWAYS))
-    if names := ", ".join(sorted(map(node_display_name, older))):
-        return f"another gateway needs a newer version of SwarmPy on {names}"
     return ""
 
 
-def reject_unusable_gateway(spec: NetworkSpec, nodes: Iterable[Node]) -> None:
+def reject_unusable_gateway(spec: NetworkSpec) -> None:
     """Raise WrongState if a new network cannot have the gateway in its spec."""
-    if spec.gateway and (obstacle := gateway_obstacle(spec, nodes)):
+    if spec.gateway and (obstacle := gateway_obstacle(spec)):
         raise WrongState(
             f"network {spec.name!r} cannot have the gateway {spec.gateway}: {obstacle}",
             remedy="omit the gateway",

@@ -18,7 +18,6 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import Final, NamedTuple
 
-from swarmpy.core.cluster.capabilities import DELIVERED_FILES, has_capability
 from swarmpy.core.model.binds import all_constraints, stack_of
 from swarmpy.core.model.events import node_name
 from swarmpy.core.model.node import is_down, is_ready
@@ -170,7 +169,6 @@ class _Locator:
         self._state, self._uses = state, path_uses(state)
         self._rows = [Volume.FromString(row.SerializeToString()) for row in state.rows]
         self._vacated: dict[str, Volume] = {}
-        self._can_copy = all(has_capability(x, DELIVERED_FILES) for x in state.nodes.values())
 
     def locate(self) -> list[Volume]:
         left = [(row, list(self._update_users(row))) for row in self._rows]
@@ -205,9 +203,8 @@ class _Locator:
         path, users = row.host_path.path, {(x.workload, x.source) for x in row.host_path.users}
         if not users <= self._uses.keys():
             return row.host_path.movable  # a move has kept a former user
-        has_files = any(self._uses[key].data.mount.project.HasField("secret") for key in users)
         is_own = stack_of(path) and {source for _, source in users} == {path}
-        if not (is_own and is_bound(row) and (has_files or self._can_copy)):
+        if not (is_own and is_bound(row)):
             return False
         rows = (one.host_path.path for one in self._rows if one is not row)
         return not any(overlaps(path, other) for other in rows) and all(

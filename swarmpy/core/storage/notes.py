@@ -293,18 +293,14 @@ def _bound_path_notes(
         yield storage.PATH_AWAITS_RESTART(name, path=path, path_text=what, nodes=where)
 
 
-def unrecorded_path_notes(
-    services: Iterable[Service], find: VolumeLookup, is_recorded: bool
-) -> Iterator[Finding]:
+def unrecorded_path_notes(services: Iterable[Service], find: VolumeLookup) -> Iterator[Finding]:
     """Yield a warning for each written host path that cannot keep its tasks on a node."""
     for service in services:
         for data in () if keeps_own_model(service) else data_of(service.spec.task, find):
             if not (data.path and data.is_written and data.location is Location.NODE):
                 continue
-            reason = "its path is a template" if is_template(data.path) else ""
-            if not (is_recorded or data.mount.node_ids):
-                reason = "a manager is not connected or runs an older version"
-            if reason:
+            if is_template(data.path):
+                reason = "its path is a template"
                 yield storage.PATH_NOT_BOUND(service.spec.name, path=data.path, reason_text=reason)
 
 

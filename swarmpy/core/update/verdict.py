@@ -80,7 +80,7 @@ from swarmpy.pb.types_pb2 import FAILURE_ACTION_CONTINUE
 STEADY_MS = 500
 """How long a task must be ready, so that a command that exits at once is noticed."""
 UNPLACED_MS = 8_000
-"""How long a task may lack a node. A client of release 0.4 gives up shortly afterwards."""
+"""How long a task may lack a node."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -46,7 +46,7 @@ CHECK_S = 2.0
 """The wall clock may jump past the expiry at any time, for example when a VM resumes."""
 RETRY_MAX_S = 300.0
 REFUSED_RETRY_S = 30.0
-"""Older managers block a host after five refusals within a minute."""
+"""How long a node waits after a manager has refused its renewal."""
 CALL_TIMEOUT_S = 10.0
 NOT_RENEWED = "CertificateExpiring"
 

@@ -105,10 +105,7 @@ def wait_for_exit(pid: int, timeout_s: float = STOP_TIMEOUT_S) -> None:
 
 @contextlib.contextmanager
 def registered_for_traffic(state_dir: Path) -> Iterator[None]:
-    """Let `stop_traffic` find this process. The file is valid only while it is locked.
-
-    A restarting daemon of release 0.4 uses the same name, so each release can stop the other.
-    """
+    """Let `stop_traffic` find this process. The file is valid only while it is locked."""
     path = state_dir / f"previous-{os.getpid()}.lock"
     with path.open("w") as file:
         fcntl.flock(file, fcntl.LOCK_EX)

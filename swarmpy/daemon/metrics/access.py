@@ -46,13 +46,13 @@ class ScrapeAccess:
             except PermissionDenied:
                 self._preferred = address
                 raise
-            except SwarmPyError:  # it is down, locked or of the first release
+            except SwarmPyError:  # it is down or locked
                 continue
             self._preferred = address
             return None
         raise Unavailable(
             "no manager is available to authorize this request",
-            remedy="start or unlock a manager, or upgrade it",
+            remedy="start or unlock a manager",
         )
 
     async def targets(self) -> list[dict[str, Any]]:

@@ -3,7 +3,7 @@
 import asyncio
 
 from starlette.requests import Request
-from starlette.responses import JSONResponse, PlainTextResponse, Response
+from starlette.responses import PlainTextResponse, Response
 
 from swarmpy.client.client import Client
 from swarmpy.errors import TimedOut, Unavailable
@@ -23,9 +23,7 @@ async def respond(client: Client, request: Request, path: str) -> Response | Non
             text = await asyncio.to_thread(exposition)
             return Response(text, media_type="text/plain; version=0.0.4; charset=utf-8")
         case [name] if name in CHECKS:
-            response = await _health(client, name, CHECKS[name], verbose=verbose)
-            # Kubernetes sends plain text, but programs for release 0.2 may parse this JSON.
-            return JSONResponse({"status": "ok"}) if response.body == b"ok" else response
+            return await _health(client, name, CHECKS[name], verbose=verbose)
         case [name, check] if check in CHECKS.get(name, ()):
             return await _health(client, name, (check,), verbose=verbose)
         case _:

@@ -156,7 +156,7 @@ class Networks:
             if tx.view.networks.by("name", request.spec.name):
                 raise AlreadyExists.named("network", request.spec.name)
             reject_subnet_overlap(request.spec, tx.view.networks, tx.view.nodes)
-            reject_unusable_gateway(request.spec, tx.view.nodes)
+            reject_unusable_gateway(request.spec)
             assign_namespace(tx.view, [network])
             tx.networks.create(network)
 

@@ -284,7 +284,7 @@ def _apply_stack(
 
 
 def _keep_protection(view: View, spec: StackSpec) -> None:
-    """A client before 0.4 edits a claim by replacing its volume, without these settings."""
+    """Keep the backups and standbys of volumes that are replaced without these settings."""
     for volume in spec.volumes:
         for stored in (row for row in view.volumes.by("name", volume.name) if not row.removing):
             for field in POLICY_FIELDS:

@@ -12,7 +12,7 @@ from typing import Final
 from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.core.auth.pod_security import BASELINE, check_exec_user, violations
 from swarmpy.core.auth.rbac import EVERYTHING
-from swarmpy.core.cluster.capabilities import EXEC_OPTIONS, require_capability
+from swarmpy.core.cluster.capabilities import EXEC_OPTIONS
 from swarmpy.core.model.events import task_name
 from swarmpy.core.model.field_search import has_any
 from swarmpy.core.model.task import is_terminated
@@ -73,7 +73,7 @@ class Exec:
 
 
 def _admit_options(view: View, task: Task, request: ExecRequest) -> None:
-    """Raise unless a command's options are valid, permitted, and known to the task's node.
+    """Raise unless a command's options are valid and permitted.
 
     The user must meet the standard that the task was admitted under, and the one that now applies
     to the caller in its namespace.
@@ -87,8 +87,6 @@ def _admit_options(view: View, task: Task, request: ExecRequest) -> None:
     check_exec_user(request.user, current_level)
     if request.user and current_level and not task.pod_security:
         _require_isolation(view, task, namespace.name)
-    if (node := view.nodes.find(task.node_id)) is not None:
-        require_capability([node], EXEC_OPTIONS)
 
 
 def _require_isolation(view: View, task: Task, stack: str) -> None:

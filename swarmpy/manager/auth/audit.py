@@ -147,7 +147,7 @@ class _Call:
             account = account_with_id(view, account_id) or invited_account(view, account_id)
             deleted = f"deleted account {audit.printable(account_id)}"
             entry.user = deleted if account is None else user_of(view, account)
-            credential = certificate_of(peer, metadata, account_id)
+            credential = certificate_of(peer, metadata)
             entry.credential = audit.printable(credential.serial)
             if credential.task_id:
                 entry.credential += audit.printable(f" task/{_name(view, credential.task_id)}")

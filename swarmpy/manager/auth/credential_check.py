@@ -26,12 +26,10 @@ PRESENTED: ContextVar[PeerCertificate | None] = ContextVar("presented", default=
 """The credential of the call that is being served."""
 
 
-def certificate_of(peer: Peer, metadata: Mapping[str, Any], account_id: str) -> PeerCertificate:
+def certificate_of(peer: Peer, metadata: Mapping[str, Any]) -> PeerCertificate:
     """Return the certificate of the original caller. Only managers may name another's."""
     if peer.is_manager and FOR_CREDENTIAL in metadata:
         return PeerCertificate.decode(str(metadata[FOR_CREDENTIAL]))
-    if peer.is_manager and account_id and not peer.local:  # forwarded by an older manager
-        return PeerCertificate(account_id)
     return peer.certificate
 
 
@@ -62,7 +60,7 @@ def check_token(
 
 
 def require_valid(view: View, certificate: PeerCertificate) -> None:
-    """Raise PermissionDenied if the certificate is from a retired CA, may be revoked, or is the
+    """Raise PermissionDenied if the certificate is from a retired CA, is revoked, or is the
     token of a task that has ended.
     """
     if not is_trusted(view, certificate.issuer):
@@ -75,19 +73,9 @@ def require_valid(view: View, certificate: PeerCertificate) -> None:
         if task is None or not is_live(task):
             raise PermissionDenied(f"the pod of token {certificate.serial} has ended")
     account = view.accounts.find(certificate.account_id)
-    if account is None:
-        return
-    if is_revoked(account, certificate.serial):
+    if account is not None and is_revoked(account, certificate.serial):
         raise PermissionDenied(
             f"credential {certificate.serial} was revoked", remedy=NEW_CREDENTIAL
-        )
-    if not certificate.serial and any(
-        credential.revoked_at_ms for credential in account.credentials
-    ):
-        raise PermissionDenied(
-            "this account has revoked credentials, and the manager that forwarded this call runs "
-            "an older version that does not report which one was used",
-            remedy="connect to another manager, and upgrade this one",
         )
 
 

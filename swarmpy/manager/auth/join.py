@@ -47,7 +47,6 @@ from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.base import Controller
 from swarmpy.manager.dispatcher.session import effective_role
 from swarmpy.manager.events import record_node_event
-from swarmpy.manager.queries.networks import require_known_gateways
 from swarmpy.manager.version_gate import require_can_manage
 from swarmpy.pb.audit_pb2 import AUDIT_OUTCOME_DENIED, AuditEntry
 from swarmpy.pb.dispatcher_pb2_grpc import DispatcherStub
@@ -136,7 +135,6 @@ class Enrollment:
         def decide(tx: Transaction) -> JoinResponse:
             token = usable_token(tx.view, request, ctx.now_ms)
             require_own_nat_address(tx.view.nodes, request.nat_address, request.private_address)
-            require_known_gateways(tx.view, "this node", request)
             if role == NODE_ROLE_MANAGER:
                 require_can_manage(tx.view, "the joining node", capabilities_of(request))
             certificate_pem = sign_node_certificate(ctx, request.csr_pem, node_id, role)

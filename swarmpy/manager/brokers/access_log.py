@@ -3,7 +3,6 @@
 from collections.abc import Sequence
 from typing import Final
 
-from swarmpy.core.cluster.capabilities import ACCESS_LOG, has_capability
 from swarmpy.core.model.events import format_utc_time, node_display_name
 from swarmpy.core.routes.access_log import busiest_clients
 from swarmpy.core.routes.role import is_ingress_node
@@ -39,7 +38,7 @@ class AccessLogBroker:
     async def run(self, request: GetAccessLogRequest, route_ids: Sequence[str]) -> AccessLogPage:
         """Return the entries of these routes. A node that cannot contribute causes a warning."""
         nodes = [node for node in self._ctx.store.view.nodes if node.description.has_ingress]
-        asked_ids = [node.id for node in nodes if has_capability(node, ACCESS_LOG)]
+        asked_ids = [node.id for node in nodes]
         max_bytes = min(max(PAGE_BYTES // max(len(asked_ids), 1), NODE_MIN_BYTES), NODE_MAX_BYTES)
 
         def question(round_id: str, node_id: str) -> ManagerMessage:
@@ -99,6 +98,4 @@ def _absence(node: Node) -> str:
     missing = f"the requests of node {node_display_name(node)} are missing"
     if node.status.state == NODE_STATE_DOWN:
         return f"{missing}, because it is down"
-    if not has_capability(node, ACCESS_LOG):
-        return f"{missing}, because it runs an older version; on it, run: swarmpy daemon logs"
     return f"{missing}, because it did not respond"

@@ -10,7 +10,6 @@ from collections.abc import AsyncIterator, Iterable
 from contextlib import aclosing
 from dataclasses import dataclass, field
 
-from swarmpy.core.cluster.capabilities import RETAINED_LOGS, has_capability
 from swarmpy.core.container.logs.merge import Batches, LineStream, merge_by_time
 from swarmpy.core.container.logs.retention import log_retention_s
 from swarmpy.core.model.events import node_display_name
@@ -34,8 +33,6 @@ class NodeSearch:
     node_id: str
     node_name: str
     request: LogRequest
-    can_search: bool
-    """False for a node of release 0.6 or earlier, which only sends its containers' lines."""
     chunks: asyncio.Queue[LogChunk | None] = field(default_factory=lambda: asyncio.Queue(1))
     """None follows the last one."""
     scope: CancelScope = field(default_factory=CancelScope)
@@ -87,8 +84,7 @@ class LogSearches:
                     options=options,
                     retained=retained,
                 )
-                can_search = has_capability(node, RETAINED_LOGS)
-                search = NodeSearch(node.id, node_display_name(node), request, can_search)
+                search = NodeSearch(node.id, node_display_name(node), request)
                 searches.append(search)
                 await self._begin(search, send)
             deadline_s = asyncio.get_running_loop().time() + self._ctx.settings.agent_timeout_s
@@ -107,14 +103,6 @@ class LogSearches:
     async def _begin(self, search: NodeSearch, send: Send) -> None:
         """Send the request, or tell the client why the node is left out."""
         request = search.request
-        if not search.can_search:
-            if request.options.grep:  # it would send all lines
-                await send(search.failure("its version is too old to search logs"))
-                return
-            notice = f"{search.node_name} runs a version that is too old to retain logs"
-            await send(LogsResponse(notices=[notice]))
-            if not request.task_ids:
-                return
         try:
             self._sessions.send_request(search.node_id, ManagerMessage(logs=request))
         except Unavailable as error:
@@ -125,7 +113,6 @@ class LogSearches:
     async def _read(self, search: NodeSearch, deadline_s: float, send: Send) -> Batches:
         """Yield a node's lines. All nodes have the same deadline for their first chunk."""
         timeout_s = self._ctx.settings.agent_timeout_s
-        until_ms = search.request.options.until_ms  # a node of 0.6 ignores it
         while True:
             try:
                 async with asyncio.timeout_at(deadline_s):
@@ -135,14 +122,13 @@ class LogSearches:
                 await send(search.failure(f"no response for {timeout_s:g} s"))
                 return
             if chunk is None:
-                if search.can_search:  # an older node does not mark its last chunk
-                    await send(search.failure("the log stream was interrupted"))
+                await send(search.failure("the log stream was interrupted"))
                 return
             if chunk.warnings or chunk.notices:
                 warnings = [f"{search.node_name}: {text}" for text in chunk.warnings]
                 notices = [f"{search.node_name}: {text}" for text in chunk.notices]
                 await send(LogsResponse(warnings=warnings, notices=notices))
-            lines = [line for line in chunk.lines if not until_ms or line.at_ms <= until_ms]
+            lines = list(chunk.lines)
             for line in lines:
                 line.node_id = search.node_id
             yield lines

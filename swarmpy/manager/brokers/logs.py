@@ -19,10 +19,9 @@ from dataclasses import dataclass, field
 
 import structlog
 
-from swarmpy.core.cluster.capabilities import RETAINED_LOGS, require_capability
 from swarmpy.core.container.logs.cursor import LogCursor, resume_all
 from swarmpy.core.model.events import node_name
-from swarmpy.errors import NotFound, Unavailable, WrongState
+from swarmpy.errors import NotFound, Unavailable
 from swarmpy.interfaces import Clock
 from swarmpy.manager.brokers.log_search import LogSearches
 from swarmpy.manager.cancel_scope import CancelScope, run_until_first_done
@@ -321,12 +320,9 @@ class LogBroker:
         if reads_all:
             options = resume_all([task.cursor for task in tasks.values()])
         request = LogRequest(id=node_request.request_id, task_ids=sorted(tasks), options=options)
-        node = self._ctx.store.view.nodes.find(node_id)
         try:
-            if options.grep and node is not None:  # an older one would send all lines
-                require_capability([node], RETAINED_LOGS, "search logs")
             self._sessions.send_request(node_id, ManagerMessage(logs=request))
-        except (Unavailable, WrongState) as error:
+        except Unavailable as error:
             self._fail(
                 subscription,
                 node_request,

@@ -5,7 +5,6 @@ import math
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 
-from swarmpy.core.cluster.capabilities import METRIC_RANGES, has_capability
 from swarmpy.core.orchestrator.autoscale import ResourceUsage
 from swarmpy.manager.brokers.fan_out import FanOut
 from swarmpy.manager.context import ManagerContext
@@ -84,9 +83,8 @@ class StatsCollector:
 
     async def host_counters(self) -> dict[str, HostCounters]:
         """Return the counters of each host by node id. Those without a report are omitted."""
-        nodes = [node for node in self._ctx.store.view.nodes if has_capability(node, METRIC_RANGES)]
         reports = await self._fan_out.gather(
-            [node.id for node in nodes],
+            [node.id for node in self._ctx.store.view.nodes],
             lambda round_id, _: ManagerMessage(usage=UsageRequest(id=round_id, host_counters=True)),
             HOST_TIMEOUT_S,
         )

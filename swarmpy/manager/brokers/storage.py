@@ -7,7 +7,6 @@ leader therefore removes nothing.
 from collections import defaultdict
 from collections.abc import Collection, Mapping, Sequence
 
-from swarmpy.core.cluster.capabilities import VOLUME_SIZES, has_capability
 from swarmpy.core.container.cleanup import (
     Workloads,
     expired_images,
@@ -202,9 +201,10 @@ class StorageBroker:
                 if node is None or (only_node_id and node_id != only_node_id):
                     continue
                 size = VolumeSize(node_id=node.id, hostname=node_display_name(node))
-                size.error = _measuring_obstacle(node)
                 sizes[volume.id].append(size)
-                if not size.error:
+                if node.status.state == NODE_STATE_DOWN:
+                    size.error = "the node is down"
+                else:
                     requests[node.id].measure_volumes.append(size_query(volume, node.id))
         reports = await self._send(requests, MEASURE_TIMEOUT_S)
         for volume_id, copies in sizes.items():
@@ -321,14 +321,6 @@ class StorageBroker:
         reports = await self._fan_out.gather(requests, build, timeout_s) if requests else {}
         missing = StorageReport(errors=["the node is not connected or did not respond in time"])
         return {node_id: reports.get(node_id, missing) for node_id in requests}
-
-
-def _measuring_obstacle(node: Node) -> str:
-    if node.status.state == NODE_STATE_DOWN:
-        return "the node is down"
-    if not has_capability(node, VOLUME_SIZES):
-        return "the node's version is too old to measure volumes; upgrade it"
-    return ""
 
 
 def _add_totals(usage: NodeDiskUsage, storage: NodeStorage, prunable: Selection) -> None:

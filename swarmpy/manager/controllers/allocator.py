@@ -83,7 +83,7 @@ class Allocator(Controller):
             self._needs_changed = True
         elif change.table == "nodes":
             is_same = _subnets(change.old) == _subnets(change.new)
-            # A task may be waiting for a writer on that node, or for a manager's capabilities.
+            # A task may be waiting for a writer on that node.
             return (
                 ()
                 if is_same and not self.store.view.tasks.among("to_allocate", ["yes"])

@@ -164,7 +164,7 @@ def _with_revocations(
     for row in revisions:
         found = revocation(row, verdicts, created_ms)
         if row.outcome == REVISION_OUTCOME_IN_PROGRESS and row is not revisions[-1]:
-            # A leader of an older release adds revisions without closing the previous one.
+            # An older release has stored the next revision without closing this one.
             found = Assessment(REVISION_OUTCOME_SUPERSEDED)
         yield row if found is None else _with_outcome(row, found, now_ms)
 

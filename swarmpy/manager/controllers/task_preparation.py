@@ -23,7 +23,7 @@ from swarmpy.core.storage.anonymous import assign_volumes, required_volumes
 from swarmpy.manager.controllers.startup_migrations import mark_migration
 from swarmpy.manager.queries.deleted_files import deleted_file
 from swarmpy.manager.storage.data_watch import watch_data
-from swarmpy.manager.storage.users import records_locations, tasks_of, workload_name
+from swarmpy.manager.storage.users import tasks_of, workload_name
 from swarmpy.pb.objects_pb2 import Revision, Service, Task, Volume
 from swarmpy.pb.types_pb2 import (
     TASK_STATE_READY,
@@ -111,7 +111,7 @@ def _name_data(tx: Transaction, task: Task) -> None:
     if (service := view.services.find(task.service_id)) is None:
         return
     name = workload_name(view, service)
-    if name != task.service_name and records_locations(view):
+    if name != task.service_name:
         task.workload = name
     if view.volumes.among("workload", [name]):
         others = (tx.tasks.find(one.id) for one in tasks_of(view, name) if one.slot == task.slot)

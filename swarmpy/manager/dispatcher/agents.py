@@ -70,7 +70,7 @@ class SessionHandler:
     async def list_removed_slots(
         self, peer: Peer, _request: ListRemovedSlotsRequest
     ) -> ListRemovedSlotsResponse:
-        """Return none. No supported node calls this, but a released method stays."""
+        """Return none. A restore calls this to see whether the old swarm still has a leader."""
         self._leader_state()
         view = await self._ctx.read()
         require_node(view, peer)

@@ -22,7 +22,6 @@ from swarmpy.errors import WrongState
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.dispatcher.session import effective_role
 from swarmpy.manager.events import record_node_event
-from swarmpy.manager.queries.networks import require_known_gateways
 from swarmpy.manager.version_gate import require_can_manage
 from swarmpy.pb.dispatcher_pb2 import Hello
 from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER, NODE_STATE_DOWN
@@ -55,7 +54,6 @@ class VersionCheck:
         try:
             require_supported_release(f"node {name}", hello.description)
             self._check(peer, name, supported)
-            require_known_gateways(view, f"node {name}", hello.description)
             if effective_role(view.nodes.get(peer.node_id)) == NODE_ROLE_MANAGER:
                 require_can_manage(view, f"node {name}", capabilities_of(hello.description))
         except WrongState as error:

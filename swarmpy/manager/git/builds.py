@@ -16,7 +16,6 @@ from weakref import WeakValueDictionary
 
 import structlog
 
-from swarmpy.core.cluster.capabilities import GIT_BUILDS, require_capability
 from swarmpy.core.container.platforms import platform_name
 from swarmpy.core.container.pushed_images import content_name, parse_config
 from swarmpy.core.findings.catalogue.git import BUILD_FAILED, BUILD_NOT_ALLOWED
@@ -117,7 +116,6 @@ class Builds:
             warn(found := BUILD_NOT_ALLOWED(*services, stack=source.name))
             fields = {"allow_build": source.name}
             raise PermissionDenied(found.message, remedy=found.remedy, fields=fields)
-        require_capability(self._ctx.managers(), GIT_BUILDS)
         build_id = hashlib.sha256(" ".join(x.image for x in inputs.builds).encode()).hexdigest()
         key = source.name, commit.is_rebuild
         build = self._builds.get(key)

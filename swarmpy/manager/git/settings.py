@@ -3,15 +3,13 @@
 from copy import deepcopy
 
 from swarmpy.core.auth.rbac import EVERYTHING
-from swarmpy.core.cluster.capabilities import GIT_SETTINGS
-from swarmpy.core.findings.catalogue.git import BUILDS_ALLOWED, OWNER_CHANGED, SETTINGS_KEPT
+from swarmpy.core.findings.catalogue.git import BUILDS_ALLOWED, OWNER_CHANGED
 from swarmpy.core.stack.git_source import CREDENTIALS, FORMAT, how_to_deploy, parse_url, validate
 from swarmpy.errors import InvalidInput, PermissionDenied
 from swarmpy.manager.api.lookup import caller_may
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.git.owner import OwnerCalls, calling_user
 from swarmpy.manager.queries.stack_variables import readable_values
-from swarmpy.manager.version_gate import managers_lacking
 from swarmpy.pb.control_pb2 import FOLLOW_ACTION_STOP, FollowStackRequest
 from swarmpy.pb.git_pb2 import COMMIT_STATE_REJECTED, GitCommit, GitSource, GitSourceSpec
 from swarmpy.rpc.call_warnings import warn
@@ -28,8 +26,7 @@ def with_settings(ctx: ManagerContext, stored: GitSource, request: FollowStackRe
     source, view = deepcopy(stored), ctx.store.view
     if not stored.version:
         source = GitSource(id=ctx.ids.new_id(), format=FORMAT, name=request.stack)
-        if not managers_lacking(view, ctx.node_id, GIT_SETTINGS):
-            source.spec.watch_images = source.spec.build = True
+        source.spec.watch_images = source.spec.build = True
     if request.HasField("allow_build"):
         if not caller_may(view, EVERYTHING):
             raise PermissionDenied("only a cluster administrator may allow or forbid builds")
@@ -64,9 +61,6 @@ def _merge_spec(source: GitSource, request: FollowStackRequest) -> None:
     if given.keys() & {"branch", "tag"}:
         names |= {"branch", "tag"}
     kept = {x.name: value for x, value in source.spec.ListFields() if x.name not in names}
-    omitted = sorted(kept.keys() & {"branch", "tag", "paths", "profiles"})
-    if omitted and not request.spec_fields:  # in 0.4, this request removed them
-        warn(SETTINGS_KEPT(source.name, names=", ".join(omitted)))
     source.spec.CopyFrom(GitSourceSpec(**kept, **given))
 
 

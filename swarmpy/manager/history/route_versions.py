@@ -8,7 +8,6 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import pairwise
 from typing import Any
 
-from swarmpy.core.cluster.capabilities import RESTRICTED_PARTS, TASK_PREFIXES
 from swarmpy.core.model.actions import (
     Action,
     SetPreviousBackends,
@@ -33,7 +32,6 @@ from swarmpy.core.stack.route_succession import (
 from swarmpy.core.status.fallback import assess
 from swarmpy.core.update.status import version_after_rollback
 from swarmpy.manager.history.probation import is_same_release
-from swarmpy.manager.version_gate import may_use
 from swarmpy.pb.http_pb2 import RouteSpec, TaskPrefixes
 from swarmpy.pb.objects_pb2 import (
     REVISION_OUTCOME_FAILED,
@@ -60,8 +58,6 @@ def has_changed_rewrites(revisions: Iterable[StackRevision]) -> bool:
 
 def recorded_routes(view: View, stack_id: str) -> list[RouteSpec]:
     """Return the routes whose restrictions `route_changes` can keep."""
-    if not may_use(view, RESTRICTED_PARTS):
-        return []
     return [one for row in view.stack_revisions.by("stack_id", stack_id) for one in row.spec.routes]
 
 
@@ -74,7 +70,7 @@ def route_changes(tx: Transaction, stack_id: str) -> list[Action]:
     revisions.sort(key=lambda row: row.number)
     services = {row.spec.name: row for row in _rows(tx, "services", "stack_id", stack_id)}
     changes = _restriction_changes(tx, routes, services, revisions)
-    may_differ = has_changed_rewrites(revisions) and may_use(tx.view, TASK_PREFIXES)
+    may_differ = has_changed_rewrites(revisions)
     for route in routes:
         prefixes = tuple(_task_prefixes(tx, route, services, revisions)) if may_differ else ()
         if prefixes != tuple(route.task_prefixes):
@@ -130,8 +126,7 @@ def _restriction_changes(
     revisions: Sequence[StackRevision],
 ) -> list[Action]:
     is_restricted = has_restrictions(revisions) or any(row.restricted_parts for row in routes)
-    needs_parts = bool(revisions) and is_restricted
-    if not needs_parts or not may_use(tx.view, RESTRICTED_PARTS):
+    if not (revisions and is_restricted):
         return [SetRestrictedParts(row.id, ()) for row in routes if row.restricted_parts]
     newest = revisions[-1]
     stored = [row.spec for row in routes if not row.retiring]

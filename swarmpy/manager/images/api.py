@@ -75,7 +75,7 @@ class PushedImages:
         Raises:
             InvalidInput: the name, the config or a layer is invalid.
             NotFound: the offer has only a summary, and the node does not have the image.
-            WrongState: a node lacks the capability, or none has an engine.
+            WrongState: no node has an engine.
             CannotBePlaced: no node has the image's platform.
             StorageFull, Unavailable: no node could store it.
         """

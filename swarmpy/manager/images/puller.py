@@ -12,11 +12,11 @@ import structlog
 
 from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.core.auth.pod_security import runs_host_processes
+from swarmpy.core.model.binds import TIMEZONE_PATH
 from swarmpy.core.model.events import node_name
 from swarmpy.core.model.node import is_down
 from swarmpy.core.model.service import is_pulling
 from swarmpy.core.orchestrator.task_factory import new_task
-from swarmpy.core.storage.binds.state import omits_mount
 from swarmpy.core.storage.volumes.transfers import IMAGES
 from swarmpy.core.update.image_pull import required_paths
 from swarmpy.errors import SwarmPyError, TaskRefused
@@ -112,7 +112,7 @@ class ImagePuller:
             key: f"{paths[path]} does not exist on {node_name(nodes[key], key)}"
             for key, states in found.items()
             for path in paths
-            if states.get(path) == PATH_STATE_MISSING and not omits_mount(nodes[key], path)
+            if states.get(path) == PATH_STATE_MISSING and path != TIMEZONE_PATH
         }
         if missing:
             await self._record(service, lambda one: one.image_pull.missing_paths.update(missing))

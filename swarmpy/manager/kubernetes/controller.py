@@ -14,7 +14,6 @@ from typing import Final
 import structlog
 
 from swarmpy.core.auth.rbac import EVERYTHING
-from swarmpy.core.cluster.capabilities import KUBERNETES_OBJECTS
 from swarmpy.core.model.kubernetes.kubernetes_object import TABLE, display_name
 from swarmpy.errors import (
     Conflict,
@@ -52,7 +51,6 @@ from swarmpy.manager.kubernetes.permissions import (
     rights_of_author,
 )
 from swarmpy.manager.kubernetes.volumes import affected_by_volume, write_volume_changes
-from swarmpy.manager.version_gate import managers_lacking
 from swarmpy.pb.objects_pb2 import KubernetesAuthor, KubernetesObject
 from swarmpy.rpc.call_warnings import handled_by
 from swarmpy.store.transaction import Transaction
@@ -86,10 +84,6 @@ class KubernetesController:
     async def run(self) -> None:
         """Reconcile until cancelled."""
         ctx = self._ctx
-        await ctx.store.until(
-            lambda view: not managers_lacking(view, ctx.node_id, KUBERNETES_OBJECTS),
-            ("nodes", "clusters"),
-        )
         with ctx.store.watching((TABLE, *TABLE_OF_KIND.values())) as watch, handled_by(_ignore):
             while True:
                 await self._wait(watch)

@@ -1,12 +1,11 @@
 """Stores Kubernetes objects for the native objects that ApplyObjects created.
 
-The first release stored nothing else, and its clients still use that call. Native objects are not
+The first release stored nothing else, and the SDK still has that call. Native objects are not
 changed: each new row is recorded as already applied, so no pod restarts.
 """
 
 from typing import Final
 
-from swarmpy.core.cluster.capabilities import KUBERNETES_OBJECTS
 from swarmpy.core.model.kubernetes.kubernetes_object import FORMAT, Object, encode_object, key_of
 from swarmpy.errors import InvalidInput
 from swarmpy.manager.context import ManagerContext
@@ -23,7 +22,6 @@ from swarmpy.manager.kubernetes.derived import (
     specs_in,
 )
 from swarmpy.manager.kubernetes.interface import KubernetesBackend, ObjectSet
-from swarmpy.manager.version_gate import managers_lacking
 from swarmpy.pb.objects_pb2 import KubernetesObject
 from swarmpy.store.transaction import Transaction
 
@@ -43,7 +41,7 @@ def migrate(
     """
     view, objects = tx.view, ObjectSet(tx.view)
     unmigrated = list(backend.unmigrated(view, namespace))
-    if not unmigrated or managers_lacking(view, ctx.node_id, KUBERNETES_OBJECTS):
+    if not unmigrated:
         return 0
     for obj in unmigrated:
         row = _new_row(ctx, backend, obj, objects)

@@ -5,13 +5,11 @@ A workload's pod is changed with UpdateTask. A stored Pod's task follows the met
 
 from typing import Final
 
-from swarmpy.core.cluster.capabilities import POD_METADATA
 from swarmpy.core.model.events import task_name
 from swarmpy.core.model.kubernetes.kubernetes_index import section_at
 from swarmpy.core.model.kubernetes.kubernetes_object import (
     POD_UID_ANNOTATION,
     Object,
-    display_name,
     object_of,
 )
 from swarmpy.core.model.kubernetes.pod_identity import SELECTED_LABELS
@@ -31,12 +29,10 @@ from swarmpy.manager.auth.rbac import permission_for
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.kubernetes.derived import Part, native_rows, owned_parts, owners_of
 from swarmpy.manager.kubernetes.permissions import caller_rights
-from swarmpy.manager.version_gate import managers_lacking
 from swarmpy.pb.access_pb2 import AccessQuestion
 from swarmpy.pb.control_pb2 import UpdateTaskRequest
 from swarmpy.pb.objects_pb2 import KubernetesObject, PodMetadata, Service, Task
 from swarmpy.pb.specs_pb2 import LabelSelector, TaskSpec
-from swarmpy.rpc.call_warnings import warn
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
 
@@ -147,12 +143,6 @@ def relabel_stored_pod(ctx: ManagerContext, tx: Transaction, row: KubernetesObje
         known = stored.pod_metadata
         if (wanted.labels, wanted.annotations) == (known.labels, known.annotations):
             continue
-        if managers_lacking(tx.view, ctx.node_id, POD_METADATA):
-            warn(
-                f"{display_name(row)}: selectors keep matching the labels that it started with, "
-                "because a manager runs an older version"
-            )
-            continue
         _require_balancers(
             tx.view,
             stored,
@@ -169,7 +159,7 @@ def relabel_stored_pod(ctx: ManagerContext, tx: Transaction, row: KubernetesObje
 def _changes_to(spec: TaskSpec, metadata: Object) -> PodMetadata:
     """Return how a stored Pod's metadata differs from that in a spec.
 
-    A node needs the annotations only for downward API files, so other Pods need no capability.
+    A node needs the annotations only for downward API files.
     """
     labels, annotations = (metadata.get(field) or {} for field in ("labels", "annotations"))
     changes = PodMetadata(labels=changes_between(spec.labels, labels))

@@ -9,7 +9,6 @@ from typing import Any, Final
 import structlog
 
 from swarmpy.concurrency.task_group import TaskGroup
-from swarmpy.core.cluster.capabilities import METRIC_RANGES, has_capability
 from swarmpy.errors import SwarmPyError, Unavailable
 from swarmpy.interfaces import Transport
 from swarmpy.manager.context import ManagerContext
@@ -70,11 +69,7 @@ class HistoryCopies:
 
     def _sources(self) -> list[Node]:
         ctx = self._ctx
-        others = [
-            node
-            for node in ctx.managers()
-            if node.id != ctx.node_id and has_capability(node, METRIC_RANGES)
-        ]
+        others = [node for node in ctx.managers() if node.id != ctx.node_id]
         return others if ctx.is_leader else others[:1]
 
     async def _copy_from(self, address: str) -> None:

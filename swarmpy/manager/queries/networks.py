@@ -5,11 +5,8 @@ from functools import partial
 
 from swarmpy.core.allocator.addresses import held_addresses
 from swarmpy.core.allocator.gateways import GatewayState
-from swarmpy.core.cluster.capabilities import NETWORK_GATEWAYS, capabilities_of
 from swarmpy.core.stack.networks import gateway_obstacle
-from swarmpy.errors import WrongState
-from swarmpy.pb.join_pb2 import JoinRequest
-from swarmpy.pb.objects_pb2 import Network, NetworkAddress, NodeDescription, VirtualAddress
+from swarmpy.pb.objects_pb2 import Network, NetworkAddress, VirtualAddress
 from swarmpy.store.view import View
 
 
@@ -30,23 +27,6 @@ def taken_addresses(view: View, network: Network) -> Iterator[str]:
 def gateway_state(view: View) -> GatewayState:
     return GatewayState(
         find=lambda name: next(iter(view.networks.by("name", name)), None),
-        obstacle=lambda spec: gateway_obstacle(spec, view.nodes),
+        obstacle=gateway_obstacle,
         taken=partial(taken_addresses, view),
     )
-
-
-def require_known_gateways(view: View, name: str, node: NodeDescription | JoinRequest) -> None:
-    """Raise WrongState if a node that joins or connects would misread a network's gateway.
-
-    It would give its bridge the address of a task. Such networks are only created while no node is
-    that old, so this check keeps them from ever being sent to one.
-    """
-    if NETWORK_GATEWAYS.name in capabilities_of(node):
-        return
-    if networks := sorted(row.spec.name for row in view.networks if row.spec.gateway):
-        # The remedy is in the message, which is all that the node's status and event keep.
-        raise WrongState(
-            f"{name} runs a version of SwarmPy that cannot use the gateway of these networks: "
-            f"{', '.join(networks)}; upgrade it to the leader's version",
-            remedy="see docs/operations/upgrades.md",
-        )

@@ -45,15 +45,12 @@ def warn_of_stored_values(
 ) -> None:
     """Name all stored values unless the client has checked which ones its project uses."""
     stack = request.spec.name
-    sources = view.git_sources.by("name", stack)
-    # A 0.5 client finds the names only in the listing of a Git source.
-    has_checked = request.ignore_stored and (request.knows_stack_variables or sources)
-    if has_checked or request.revision:
+    if request.ignore_stored or request.revision:
         return
     names = variable_names(view, stack, backend)
-    command = f"swarmpy stack deploy {stack}, with a client of 0.6 or later"
+    command = f"swarmpy stack deploy {stack}"
     commit = ""
-    for source in sources:
+    for source in view.git_sources.by("name", stack):
         names += sorted(source.secrets.files)
         if source.commits:
             command = approval(source)

@@ -17,7 +17,6 @@ from swarmpy.core.storage.volumes.reattach import owner_id
 from swarmpy.manager.controllers.base import Controller
 from swarmpy.manager.storage.users import (
     find_workload,
-    records_locations,
     tasks_of,
     volume_users,
     workload_name,
@@ -31,7 +30,7 @@ from swarmpy.store.watch import RowChange
 
 def reported_changes(view: View, node_id: str, inventory: VolumeInventory) -> Iterator[Action]:
     """Yield the actions that record the anonymous volumes in a node's inventory."""
-    for report in inventory.anonymous if inventory.anonymous and records_locations(view) else ():
+    for report in inventory.anonymous:
         task = view.tasks.find(report.task_id)
         is_own = task is None or (task.node_id == node_id and not task.HasField("one_off"))
         if not (is_own and GENERATED_NAME.fullmatch(report.name)):

@@ -9,13 +9,6 @@ from dataclasses import replace
 
 from swarmpy.core.auth.pod_security import may_inspect, runs_host_processes
 from swarmpy.core.auth.rbac import EVERYTHING
-from swarmpy.core.cluster.capabilities import (
-    BIND_DIRECTORIES,
-    DELIVERED_FILES,
-    DEVICE_NODES,
-    STACK_DIRECTORIES,
-    has_capability,
-)
 from swarmpy.core.findings.catalogue.binds import DIRECTORY_KEPT
 from swarmpy.core.model.binds import bind_mounts
 from swarmpy.core.model.events import node_name
@@ -38,7 +31,6 @@ from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.history.stack_revisions import history
 from swarmpy.manager.queries.selectors import planned_colocation, scheduling_context
 from swarmpy.manager.queries.volumes import volume_finder
-from swarmpy.manager.version_gate import managers_lacking
 from swarmpy.pb.binds_pb2 import BindSource, PathState
 from swarmpy.pb.findings_pb2 import Finding
 from swarmpy.pb.objects_pb2 import Stack, Volume
@@ -86,28 +78,21 @@ async def inspect_and_plan(
     if not nodes:
         return BindPlan(spec)  # the process runtime ignores bind mounts, and says so
     deployed, started = _deployed(view, spec.name)
-    can_store_directories = not managers_lacking(view, ctx.node_id, STACK_DIRECTORIES)
     wanted = {one.path for one in recorded(nodes.values(), spec.name)}
     wanted.update(paths_to_inspect(sources_of(spec, described), deployed))
     wanted.update(path for *_, one in with_devices(spec) for path in device_paths(one))
-    asked = set(nodes)
     if not allows_host_paths:
-        wanted = {path for path in wanted if can_store_directories and may_inspect(path, spec.name)}
-    if not wanted or managers_lacking(view, ctx.node_id, BIND_DIRECTORIES):
-        asked = set()
+        wanted = {path for path in wanted if may_inspect(path, spec.name)}
+    asked = set(nodes) if wanted else set()
     paths: dict[str, Mapping[str, PathState.ValueType]] = {key: {} for key in nodes.keys() - asked}
     paths |= await broker.inspect_paths([nodes[key] for key in sorted(asked)], sorted(wanted))
-    able = () if managers_lacking(view, ctx.node_id, DELIVERED_FILES) else nodes.values()
     state = BindState(
         nodes,
         paths,
         deployed,
         started,
         allows_host_paths,
-        can_store_directories=can_store_directories,
-        can_store_device_nodes=not managers_lacking(view, ctx.node_id, DEVICE_NODES),
         host_paths=view.volumes.by("kind", "host_path"),
-        delivering_nodes={node.id for node in able if has_capability(node, DELIVERED_FILES)},
         file=file,
         anonymous_volumes=view.volumes.by("kind", "anonymous"),
     )

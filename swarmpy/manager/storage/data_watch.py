@@ -1,6 +1,5 @@
 """Selects the tasks whose data is observed, and keeps the results of deleted tasks."""
 
-from swarmpy.core.cluster.capabilities import DATA_WATCH
 from swarmpy.core.container.restarts.offline_restart import runs_once
 from swarmpy.core.model.pod import follows_kubernetes_rules
 from swarmpy.core.model.service import ignores_data_changes
@@ -9,7 +8,6 @@ from swarmpy.core.storage.model import written_keys
 from swarmpy.core.update.verdict import is_open, start_of
 from swarmpy.manager.history.removed_services import writes_removed_data
 from swarmpy.manager.history.service_revisions import current_revision
-from swarmpy.manager.version_gate import may_use
 from swarmpy.pb.objects_pb2 import REVISION_OUTCOME_SUCCEEDED, Service, Task
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
@@ -21,7 +19,7 @@ def watch_data(view: View, task: Task, now_ms: int) -> None:
     if service is None or ignores_data_changes(service):
         return
     revision = current_revision(view, service)
-    if revision is None or not (is_open(revision.verdict, now_ms) and may_use(view, DATA_WATCH)):
+    if revision is None or not is_open(revision.verdict, now_ms):
         return
     versions, keys = task.data_watch.previous_versions, written_keys(task.spec)
     versions[service.id] = service.proven_version

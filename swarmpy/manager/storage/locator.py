@@ -35,11 +35,9 @@ from swarmpy.manager.queries.volumes import volume_finder
 from swarmpy.manager.storage.users import (
     as_service,
     is_workload,
-    records_locations,
     tasks_of,
     volume_users,
 )
-from swarmpy.manager.version_gate import gets_raft_log
 from swarmpy.pb.objects_pb2 import ROLLOUT_STATE_PAUSED, Service, Task, Volume
 from swarmpy.store.ids import IdSource
 from swarmpy.store.store import Store
@@ -60,7 +58,6 @@ def binding_state(view: View, name: str, survey: Survey, now_ms: int) -> binding
         survey,
         now_ms,
         is_enabled=not cluster_settings(view).per_node_volumes,
-        can_exempt=lambda: records_locations(view),
     )
 
 
@@ -100,7 +97,7 @@ def path_state(view: View) -> PathState:
 
 
 def ties_host_paths(view: View) -> bool:
-    return not cluster_settings(view).per_node_volumes and records_locations(view)
+    return not cluster_settings(view).per_node_volumes
 
 
 def awaits_location(view: View, now_ms: int) -> Callable[[Task], bool]:
@@ -153,10 +150,10 @@ class DataLocator(Controller):
         self._survey = Survey()
         self._waiting: dict[str, None] = {}
         """The keys whose decision needs `_survey.unasked`."""
-        self._settings = (False, False)
+        self._per_node_volumes = False
 
     def keys(self, view: View) -> Iterable[str]:
-        self._settings = self._current_settings()
+        self._per_node_volumes = cluster_settings(view).per_node_volumes
         declared = (row.spec.name for row in view.volumes if not data_kind(row).is_host_path)
         of_cron_jobs = (
             name for row in view.cron_jobs for name in mounted_volumes(row.spec.job.task)
@@ -164,10 +161,6 @@ class DataLocator(Controller):
         return dict.fromkeys(
             (HOST_PATHS, *declared, *view.services.distinct("volume"), *of_cron_jobs)
         )
-
-    def _current_settings(self) -> tuple[bool, bool]:
-        view = self.store.view
-        return cluster_settings(view).per_node_volumes, records_locations(view)
 
     def affected_keys(self, change: RowChange) -> Iterable[str]:
         rows = [row for row in (change.old, change.new) if row is not None]
@@ -186,15 +179,16 @@ class DataLocator(Controller):
                 has_paths = any(any(True for _ in bind_mounts(spec)) for spec in specs)
                 has_paths |= bool(names and self.store.view.volumes.by("kind", "binds_path"))
                 return [*names, HOST_PATHS] if has_paths else names
+            case "clusters":
+                view = self.store.view
+                is_same = cluster_settings(view).per_node_volumes == self._per_node_volumes
+                return [] if is_same else self.keys(view)
             case _:
-                may_differ = change.table == "clusters" or any(map(gets_raft_log, rows))
-                if may_differ and self._current_settings() != self._settings:
-                    return self.keys(self.store.view)
                 has_paths = bool(self.store.view.services.among("has_bind_mount", ["yes"])) or bool(
                     self.store.view.volumes.among("kind", ["host_path", "binds_path"])
                 )
                 nodes = rows if change.table == "nodes" else ()
-                states = {(row.status.state, len(row.description.capabilities)) for row in nodes}
+                states = {row.status.state for row in nodes}
                 return [HOST_PATHS] if has_paths and (len(states) > 1 or len(rows) == 1) else []
 
     def affected_keys_for_tasks(

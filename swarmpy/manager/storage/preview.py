@@ -43,7 +43,6 @@ from swarmpy.manager.storage.passwords import password_findings
 from swarmpy.manager.storage.users import (
     as_service,
     is_workload,
-    records_locations,
     tasks_of,
     volume_users,
     workloads_mounting,
@@ -283,8 +282,7 @@ class Preview:
                 use for key, use in path_uses(self._path_state).items() if key[0] in self._after
             ]
             yield from notes.path_notes(uses, self._paths, self._survey, self._path_state.nodes)
-            is_recorded = records_locations(view) or not self._path_state.nodes
-            yield from notes.unrecorded_path_notes(self._after.values(), self.find, is_recorded)
+            yield from notes.unrecorded_path_notes(self._after.values(), self.find)
 
     def data_warnings(self, names: Container[str]) -> Iterator[Finding]:
         """Yield the warnings about mounts, as if only these workloads remained."""

@@ -4,7 +4,6 @@ from collections.abc import Iterable, Iterator
 from operator import attrgetter
 from typing import Any
 
-from swarmpy.core.cluster.capabilities import DATA_LOCATIONS
 from swarmpy.core.model.binds import bind_mounts, is_within
 from swarmpy.core.model.service import is_one_off, phase
 from swarmpy.core.model.volumes import (
@@ -15,16 +14,10 @@ from swarmpy.core.model.volumes import (
     workloads_using,
 )
 from swarmpy.core.storage.volumes.binding import VolumeUsers
-from swarmpy.manager.version_gate import may_use
 from swarmpy.pb.objects_pb2 import CronJob, Service, Task, Volume
 from swarmpy.pb.types_pb2 import Mount
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
-
-
-def records_locations(view: View) -> bool:
-    """Return whether every manager can handle the rows of host paths and anonymous volumes."""
-    return may_use(view, DATA_LOCATIONS)
 
 
 def as_service(cron_job: CronJob) -> Service:

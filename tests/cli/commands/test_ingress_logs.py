@@ -7,7 +7,6 @@ import pytest
 from swarmpy import SyncClient
 from swarmpy.cli.commands.networking import ingress_requests
 from swarmpy.client.api import routes
-from swarmpy.core.cluster.capabilities import ACCESS_LOG
 from swarmpy.pb.access_log_pb2 import NodeAccessLog
 from swarmpy.pb.ingress_local_pb2 import IngressRequest
 from tests.client.served import served
@@ -56,12 +55,9 @@ def test_the_pages_of_all_nodes_are_merged_in_time_order(run, flags, times):
     assert not result.stderr
 
 
-def test_an_old_node_and_dropped_entries_are_reported(run, swarm):
+def test_dropped_entries_are_reported(run, swarm):
     store(swarm, "m1", IngressRequest(at_ms=1, dropped=9))
-    with swarm.edit("nodes", "w1") as node:
-        node.description.capabilities.remove(ACCESS_LOG.name)
     result = run("ingress", "logs")
-    assert "node w1 are missing, because it runs an older version" in result.stderr
     assert "9 entries were dropped" in result.stderr
     assert (result.exit_code, len(result.stdout.splitlines())) == (0, 1)
 

@@ -4,7 +4,6 @@ import json
 
 import pytest
 
-from swarmpy.core.cluster.capabilities import RELEASE_0_6
 from swarmpy.pb.types_pb2 import NODE_STATE_DOWN
 
 
@@ -40,20 +39,14 @@ def test_each_copy_is_measured_on_request_and_the_largest_volume_comes_first(run
     assert copy["hostname"] == holders[0]
 
 
-def test_a_node_that_is_down_or_too_old_is_named(run, swarm, holders):
-    def listing():
-        result = run("volume", "ls", "--size", "--filter", "name=everywhere")
-        assert result.stdout.split()[-1] == f">{2 * len(holders) - 2}kB"
-        return result.stderr
-
+def test_a_node_that_is_down_is_named(run, swarm, holders):
     worker = max(holders)
-    with swarm.edit("nodes", worker) as node:
-        node.description.capabilities[:] = sorted(RELEASE_0_6)
-    assert f"on {worker} is incomplete: the node's version is too old" in listing()
     swarm.call(swarm.simulation.crash, worker)
     swarm.run_for(60)
     assert swarm.find("nodes", worker).status.state == NODE_STATE_DOWN
-    assert f"on {worker} is incomplete: the node is down" in listing()
+    result = run("volume", "ls", "--size", "--filter", "name=everywhere")
+    assert result.stdout.split()[-1] == f">{2 * len(holders) - 2}kB"
+    assert f"on {worker} is incomplete: the node is down" in result.stderr
 
 
 def test_the_data_of_a_driver_is_not_measured(run):

@@ -21,10 +21,9 @@ from swarmpy.cli.flags.base import Format
 from swarmpy.cli.main import app
 from swarmpy.cli.output import render
 from swarmpy.cli.output.table import Fields, Template, align_rows
-from swarmpy.core.cluster.capabilities import CAPABILITIES
 from swarmpy.pb.types_pb2 import TASK_STATE_FAILED, TASK_STATE_PENDING, TASK_STATE_RUNNING
 from swarmpy.rpc.error_interceptor import ErrorInterceptor
-from tests.manager.kubernetes.swarm import upgraded
+from tests.manager.kubernetes.swarm import migrated
 from tests.manager.one_manager import put
 from tests.support import builders
 
@@ -239,7 +238,7 @@ class AddSequences(grpc.aio.ServerInterceptor):
 
 @asynccontextmanager
 async def swarm_with_sequences(directory):
-    async with upgraded(directory) as swarm:
+    async with migrated(directory) as swarm:
         server = grpc.aio.server(interceptors=[AddSequences(), ErrorInterceptor()])
         swarm.managers.managers["m1"].register(server)
         server.add_insecure_port(f"unix:{directory}/s.sock")
@@ -278,10 +277,6 @@ async def test_no_command_prints_escape_sequences_from_the_swarm(
     Path("map.yaml").write_text("{apiVersion: v1, kind: ConfigMap, metadata: {name: m}}")
     outputs = {}
     async with swarm_with_sequences(tmp_path) as swarm:
-        async with swarm.store.update() as tx:
-            for node_id in ("m1", "m2"):
-                with tx.nodes.edit(node_id) as node:
-                    node.description.capabilities.extend(CAPABILITIES)
         first = await asyncio.to_thread(invoke, shlex.split("stack deploy -d -c 1.yaml shop"))
         assert first.exit_code == 0, first.output
         await put(swarm.store, tasks=tasks_of(swarm.service("shop_web")))

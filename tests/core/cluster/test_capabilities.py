@@ -3,8 +3,7 @@
 import pytest
 
 from swarmpy.core.cluster import capabilities
-from swarmpy.core.cluster.capabilities import CAPABILITIES, RELEASE_0_1, RELEASE_0_2, RELEASE_0_6
-from swarmpy.core.cluster.protocol_versions import SUPPORTED, to_wire
+from swarmpy.core.cluster.capabilities import CAPABILITIES, MINIMUM, Capability
 from swarmpy.core.model.field_search import has_any, names_in
 from swarmpy.errors import WrongState
 from swarmpy.pb import control_pb2
@@ -12,8 +11,6 @@ from swarmpy.pb.join_pb2 import JoinRequest
 from swarmpy.pb.objects_pb2 import Node, NodeDescription, Service, Volume
 from swarmpy.pb.transaction_pb2 import Changes
 from swarmpy.store.tables import SCHEMAS
-
-PROTOCOLS = to_wire(SUPPORTED)
 
 
 def test_every_table_belongs_to_one_capability():
@@ -31,30 +28,23 @@ def test_every_tied_field_is_in_a_row_or_in_a_request_that_is_checked():
 
 def test_names_are_kebab_case_and_the_released_ones_remain():
     assert all(name.replace("-", "").isalnum() and name.islower() for name in CAPABILITIES)
-    assert CAPABILITIES.keys() >= RELEASE_0_6
+    assert CAPABILITIES.keys() >= MINIMUM
 
 
 @pytest.mark.parametrize("message", [NodeDescription, JoinRequest])
-@pytest.mark.parametrize(
-    ("fields", "expected"),
-    [
-        ({}, RELEASE_0_1),
-        ({"protocols": PROTOCOLS}, RELEASE_0_2),
-        ({"protocols": PROTOCOLS, "capabilities": ["base", "later"]}, {"base", "later"}),
-    ],
-)
-def test_a_node_that_advertises_nothing_is_judged_by_its_protocols(message, fields, expected):
-    assert set(capabilities.capabilities_of(message(**fields))) == expected
+@pytest.mark.parametrize("reported", [[], ["base"], [*MINIMUM, "later"]])
+def test_a_node_has_what_it_reports_and_what_it_needs_to_be_admitted(message, reported):
+    assert capabilities.capabilities_of(message(capabilities=reported)) == {*MINIMUM, *reported}
 
 
 def test_the_error_names_the_capability_and_only_the_nodes_that_lack_it():
     nodes = [
         Node(id="n3"),
-        Node(id="n2", description={"hostname": "new", "protocols": PROTOCOLS}),
+        Node(id="n2", description={"hostname": "new", "capabilities": ["later"]}),
         Node(id="n1", description={"hostname": "alpha"}),
     ]
-    with pytest.raises(WrongState, match=r"^cannot rotate the CA: .* ca-rotation, .*: alpha, n3"):
-        capabilities.require_capability(nodes, capabilities.CA_ROTATION)
+    with pytest.raises(WrongState, match=r"^cannot do more: .* later, .*: alpha, n3"):
+        capabilities.require_capability(nodes, Capability("later", "do more"))
 
 
 CONTAINERS = {"spec": {"task": {"containers": [{"name": "a"}, {"image": "b"}]}}}

@@ -22,23 +22,20 @@ def test_a_port_of_the_node_names_the_setting_that_moves_it(setting, tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("port", "conflict", "old_text", "expected"),
+    ("port", "conflict", "expected"),
     [
-        (80, reserved.INGRESS_CONFLICT, "the ingress uses this port", "http_port"),
-        (9443, reserved.DASHBOARD, "reserved for the dashboard", "dashboard enable --port"),
-        (7948, reserved.OVERLAYS, "reserved for overlay networks", "publish another port"),
-        (7951, reserved.SWARMPY, "in use by SwarmPy (pid 7)", "publish another port"),
-        (53, reserved.SWARMPY, "in use by SwarmPy (pid 7)", "nftables"),
-        (53, reserved.RESOLVED, "in use by systemd-resolved (pid 7)", "DNSStubListener=no"),
-        (53, reserved.OTHER_CONFLICT, "in use by named (pid 7)", "free the port"),
+        (80, reserved.INGRESS_CONFLICT, "http_port"),
+        (9443, reserved.DASHBOARD, "dashboard enable --port"),
+        (7948, reserved.OVERLAYS, "publish another port"),
+        (7951, reserved.SWARMPY, "publish another port"),
+        (53, reserved.SWARMPY, "nftables"),
+        (53, reserved.RESOLVED, "DNSStubListener=no"),
+        (53, reserved.OTHER_CONFLICT, "free the port"),
     ],
 )
-def test_the_remedy_fits_the_code_or_else_the_text_of_an_old_node(
-    port, conflict, old_text, expected
-):
+def test_the_remedy_fits_the_code(port, conflict, expected):
     remedy = published_port_remedy(
         ClosedPort(port=port, conflict=conflict, reason="reserved for gossip")
     )
     assert expected in remedy
     assert ("free the port" in remedy) == (conflict == reserved.OTHER_CONFLICT)
-    assert published_port_remedy(ClosedPort(port=port, reason=old_text)) == remedy

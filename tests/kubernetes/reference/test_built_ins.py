@@ -150,15 +150,9 @@ def test_kube_system_keeps_its_uid(servers):
     assert servers.agree(scenario) == [True, False]
 
 
-def test_a_single_health_check_is_plain_text(servers):
-    for path in ("/healthz/ping", "/livez/ping", "/readyz/ping"):
+def test_a_health_check_is_plain_text(servers):
+    for path in ("/healthz", "/livez", "/readyz", "/healthz/ping", "/livez/ping", "/readyz/ping"):
         assert servers.same("GET", path, accept="*/*").body == b"ok"
-
-
-def test_the_combined_health_checks_keep_their_released_json(servers):
-    for path in ("/healthz", "/livez", "/readyz"):
-        bodies = [server("GET", path, accept="*/*").body for server in servers]
-        assert bodies == [b"ok", {"status": "ok"}]
 
 
 def test_endpoints_are_validated_and_stored(servers, namespace):

@@ -96,7 +96,7 @@ def test_every_risk_reaches_every_client_through_every_manager():
         return request(services, {name: {} for name in mounts}, **options)
 
     async def check(stub):
-        renamed, new, old = with_volumes("new", dry_run=True), [], []
+        renamed, new, old = with_volumes("new", dry_run=True, knows_stack_variables=True), [], []
         with reported_to(new.append):
             first = await received(stub.DeployStack(renamed, metadata=[READS_FINDINGS]))
         assert {one.facts["path"] for one in new if one.code == "StartsEmpty"} == paths

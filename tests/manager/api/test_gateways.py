@@ -2,8 +2,8 @@
 
 import pytest
 
-from swarmpy.core.cluster.capabilities import RELEASE_0_6
 from swarmpy.core.network.attachments import choose_address
+from swarmpy.core.network.kubernetes_service import POD_NETWORK
 from swarmpy.core.network.overlay import gateway_cidr_of, gateway_of
 from swarmpy.dataplane.overlay.lan import is_swarm_bridge
 from swarmpy.errors import InvalidInput, StateConflict, WrongState
@@ -14,8 +14,7 @@ from swarmpy.pb.control_pb2 import CreateNetworkRequest, DeployStackRequest
 from swarmpy.pb.objects_pb2 import Network
 from swarmpy.pb.specs_pb2 import NetworkSpec, StackSpec
 from swarmpy.runtime.docker.network_config import BRIDGE_OPTION, network_body
-from tests.manager.one_manager import leader_context, put
-from tests.support import builders
+from tests.manager.one_manager import leader_context
 
 FILE = """
 services:
@@ -44,11 +43,6 @@ class Swarm:
     async def send(self, **fields):
         request = DeployStackRequest(reads_findings=True, reads_outcome=True, **fields)
         return await Stacks(self.ctx).deploy_stack(request)
-
-    async def add_older_node(self):
-        node = builders.node("old")
-        node.description.capabilities[:] = RELEASE_0_6
-        await put(self.ctx.store, nodes=[node])
 
     def addresses(self):
         """Return the network's gateway and the resolver's static address."""
@@ -137,25 +131,15 @@ async def test_a_partial_deployment_leaves_the_address_to_the_service_that_follo
     assert swarm.addresses() == MOVED
 
 
-async def test_an_older_node_keeps_the_gateway_and_the_capability_unused(swarm):
-    await swarm.add_older_node()
-    response = await swarm.deploy(FILE)
-    assert swarm.addresses() == UNMOVED
-    [warning] = findings(response, "StaticAddressDropped")
-    assert "on old" in warning.message
-    assert "network-gateways" not in swarm.ctx.store.view.cluster.required_capabilities
-
-
 async def test_the_network_of_pods_keeps_the_default_gateway(swarm):
     response = await swarm.deploy(FILE.replace("lan: {ipam", "lan: {name: pods, ipam"))
     assert findings(response, "StaticAddressDropped")
     assert not swarm.ctx.store.view.networks.resolve("pods").spec.gateway
 
 
-async def test_no_network_is_created_with_a_gateway_that_a_node_would_misread(swarm):
-    await swarm.add_older_node()
-    spec = NetworkSpec(name="lan", subnet="10.9.0.0/24", gateway="10.9.0.1")
-    with pytest.raises(WrongState, match="on old"):
+async def test_the_network_of_pods_is_not_created_with_another_gateway(swarm):
+    spec = NetworkSpec(name=POD_NETWORK, subnet="10.9.0.0/24", gateway="10.9.0.1")
+    with pytest.raises(WrongState, match="cannot have another gateway"):
         await Networks(swarm.ctx).create_network(CreateNetworkRequest(spec=spec))
 
 

@@ -275,7 +275,7 @@ async def test_an_object_may_need_fewer_routes_than_before() -> None:
     assert left() == ["shop_web", "shop_web_2"]
 
 
-async def test_a_volume_that_an_older_client_replaces_keeps_its_protection() -> None:
+async def test_a_volume_that_is_replaced_keeps_its_protection() -> None:
     ctx = await leader_context()
     protected = VolumeSpec(
         name="shop_data", backup={"schedule": "@hourly"}, standby={"interval_s": 30}

@@ -2,10 +2,9 @@
 
 import pytest
 
-from swarmpy.core.cluster.capabilities import CAPABILITIES, RELEASE_0_6
 from swarmpy.errors import InvalidInput
 from swarmpy.manager.api.networks import Routes
-from swarmpy.manager.api.stack.stack_warnings import ignored_route_options, missing_trusted_proxy
+from swarmpy.manager.api.stack.stack_warnings import missing_trusted_proxy
 from swarmpy.manager.api.stack.stacks import Stacks
 from swarmpy.manager.certs.host_certificates import LIFETIME_S, HostCertificateIssuer
 from swarmpy.manager.context import ManagerContext
@@ -20,7 +19,7 @@ from swarmpy.pb.control_pb2 import (
     RemoveStackRequest,
 )
 from swarmpy.pb.http_pb2 import HttpMatch, RouteBackend, RouteSpec, RouteTls
-from swarmpy.pb.objects_pb2 import Cluster, Node, NodeDescription
+from swarmpy.pb.objects_pb2 import Cluster
 from swarmpy.pb.specs_pb2 import ClusterSpec, SecretSpec, StackSpec
 from swarmpy.pb.types_pb2 import PUBLISH_MODE_ROUTED, PortConfig
 from swarmpy.security.host_certificate import read_host_certificate
@@ -135,21 +134,6 @@ def test_host_certificates_are_not_issued_for_node_names() -> None:
     for host in ("manager.swarmpy", "x.node.swarmpy", "swarmpy"):
         with pytest.raises(InvalidInput, match="reserved for the swarm's nodes"):
             AUTHORITY.sign_host(host, ttl_s=60, now_s=EPOCH_S)
-
-
-def test_a_deployment_names_the_nodes_that_ignore_its_route_options() -> None:
-    view = View()
-    for name, capabilities in (("old-node", RELEASE_0_6), ("new-node", CAPABILITIES)):
-        description = NodeDescription(hostname=name, has_ingress=True, capabilities=[*capabilities])
-        view.nodes.put(name, Node(id=name, description=description))
-    spec = shop()
-    assert not list(ignored_route_options(view, spec))
-    spec.routes[0].backends[0].tls.SetInParent()
-    spec.routes[0].trusted_headers.append("Remote-User")
-    assert {one.code: one.facts["nodes"] for one in ignored_route_options(view, spec)} == {
-        "BackendTlsUnsupported": "old-node",
-        "TrustedHeadersUnsupported": "old-node",
-    }
 
 
 def test_a_deployment_warns_of_trusted_headers_without_a_trusted_proxy() -> None:

@@ -13,11 +13,10 @@ from swarmpy.manager.auth.credential_check import (
 )
 from swarmpy.pb import control_pb2 as api
 from swarmpy.pb.objects_pb2 import Account, Credential
-from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER, NODE_ROLE_UNSPECIFIED
+from swarmpy.pb.types_pb2 import NODE_ROLE_UNSPECIFIED
 from swarmpy.rpc.peer import peer_of_certificate
 from swarmpy.security.certificates import new_key_and_csr, read_certificate
 from tests.manager.one_manager import leader_context, manager_peer, put
-from tests.support import builders
 
 
 @pytest.fixture
@@ -96,18 +95,7 @@ async def test_an_invalid_request_revokes_nothing(ctx):
     ]:
         with pytest.raises(error):
             await revoke(ctx, **fields)
-    await put(ctx.store, nodes=[builders.node("m2", role=NODE_ROLE_MANAGER)])
-    with pytest.raises(WrongState, match=r"capability credential-revocation.*: m2"):
-        await revoke(ctx, id=certificate.serial)
     assert await listed(ctx) == {certificate.serial: False}
-
-
-async def test_an_older_follower_does_not_bypass_a_revocation(ctx):
-    unknown = certificate_of(manager_peer("m2"), {}, "ci")
-    require_valid(ctx.store.view, unknown)
-    await revoke(ctx, id=(await issue(ctx)).serial)
-    with pytest.raises(PermissionDenied, match="older version"):
-        require_valid(ctx.store.view, unknown)
 
 
 async def test_only_managers_may_name_another_credential(ctx):
@@ -115,8 +103,8 @@ async def test_only_managers_may_name_another_credential(ctx):
     peer = peer_of((await Accounts(ctx).certify_account(request)).certificate_pem)
     other = await issue(ctx)
     metadata = {FOR_CREDENTIAL: other.encode()}
-    assert certificate_of(peer, metadata, "ci") == peer.certificate != other
-    assert certificate_of(manager_peer("m2"), metadata, "ci") == other
+    assert certificate_of(peer, metadata) == peer.certificate != other
+    assert certificate_of(manager_peer("m2"), metadata) == other
 
 
 def test_records_are_bounded_and_revocations_are_never_evicted():

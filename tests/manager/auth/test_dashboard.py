@@ -28,7 +28,6 @@ async def swarm():
 
 
 async def test_metrics_need_the_permission_to_read_their_subject(swarm):
-    await swarm.upgrade()
     for subject in ({"service": "b_web"}, {"nodes": True}, {"node": "m1"}):
         for since_ms in (0, 1):
             await swarm.admin.metric_history(**subject, since_ms=since_ms)
@@ -36,14 +35,6 @@ async def test_metrics_need_the_permission_to_read_their_subject(swarm):
                 await swarm.ed.metric_history(**subject, since_ms=since_ms)
     await swarm.bind("view", "b")
     assert not (await swarm.ed.metric_history(service="b_web")).series
-
-
-async def test_an_old_manager_prevents_enabling_it(swarm):
-    async with swarm.store.update() as tx:
-        with tx.nodes.edit("m2") as node:
-            node.description.ClearField("protocols")
-    with pytest.raises(WrongState, match=r"cannot enable the dashboard.*older version"):
-        await swarm.admin.update_cluster(enabled())
 
 
 @pytest.mark.parametrize(

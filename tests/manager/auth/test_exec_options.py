@@ -3,7 +3,6 @@
 import pytest
 
 from swarmpy.core.auth.pod_security import BASELINE, RESTRICTED, check_exec_user
-from swarmpy.core.cluster.capabilities import RELEASE_0_6
 from swarmpy.errors import InvalidInput, PermissionDenied, SwarmPyError, WrongState
 from swarmpy.pb.specs_pb2 import ClusterSpec
 from swarmpy.pb.types_pb2 import MOUNT_TYPE_BIND, TASK_STATE_FAILED
@@ -20,7 +19,6 @@ ADMITTED = "is not running"
 @pytest.fixture
 async def swarm():
     async with tenants() as fixture:
-        await fixture.upgrade()
         await fixture.admin.apply_objects(workload())
         await add_task(fixture)
         yield fixture
@@ -84,18 +82,6 @@ async def test_a_member_cannot_choose_the_user_in_a_task_with_access_to_its_host
     for client, options in ((swarm.ed, {"working_dir": "/"}), (swarm.admin, {"user": "0"})):
         with pytest.raises(WrongState, match=ADMITTED):
             await run(client, "t2", **options)
-
-
-async def test_an_older_node_gets_no_option(swarm):
-    old = builders.node("old")
-    old.description.capabilities[:] = sorted(RELEASE_0_6)
-    await put(swarm.store, nodes=[old])
-    await add_task(swarm, "t2", on="old")
-    for options in ({"user": "33"}, {"environment": {"A": ""}}, {"working_dir": "/"}):
-        with pytest.raises(WrongState, match=r"lack the capability exec-options.*: old"):
-            await run(swarm.admin, "t2", **options)
-    with pytest.raises(WrongState, match=ADMITTED):
-        await run(swarm.admin, "t2")
 
 
 async def test_invalid_options_are_refused_without_quoting_a_value(swarm):

@@ -109,7 +109,7 @@ async def test_a_node_of_release_0_2_is_refused_and_the_token_stays_valid(role) 
     fixture = await new_join_fixture(role)
     request = fixture.request()
     request.ClearField("capabilities")
-    with pytest.raises(WrongState, match=r"before 0\.6.*upgrade it") as refused:
+    with pytest.raises(WrongState, match=r"before 0\.7.*upgrade it") as refused:
         await Enrollment(fixture.ctx).admit(request)
     assert "install.sh" in refused.value.remedy
     assert (len(fixture.ctx.store.view.nodes), fixture.uses_left()) == (1, 1)

@@ -4,7 +4,7 @@ import pytest
 
 from swarmpy.agent.tasks.dependencies import DependencyCache
 from swarmpy.core.orchestrator.task_factory import new_task
-from swarmpy.errors import InUse, NotFound, PermissionDenied, WrongState
+from swarmpy.errors import InUse, NotFound, PermissionDenied
 from swarmpy.manager.dispatcher.assignments import image_assignments
 from swarmpy.pb.control_pb2 import ObjectName
 from tests.manager.auth.test_pod_security import warnings_of
@@ -15,7 +15,6 @@ from tests.manager.tenants import stack, tenants
 @pytest.fixture
 async def swarm():
     async with tenants() as fixture:
-        await fixture.upgrade()
         yield fixture
 
 
@@ -73,16 +72,6 @@ async def test_a_login_names_only_the_services_that_it_takes_over(swarm):
 async def test_a_project_login_without_a_namespace_warns_that_members_can_use_it(swarm):
     texts = await warnings_of(swarm.admin.login_registry("r.test/b", "b", "x", verify=False))
     assert ["--namespace" in text for text in texts] == [True]
-
-
-async def test_older_managers_allow_only_a_login_for_a_whole_host():
-    async with tenants() as swarm:
-        for prefix, namespace in (("r.test/a", ""), ("r.test", "a")):
-            with pytest.raises(WrongState, match="scoped-logins"):
-                await swarm.admin.login_registry(prefix, "a", "x", namespace=namespace)
-        assert (
-            await swarm.admin.login_registry("https://r.test/v2/", "a", "x")
-        ).registry == "r.test"
 
 
 async def test_deleting_a_namespace_deletes_its_logins_and_removing_a_stack_does_not(swarm):

@@ -64,7 +64,6 @@ def names(rows):
 @pytest.fixture
 async def swarm():
     async with tenants() as swarm:
-        await swarm.upgrade()
         await swarm.admin.deploy(compose("c"))
         yield swarm
 

@@ -19,7 +19,7 @@ from swarmpy.pb.specs_pb2 import ServiceSpec, VolumeSpec
 from swarmpy.pb.standby_pb2 import StandbyPolicy
 from swarmpy.rpc.call_warnings import handled_by
 from swarmpy.store.ids import IdSource
-from tests.manager.kubernetes.swarm import config_map, deployment, new, row, upgraded, write
+from tests.manager.kubernetes.swarm import config_map, deployment, migrated, new, row, write
 from tests.manager.tenants import stack
 from tests.support import builders
 
@@ -28,7 +28,7 @@ MIB = 1 << 20
 
 @pytest.fixture
 async def swarm():
-    async with upgraded() as swarm:
+    async with migrated() as swarm:
         await swarm.admin.apply_objects(stack(networks=[{"name": "a_default"}]))
         yield swarm
 
@@ -274,7 +274,6 @@ volumes: {{data: {{x-swarmpy: {{scope: {scope}, standby: {standby}}}}}}}
 
 
 async def test_both_pools_of_a_volume_count_toward_the_storage_quota(swarm):
-    await swarm.upgrade()
     await set_quota(swarm, requests_storage="1Gi")
     for call in (swarm.ed.plan_stack, swarm.ed.deploy):
         with pytest.raises(PermissionDenied, match=r"requested: requests\.storage=1400Mi") as error:
@@ -288,7 +287,6 @@ async def test_both_pools_of_a_volume_count_toward_the_storage_quota(swarm):
 
 
 async def test_a_namespace_above_its_storage_quota_can_deploy_what_needs_no_more(swarm):
-    await swarm.upgrade()
     await swarm.ed.deploy(with_standby("{pool_size: 700M}"))
     await set_quota(swarm, requests_storage="100Mi")
     await swarm.ed.deploy(with_standby("{pool_size: 700M, every: 5s}", image="demo:2"))
@@ -297,7 +295,6 @@ async def test_a_namespace_above_its_storage_quota_can_deploy_what_needs_no_more
 
 
 async def test_each_slot_counts_before_it_has_its_volume(swarm):
-    await swarm.upgrade()
     await set_quota(swarm, requests_storage="2Gi")
     deploy = "deploy: {replicas: 2}, x-swarmpy: {stateful: true}"
     await swarm.ed.deploy(with_standby("{pool_size: 512M}", deploy, "slot"))
@@ -313,7 +310,6 @@ def claim(size, **annotations):
 
 
 async def test_a_claim_counts_its_request_or_its_pools_and_they_share_what_is_left(swarm):
-    await swarm.upgrade()
     await set_quota(swarm, requests_storage="10Gi")
     with pytest.raises(PermissionDenied, match=r"requested: requests\.storage=12Gi"):
         await write(swarm.ed, claim("1Gi", standby="{pool_size: 6G}"))

@@ -7,7 +7,6 @@ import pytest
 from google.protobuf.message import Message
 
 from swarmpy.core.auth.rbac import USER_PREFIX
-from swarmpy.core.cluster.capabilities import CAPABILITIES
 from swarmpy.errors import PermissionDenied
 from swarmpy.pb import control_pb2 as api
 from swarmpy.pb.access_pb2 import (
@@ -173,9 +172,6 @@ async def test_an_account_that_may_edit_a_namespace_deploys_there(managers: Mana
 
 async def test_an_account_that_may_edit_a_namespace_promotes_a_canary(managers: Managers) -> None:
     store = managers.stores["m1"]
-    async with store.update() as tx:
-        with tx.nodes.edit("m2") as node:
-            node.description.capabilities.extend(CAPABILITIES)
     async with store.update() as tx:
         with tx.services.edit(store.view.services.resolve("shop_web").id) as row:
             row.rollout.state, row.rollout.canary.state = ROLLOUT_STATE_PAUSED, CANARY_STATE_BLOCKED

@@ -4,7 +4,6 @@ import asyncio
 
 import pytest
 
-from swarmpy.core.cluster.capabilities import CAPABILITIES
 from swarmpy.errors import InvalidInput, NotFound, PermissionDenied
 from swarmpy.pb.control_pb2 import ApplyObjectsRequest
 from swarmpy.pb.objects_pb2 import Secret, Volume
@@ -255,10 +254,6 @@ async def test_a_member_can_give_up_a_second_claim(swarm):
         spec.services.append(service())
         return spec
 
-    async with swarm.store.update() as tx:
-        for row in tx.view.nodes:
-            with tx.nodes.edit(row.id) as node:
-                node.description.capabilities[:] = CAPABILITIES
     await asyncio.sleep(0.002)
     await swarm.admin.deploy(site("b.test"))
     await swarm.ed.deploy(site("a.test"))
@@ -372,7 +367,6 @@ async def test_a_tag_lookup_needs_permission_to_use_the_registry_credential(swar
 
 async def test_a_certificate_through_the_dns_provider_needs_permission_for_its_domain(swarm):
     acme = {"acme": True}
-    await swarm.upgrade()
     with pytest.raises(PermissionDenied, match=r"use dnsdomains 'corp\.test'"):
         await swarm.ed.apply_objects(route("*.corp.test", tls=acme))
     domains, credentials = ["corp.test", "a.corp.test"], {"auth_token": "t"}
@@ -403,7 +397,6 @@ async def test_only_an_administrator_names_an_outside_authentication_service(swa
     def protected(auth, **fields):
         return route("a.test", filters=[{"forward_auth": auth}], **fields)
 
-    await swarm.upgrade()
     await swarm.ed.apply_objects(protected({"address": "http://x/", "service": "a_auth"}))
     with pytest.raises(PermissionDenied, match="not a cluster administrator"):
         await swarm.ed.apply_objects(protected(foreign))

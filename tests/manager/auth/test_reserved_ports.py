@@ -2,24 +2,23 @@
 
 import pytest
 
-from swarmpy.core.cluster.capabilities import CAPABILITIES
 from swarmpy.errors import InvalidInput, PermissionDenied
 from swarmpy.pb.specs_pb2 import ClusterSpec
 from swarmpy.pb.types_pb2 import PROTOCOL_UDP, PUBLISH_MODE_HOST, PortConfig
 from swarmpy.rpc.call_warnings import handled_by
-from tests.manager.kubernetes.swarm import new, upgraded, write
+from tests.manager.kubernetes.swarm import migrated, new, write
 from tests.manager.tenants import stack
 from tests.support import builders
 
 
 @pytest.fixture
 async def swarm():
-    async with upgraded() as swarm:
+    async with migrated() as swarm:
         async with swarm.store.update() as tx:
             with tx.nodes.edit("m2") as node:
                 node.manager.kubernetes_address, node.manager.docker_address = "m2:6443", "m2:2374"
             with tx.nodes.edit("w1") as node:
-                node.status.gossip_address = "[fd00::1]:17947"
+                node.description.listeners.add(protocol=PROTOCOL_UDP, port=17947, purpose="gossip")
                 node.description.listeners.add(port=17950, purpose="transfers")
         yield swarm
 
@@ -68,10 +67,6 @@ async def test_an_administrator_is_warned_once_and_the_port_stays_with_the_servi
 
 
 async def test_a_cluster_setting_reserves_further_ports(swarm):
-    async with swarm.store.update() as tx:
-        for node_id in ("m1", "m2"):
-            with tx.nodes.edit(node_id) as node:
-                node.description.capabilities.extend(CAPABILITIES)
     for invalid in ("0", "65536", "9-8", "80/icmp", "ssh"):
         with pytest.raises(InvalidInput, match="reserved_ports"):
             await swarm.admin.update_cluster(ClusterSpec(reserved_ports=[invalid]))

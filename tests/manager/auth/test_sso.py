@@ -15,7 +15,6 @@ from swarmpy.client.client import Client
 from swarmpy.client.transport.connection import Connection
 from swarmpy.core.auth.rbac import EVERYTHING
 from swarmpy.core.auth.sso import ATTEMPT_TTL_S, login_redirect_uri
-from swarmpy.core.cluster.capabilities import CAPABILITIES
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.errors import InvalidInput, NotFound, PermissionDenied, SwarmPyError, WrongState
 from swarmpy.manager.auth.credential_check import FOR_CREDENTIAL
@@ -79,11 +78,6 @@ class Swarm:
     def people(self):
         return sorted(row.spec.name for row in self.store.view.accounts if row.HasField("sso"))
 
-    async def set_capabilities(self, node_id, names):
-        async with self.store.update() as tx:
-            with tx.nodes.edit(node_id) as node:
-                node.description.capabilities[:] = sorted(names)
-
 
 @pytest.fixture(scope="module")
 def provider():
@@ -96,8 +90,6 @@ async def unconfigured(provider, tmp_path):
     provider.behave()
     async with tenants(tmp_path) as fixture:
         swarm = Swarm(fixture, provider)
-        for node_id in ("m1", "m2"):
-            await swarm.set_capabilities(node_id, CAPABILITIES)
         await swarm.admin.apply_objects(stack("b", role_bindings=[TEAM]))
         yield swarm
 
@@ -430,9 +422,6 @@ async def test_settings_that_cannot_work_change_nothing(unconfigured, provider):
         ]:
             with pytest.raises(SwarmPyError, match=message):
                 await swarm.admin.set_sso(provider.settings(**changes))
-    await swarm.set_capabilities("m2", CAPABILITIES.keys() - {"single-sign-on"})
-    with pytest.raises(WrongState, match=r"cannot set up single sign-on.*older version"):
-        await swarm.admin.set_sso(provider.settings())
     assert not (await swarm.admin.sso()).HasField("settings")
 
 

@@ -4,9 +4,6 @@ import pytest
 
 from swarmpy.core.auth.rbac import BUILT_IN_ROLES, Grant
 from swarmpy.core.auth.users import only_views
-from swarmpy.core.cluster.capabilities import STACK_DIRECTORIES
-from swarmpy.core.orchestrator.task_factory import new_task
-from swarmpy.core.scheduler.filters.base import TaskRequirements
 from swarmpy.core.storage.host_paths import path_row
 from swarmpy.errors import PermissionDenied
 from swarmpy.pb.specs_pb2 import StackSpec
@@ -25,21 +22,18 @@ def bind(source, **fields):
 @pytest.fixture
 async def swarm():
     async with tenants() as fixture:
-        await fixture.upgrade()
         await label(fixture, "baseline")
         yield fixture
 
 
 async def test_only_the_own_directory_and_the_time_zone_are_admitted(swarm):
-    for fields, needs_capability in (
-        (bind("/etc/localtime", read_only=True), False),
-        (bind("/etc/timezone", read_only=True), False),
-        (bind(OWN), True),
-        (bind(f"{OWN}/data"), True),
+    for fields in (
+        bind("/etc/localtime", read_only=True),
+        bind("/etc/timezone", read_only=True),
+        bind(OWN),
+        bind(f"{OWN}/data"),
     ):
         await swarm.ed.apply_objects(workload(**fields))
-        required = TaskRequirements.of(new_task(swarm.service("a_x"), slot=1)).capabilities
-        assert (STACK_DIRECTORIES in required) == needs_capability
     await swarm.ed.apply_objects(cron_job(**bind(f"{OWN}/data")))
     assert (await swarm.ed.run_cron_job("a_x")).pod_security == "baseline"
     for fields in (

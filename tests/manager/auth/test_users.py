@@ -16,7 +16,6 @@ from swarmpy.errors import (
     NotFound,
     PermissionDenied,
     TokenRefused,
-    WrongState,
 )
 from swarmpy.manager.api.access.users import Users
 from swarmpy.manager.auth.credential_check import PRESENTED
@@ -303,11 +302,3 @@ async def test_a_rejected_request_changes_nothing(swarm):
                 **{"name": "al", "namespace": "a", "role": "edit", **changes}
             )
     assert (await swarm.admin.users(), level(swarm)) == ([], None)
-
-
-async def test_users_need_the_capability_on_every_manager(swarm):
-    async with swarm.store.update() as tx:
-        with tx.nodes.edit("m2") as node:
-            node.description.capabilities.remove("users")
-    with pytest.raises(WrongState, match="cannot add a user"):
-        await swarm.admin.add_user("alice", "a", role="edit")

@@ -2,7 +2,6 @@
 
 import pytest
 
-from swarmpy.core.cluster.capabilities import RELEASE_0_6
 from swarmpy.errors import InvalidInput
 from swarmpy.manager.api.logs import Logs
 from swarmpy.pb.control_pb2 import LogsRequest
@@ -49,14 +48,6 @@ async def answer(swarm, agent, *times, is_complete=True):
     await settle()
 
 
-async def downgrade(swarm, node_id):
-    def decide(tx):
-        with tx.nodes.edit(node_id) as node:
-            node.description.capabilities[:] = sorted(RELEASE_0_6)
-
-    await swarm.ctx.write(decide)
-
-
 async def test_nodes_without_a_task_are_asked_too_and_lines_are_merged(shop):
     first, second = await shop.connect("w1"), await shop.connect("w2")
     sent, call = await search(shop, stack="shop", services=["web", "old"], retained=True)
@@ -86,25 +77,6 @@ async def test_a_node_that_dies_during_a_search_is_reported(shop, is_complete):
     await answer(shop, agent, 1, is_complete=is_complete)
     assert (len(texts(sent, "lines")), call.done()) == (1, True)
     assert any("interrupted" in warning for warning in texts(sent, "warnings")) != is_complete
-
-
-async def test_an_old_node_sends_the_lines_of_its_containers_with_a_notice(shop):
-    agent = await shop.connect("w1")
-    await downgrade(shop, "w1")
-    sent, _ = await search(shop, {"until_ms": 1}, target="shop_web", retained=True)
-    await answer(shop, agent, 1, 2, is_complete=False)
-    assert texts(sent, "warnings") == []
-    assert [line.at_ms for line in texts(sent, "lines")] == [1]
-    assert any("too old" in notice for notice in texts(sent, "notices"))
-
-
-async def test_an_old_node_gets_no_pattern(shop):
-    agent = await shop.connect("w1")
-    await downgrade(shop, "w1")
-    sent, _ = await search(shop, {"grep": "a"}, target="shop_web")
-    await search(shop, {"grep": "a", "follow": True}, target="shop_web")
-    assert "logs" not in agent.kinds()
-    assert "too old" in texts(sent, "warnings")[0]
 
 
 async def test_an_invalid_pattern_reaches_no_node(shop):

@@ -3,7 +3,7 @@
 import pytest
 
 from swarmpy.core.routes.hosts.host_certificates import LETS_ENCRYPT, OrderFailed
-from swarmpy.errors import InvalidInput, WrongState
+from swarmpy.errors import InvalidInput
 from swarmpy.manager.api.cluster import Clusters
 from swarmpy.manager.certs.acme import Order, RenewalInfo
 from swarmpy.manager.certs.acme_certificates import AcmeIssuer
@@ -11,11 +11,10 @@ from swarmpy.manager.certs.host_certificates import HostCertificateIssuer
 from swarmpy.manager.dispatcher.certificates import server_certificates
 from swarmpy.pb.control_pb2 import GetClusterRequest, UpdateClusterRequest
 from swarmpy.pb.http_pb2 import RouteTls, ServerCertificate
-from swarmpy.pb.objects_pb2 import Certificate, Node
-from swarmpy.pb.specs_pb2 import AcmeExternalAccount, AcmeSettings, ClusterSpec, NodeSpec
-from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER
+from swarmpy.pb.objects_pb2 import Certificate
+from swarmpy.pb.specs_pb2 import AcmeExternalAccount, AcmeSettings, ClusterSpec
 from tests.manager.api.test_routes import deploy, shop
-from tests.manager.one_manager import AUTHORITY, leader_context, put
+from tests.manager.one_manager import AUTHORITY, leader_context
 from tests.manager.stopped_clock import StoppedClock
 
 HOUR_S, DAY_S = 3600, 86400
@@ -200,13 +199,6 @@ async def test_an_invalid_external_account_is_rejected_without_showing_the_key(
     with pytest.raises(InvalidInput, match=field) as raised:
         await swarm.configure(AcmeExternalAccount(key_id=key_id, hmac_key=key), directory=directory)
     assert key not in f"{raised.value} {raised.value.remedy}"
-
-
-async def test_a_manager_that_would_return_the_key_prevents_storing_it(swarm):
-    await put(swarm.ctx.store, nodes=[Node(id="old", spec=NodeSpec(role=NODE_ROLE_MANAGER))])
-    with pytest.raises(WrongState, match="older version"):
-        await swarm.configure(EXTERNAL, directory=STAGING)
-    assert not swarm.ctx.store.view.cluster.spec.acme.directory
 
 
 async def test_the_cluster_ca_serves_a_host_until_its_first_order_is_done(swarm):

@@ -17,9 +17,8 @@ from swarmpy.manager.health.certificates import dns_problems
 from swarmpy.manager.queries.route_status import problems_of_route
 from swarmpy.pb.control_pb2 import GetBackupRequest, GetClusterRequest, UpdateClusterRequest
 from swarmpy.pb.http_pb2 import RouteTls
-from swarmpy.pb.objects_pb2 import Account, DnsChallengeRecord, Node
-from swarmpy.pb.specs_pb2 import AcmeDnsSettings, ClusterSpec, NodeSpec
-from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER
+from swarmpy.pb.objects_pb2 import Account, DnsChallengeRecord
+from swarmpy.pb.specs_pb2 import AcmeDnsSettings, ClusterSpec
 from swarmpy.security.host_certificate import read_host_certificate
 from tests.manager.api.test_routes import deploy, shop
 from tests.manager.one_manager import AUTHORITY, Sent, leader_context, put
@@ -301,14 +300,6 @@ async def test_a_route_that_predates_its_domain_needs_a_certificate_or_approval(
         await swarm.configure(APEX)
     await swarm.configure(APEX, acme_dns_approve_routes=True)
     await swarm.configure(APEX, "eu.shop.test")
-
-
-async def test_an_older_manager_prevents_a_provider_and_a_wildcard(swarm):
-    await put(swarm.ctx.store, nodes=[Node(id="old", spec=NodeSpec(role=NODE_ROLE_MANAGER))])
-    settings = {"provider": "cloudflare", "domains": [APEX], "credentials": {"auth_token": "t"}}
-    for change in (swarm.update(AcmeDnsSettings(**settings)), swarm.route(WILDCARD)):
-        with pytest.raises(WrongState, match="acme-dns"):
-            await change
 
 
 @pytest.mark.slow

@@ -6,7 +6,7 @@ from swarmpy.errors import InvalidInput
 from swarmpy.manager.dispatcher.ingress import ingress_assignments
 from swarmpy.manager.queries.route_status import problems_of_route
 from swarmpy.pb.specs_pb2 import ClusterSpec
-from tests.manager.kubernetes.swarm import upgraded
+from tests.manager.kubernetes.swarm import migrated
 from tests.manager.tenants import stack
 
 PROTECTED = {
@@ -19,8 +19,7 @@ PROTECTED = {
 
 @pytest.fixture
 async def swarm():
-    async with upgraded() as swarm:
-        await swarm.upgrade()
+    async with migrated() as swarm:
         await swarm.admin.apply_objects(stack(routes=[PROTECTED]))
         yield swarm
 

@@ -3,20 +3,14 @@
 import pytest
 
 from swarmpy.core.cluster.capabilities import (
-    CAPABILITIES,
-    RELEASE_0_3,
-    RELEASE_0_4,
-    RELEASE_0_5,
     RELEASE_0_7,
 )
 from swarmpy.core.cluster.protocol_versions import SUPPORTED, VersionRange, from_wire, to_wire
 from swarmpy.core.model.node import is_incompatible
 from swarmpy.errors import WrongState
-from swarmpy.pb.objects_pb2 import Network
-from swarmpy.pb.specs_pb2 import NetworkSpec
 from swarmpy.pb.types_pb2 import NODE_STATE_READY
 from tests.manager.fake_agent import FakeAgent
-from tests.manager.one_manager import hello, manager_peer, put, worker
+from tests.manager.one_manager import hello, manager_peer, worker
 from tests.manager.stopped_clock import settle
 
 
@@ -34,21 +28,15 @@ async def connect(swarm, peer, capabilities=RELEASE_0_7, **versions):
     return agent
 
 
-async def test_a_node_of_release_0_6_is_admitted_and_gets_the_leaders_versions(swarm):
-    agent = await connect(swarm, worker("w1"), dispatcher=(1, 2))
+async def test_a_node_of_release_0_7_is_admitted_and_gets_the_leaders_versions(swarm):
+    agent = await connect(swarm, worker("w1"))
     assert from_wire(agent.last("welcome").protocols) == SUPPORTED
 
 
 @pytest.mark.parametrize(
     ("names", "dispatcher"),
-    [
-        ((), (1, 1)),
-        ((), (1, 2)),
-        (RELEASE_0_3, (1, 2)),
-        (RELEASE_0_4, (1, 2)),
-        (RELEASE_0_5, (1, 2)),
-    ],
-    ids=["0.1", "0.2", "0.3", "0.4", "0.5"],
+    [((), (1, 1)), ((), (1, 2)), (RELEASE_0_7 - {"retained-logs"}, (2, 2))],
+    ids=["0.1", "0.2", "a capability less"],
 )
 @pytest.mark.parametrize("peer", [worker("w1"), manager_peer("w1")], ids=["worker", "manager"])
 async def test_an_older_release_is_refused_until_it_is_upgraded(swarm, peer, names, dispatcher):
@@ -99,16 +87,3 @@ async def test_two_nodes_that_each_match_the_leader_must_also_match_each_other(s
     old.disconnect()
     await settle()
     assert (await connect(swarm, worker("w2"), gossip=(2, 2))).error is None
-
-
-async def test_a_node_that_would_misread_a_gateway_is_refused_while_the_network_exists(swarm):
-    spec = NetworkSpec(name="mail", subnet="10.9.0.0/24", gateway="10.9.0.1")
-    await put(swarm.ctx.store, networks=[Network(id="net", spec=spec)])
-    agent = await connect(swarm, worker("w1"))
-    assert isinstance(agent.error, WrongState)
-    assert agent.received == []
-    assert "mail" in swarm.ctx.store.view.nodes.get("w1").status.incompatibility
-    assert (await connect(swarm, worker("w1"), capabilities=CAPABILITIES)).error is None
-    async with swarm.ctx.store.update() as tx:
-        tx.networks.delete("net")
-    assert (await connect(swarm, worker("w1"))).error is None

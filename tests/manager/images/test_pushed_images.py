@@ -15,7 +15,6 @@ from swarmpy.agent.images.lazy import PushedImages
 from swarmpy.client.client import Client
 from swarmpy.client.push.image_upload import push_without_layers
 from swarmpy.client.transport.connection import Connection
-from swarmpy.core.cluster.capabilities import CAPABILITIES, RELEASE_0_1, RELEASE_0_6
 from swarmpy.core.cluster.protocol_versions import SUPPORTED, to_wire
 from swarmpy.core.container.images import bind_pushed_images
 from swarmpy.core.container.pushed_images import engine_reference, subject_of
@@ -29,7 +28,6 @@ from swarmpy.errors import (
     StorageCorrupt,
     StorageFull,
     Unavailable,
-    WrongState,
 )
 from swarmpy.images.archive import ZSTD_MAGIC
 from swarmpy.manager.dispatcher.assignments import assignments_for
@@ -37,7 +35,6 @@ from swarmpy.manager.dispatcher.balancers import Balancers
 from swarmpy.manager.images import keeper
 from swarmpy.manager.images.queries import may_fetch
 from swarmpy.manager.server import ResponseWriter
-from swarmpy.manager.version_gate import require_can_manage
 from swarmpy.pb.audit_pb2 import AUDIT_OUTCOME_STARTED, AUDIT_OUTCOME_SUCCEEDED, AuditQuery
 from swarmpy.pb.images_pb2 import ImageOffer, ImageSummary, PushImageStart
 from swarmpy.pb.objects_pb2 import ROLLOUT_STATE_UPDATING, Task
@@ -119,12 +116,6 @@ class Swarm:
 
     async def set_engine(self, node_id, engine):
         await self.edit_node(node_id, lambda node: setattr(node.description, "engine", engine))
-
-    async def set_capabilities(self, node_id, names):
-        def change(node):
-            node.description.capabilities[:] = sorted(names)
-
-        await self.edit_node(node_id, change)
 
     def holders(self):
         return sorted(list(self.store.view.pushed_images)[-1].node_ids)
@@ -238,7 +229,6 @@ async def test_a_copy_in_the_engine_needs_no_export_until_it_is_pruned(swarm):
 async def one_host(swarm, monkeypatch):
     """Only w1 has an engine, and the clients build on it."""
     for node in list(swarm.store.view.nodes):
-        await swarm.set_capabilities(node.id, CAPABILITIES)
         await swarm.set_engine(node.id, "docker 28" if node.id == "w1" else "process")
     swarm.driver, swarm.engines["w1"].docker = "overlay2", swarm.directory / "bin"
     monkeypatch.setattr(Connection, "is_local", True)
@@ -290,15 +280,11 @@ async def test_an_unexported_image_that_the_engine_has_lost_can_be_pushed_again(
     assert (one_host.holders(), exports(one_host)) == (["w1"], 0)
 
 
-@pytest.mark.parametrize(
-    "reason", ["another engine", "release 0.6", "no content id", "two engines"]
-)
+@pytest.mark.parametrize("reason", ["another engine", "no content id", "two engines"])
 async def test_an_image_is_exported_if_it_cannot_stay_in_the_engine(one_host, reason):
     match reason:
         case "another engine":
             one_host.engines["w1"].docker = None
-        case "release 0.6":
-            await one_host.set_capabilities("w1", RELEASE_0_6)
         case "no content id":
             one_host.driver = "overlayfs"
         case "two engines":
@@ -606,16 +592,3 @@ async def test_a_push_to_the_default_namespace_is_pointed_out_to_a_stack(swarm):
     with call_warnings.handled_by(warnings.append):
         await swarm.deploy()
     assert "swarmpy image push app:1 --namespace a" in warnings[0]
-
-
-async def test_a_manager_must_know_pushed_images_once_one_is_stored(swarm):
-    await swarm.push(ONE)
-    with pytest.raises(WrongState, match=r"this swarm uses: .*pushed-images"):
-        require_can_manage(swarm.store.view, "w3", RELEASE_0_1)
-
-
-async def test_nothing_is_stored_while_a_manager_runs_the_first_release(swarm):
-    await swarm.edit_node("m2", lambda node: node.description.ClearField("protocols"))
-    with pytest.raises(WrongState, match=r"cannot push an image: .* m2"):
-        await swarm.push(ONE)
-    assert not swarm.store.view.cluster.pushed_images_format

@@ -1,4 +1,4 @@
-"""Two upgraded managers, and shorthands for writing and reading Kubernetes objects."""
+"""Two managers that store Kubernetes objects, and shorthands for writing and reading those."""
 
 import asyncio
 import json
@@ -6,25 +6,16 @@ from contextlib import aclosing, asynccontextmanager
 
 import yaml
 
-from swarmpy.core.cluster.protocol_versions import SUPPORTED, to_wire
 from swarmpy.core.model.kubernetes.kubernetes_object import object_of
 from swarmpy.kubernetes.machinery.defaults import apply_defaults
 from swarmpy.pb.control_pb2 import KubernetesWrite
 from tests.manager.tenants import tenants
 
 
-async def upgrade(store, *node_ids):
-    async with store.update() as tx:
-        for node_id in node_ids:
-            with tx.nodes.edit(node_id) as node:
-                node.description.protocols.extend(to_wire(SUPPORTED))
-
-
 @asynccontextmanager
-async def upgraded(audit_dir=None):
+async def migrated(audit_dir=None):
     async with tenants(audit_dir) as swarm:
-        await upgrade(swarm.store, "m1", "m2")
-        await until(swarm, lambda: row(swarm, "Deployment", "web", "b"))
+        await swarm.managers.start_migration()
         yield swarm
 
 

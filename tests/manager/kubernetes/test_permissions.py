@@ -15,13 +15,13 @@ from tests.manager.kubernetes.swarm import (
     config_map,
     delete,
     deployment,
+    migrated,
     new,
     put,
     row,
     snapshot,
     stored,
     until,
-    upgraded,
     using,
     write,
 )
@@ -36,7 +36,7 @@ ED = "system:serviceaccount:a:ed"
 
 @pytest.fixture
 async def swarm(tmp_path):
-    async with upgraded(tmp_path) as running:
+    async with migrated(tmp_path) as running:
         yield running
 
 

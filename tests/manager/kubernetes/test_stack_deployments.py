@@ -5,7 +5,7 @@ import pytest
 from swarmpy.core.stack.objects import NOT_IN_COMPOSE
 from swarmpy.manifest.load import load_stack_text
 from swarmpy.pb.specs_pb2 import StackSpec
-from tests.manager.kubernetes.swarm import config_map, new, row, upgraded, write
+from tests.manager.kubernetes.swarm import config_map, migrated, new, row, write
 from tests.manager.tenants import stack
 
 RBAC = "rbac.authorization.k8s.io/v1"
@@ -43,7 +43,7 @@ def names(swarm):
 
 
 async def test_deployments_plans_and_rollbacks_keep_the_access_of_a_team():
-    async with upgraded() as swarm:
+    async with migrated() as swarm:
         await swarm.admin.deploy(compose("demo:1"))
         await write(swarm.admin, *TEAM, config_map())
         before = names(swarm)
@@ -63,7 +63,7 @@ async def test_deployments_plans_and_rollbacks_keep_the_access_of_a_team():
 
 
 async def test_a_program_removes_only_what_its_previous_deployment_declared():
-    async with upgraded() as swarm:
+    async with migrated() as swarm:
         await swarm.admin.deploy(stack(accounts=[{"name": "a_x"}, {"name": "a_y"}]).stacks[0])
         await swarm.admin.deploy(stack(accounts=[{"name": "a_x"}]).stacks[0])
         assert names(swarm)["accounts"] == ["a_ed", "a_x"]
@@ -73,7 +73,7 @@ async def test_a_program_removes_only_what_its_previous_deployment_declared():
 
 @pytest.mark.parametrize("extra", ["", INLINE_SECRET])
 async def test_a_compose_file_keeps_what_a_program_has_deployed(extra):
-    async with upgraded() as swarm:
+    async with migrated() as swarm:
         await swarm.admin.deploy(stack(accounts=[{"name": "a_x"}]).stacks[0])
         await swarm.admin.deploy(compose("demo:1", extra))
         assert names(swarm)["accounts"] == ["a_ed", "a_x"]

@@ -2,26 +2,24 @@
 
 import pytest
 
-from swarmpy.errors import AlreadyExists, InvalidInput, StateConflict, WrongState
+from swarmpy.errors import AlreadyExists, InvalidInput, StateConflict
 from swarmpy.pb.control_pb2 import KubernetesWrite, ObjectName
 from swarmpy.pb.specs_pb2 import ServiceSpec
-from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER
 from swarmpy.rpc.call_warnings import handled_by
 from tests.manager.kubernetes.swarm import (
     config_map,
     delete,
     deployment,
+    migrated,
     new,
     put,
     row,
     snapshot,
     stored,
     until,
-    upgraded,
     using,
     write,
 )
-from tests.manager.tenants import tenants
 
 WIDGETS = """
 apiVersion: apiextensions.k8s.io/v1
@@ -42,7 +40,7 @@ spec:
 
 @pytest.fixture
 async def swarm():
-    async with upgraded() as running:
+    async with migrated() as running:
         yield running
 
 
@@ -245,10 +243,6 @@ async def test_deleting_a_namespace_deletes_its_objects(swarm):
     namespace = new("v1", "Namespace", "gone", "")
     lease = new("coordination.k8s.io/v1", "Lease", "lock", "gone", spec={})
     await write(swarm.admin, lease, deployment(namespace="gone"), namespace)
-    async with swarm.store.update() as tx:
-        for node in swarm.store.view.nodes:
-            with tx.nodes.edit(node.id) as edited:
-                edited.description.capabilities.append("scoped-logins")
     await swarm.admin.login_registry("r.test", "me", "x", namespace="gone")
     await write(swarm.admin, delete(namespace))
     await until(swarm, lambda: not swarm.store.view.kubernetes_objects.by("namespace", "gone"))
@@ -264,16 +258,3 @@ async def test_custom_resources_need_their_definition_and_go_with_it(swarm):
     assert row(swarm, "Widget", "w").resource == "widgets"
     await write(swarm.admin, delete(WIDGETS))
     await until(swarm, lambda: row(swarm, "Widget", "w") is None)
-
-
-async def test_nothing_is_stored_while_a_manager_is_old():
-    async with tenants() as swarm:
-        with pytest.raises(WrongState, match="cannot write Kubernetes objects") as refused:
-            await write(swarm.admin, config_map())
-        assert "docs/operations/upgrades.md" in refused.value.remedy
-        assert not [one for one in await snapshot(swarm.admin) if hasattr(one, "json")]
-
-
-async def test_an_old_node_cannot_become_a_manager_afterwards(swarm):
-    with pytest.raises(WrongState, match="cannot be a manager"):
-        await swarm.admin.update_node("w1", role=NODE_ROLE_MANAGER)

@@ -5,7 +5,6 @@ import time
 
 import pytest
 
-from swarmpy.core.cluster.capabilities import METRIC_RANGES
 from swarmpy.manager.metric_history import copies, files
 from swarmpy.manager.metric_history.periods import HOUR_MS, Period, improvements, sample_values
 from swarmpy.pb.metric_files_pb2 import CopyMetricFilesResponse
@@ -28,13 +27,6 @@ async def store(managers, node_id, *periods):
     assert await managers.archives[node_id].store(contents, 0)
 
 
-async def upgrade(managers):
-    async with managers.stores["m1"].update() as tx:
-        for node_id in managers.managers:
-            with tx.nodes.edit(node_id) as node:
-                node.description.capabilities.append(METRIC_RANGES.name)
-
-
 async def until_both_have(directory, periods):
     expected = {period.file_name for period in periods}
     async with asyncio.timeout(30):
@@ -55,19 +47,21 @@ async def test_the_leader_and_a_follower_catch_up_with_each_other_in_one_round(
     async with two_managers(history_dir=tmp_path) as managers:
         await store(managers, "m1", summary(1), summary(2), summary(3), summary(4, samples=1))
         await store(managers, "m2", summary(4, samples=9), summary(5))
-        await upgrade(managers)
+        for node_id, manager in managers.managers.items():
+            await copies.HistoryCopies(manager._ctx, managers.transports[node_id]).copy()
         await until_both_have(tmp_path, [*map(summary, (1, 2, 3, 5)), summary(4, samples=9)])
 
 
 async def test_a_manager_whose_disk_was_full_catches_up_later(tmp_path, monkeypatch):
     monkeypatch.setattr(copies, "COPY_INTERVAL_S", 0.01)
     async with two_managers(history_dir=tmp_path) as managers:
-        await store(managers, "m1", summary(1))
         await store(managers, "m2")
         (tmp_path / "m2" / "partial").symlink_to("/dev/full")
-        await upgrade(managers)
+        await store(managers, "m1", summary(1))
+        channels = managers.transports["m2"].channels
+        earlier_rounds = len(channels)
         async with asyncio.timeout(30):
-            while len(managers.transports["m2"].channels) < 2:
+            while len(channels) < earlier_rounds + 2:
                 await asyncio.sleep(0.01)
         assert not names(tmp_path / "m2")
         (tmp_path / "m2" / "partial").unlink()
@@ -80,8 +74,7 @@ async def test_a_received_name_is_never_used_as_a_path(tmp_path, monkeypatch):
         return CopyMetricFilesResponse(files={name: {} for name in offered})
 
     monkeypatch.setattr(copies.HistoryCopies, "copy_metric_files", respond)
-    async with two_managers(history_dir=tmp_path) as managers:
-        await upgrade(managers)
+    async with two_managers(history_dir=tmp_path):
         await until_both_have(tmp_path, [summary(2)])
     assert not names(tmp_path)
 
@@ -89,7 +82,6 @@ async def test_a_received_name_is_never_used_as_a_path(tmp_path, monkeypatch):
 @pytest.mark.parametrize("times", [{}, {"since_ms": 1}])
 async def test_a_new_service_with_an_old_name_has_no_history(times):
     async with tenants() as swarm:
-        await swarm.upgrade()
         old = swarm.service("b_web")
         values = sample_values({}, {old.id: [1, 2]})
         swarm.managers.archives["m1"].add(time.time_ns() // 1_000_000 - 1000, values)

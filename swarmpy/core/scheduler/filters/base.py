@@ -91,7 +91,7 @@ class TaskRequirements:
             plugins_of(task),
             task.spec.priority,
             task.pod_security,
-            capabilities_for(task.spec, task.pod_security),
+            capabilities_for(task.spec),
             _unlocated(task),
             tuple(task.image_platforms[:]),
             task.needs_snapshots,

@@ -13,7 +13,6 @@ from swarmpy.core.model.node import (
     is_schedulable,
     task_obstacle,
 )
-from swarmpy.core.model.standby import snapshots_error
 from swarmpy.core.scheduler.constraint import NODE_LABEL, Constraint, find_value, matches, parse
 from swarmpy.core.scheduler.filters.base import Filter, TaskRequirements, platform_key
 from swarmpy.core.scheduler.node_info import NodeInfo
@@ -331,16 +330,17 @@ class Snapshots(Filter):
         return requirements.needs_snapshots
 
     def passes(self, requirements: TaskRequirements, info: NodeInfo) -> bool:
-        return not snapshots_error(info.node)
+        return not info.node.description.snapshots_error
 
     def describe(self, requirements: TaskRequirements) -> str:
         return "btrfs for a volume with a standby"
 
     def explain(self, requirements: TaskRequirements, info: NodeInfo) -> str:
-        return f"needs {self.describe(requirements)}; {snapshots_error(info.node) or 'it has that'}"
+        found = info.node.description.snapshots_error or "it has that"
+        return f"needs {self.describe(requirements)}; {found}"
 
     def remedy(self, requirements: TaskRequirements, info: NodeInfo) -> str:
         return (
-            f"make btrfs available on {info.name} ({snapshots_error(info.node)}), "
+            f"make btrfs available on {info.name} ({info.node.description.snapshots_error}), "
             "or remove standby from the volume"
         )

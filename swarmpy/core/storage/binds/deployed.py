@@ -1,6 +1,6 @@
 """Derives the descriptions of bind sources from the deployed stack.
 
-Older clients, and the SDK without `bind_sources`, send only absolute paths of their own machine.
+The SDK without `bind_sources` sends only absolute paths of its own machine.
 Taken as paths on the nodes, these would replace the project files and directories that a stack has.
 """
 

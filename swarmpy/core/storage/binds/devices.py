@@ -38,7 +38,7 @@ def locate_devices(spec: StackSpec, state: BindState, tasks: Iterable[Task]) -> 
         in_use = {task.node_id for task in running if task.service_name == name}
         # A change of the nodes would restart the tasks.
         is_settled = in_use and in_use <= possible and not state.restarts_anyway(name, container)
-        if is_global(workload) or not state.can_store_device_nodes:
+        if is_global(workload):
             node_ids = set()
         elif possible and not is_settled:
             # A node that does not respond now may still have them.

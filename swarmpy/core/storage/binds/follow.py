@@ -58,8 +58,8 @@ class Follower:
     def query(self) -> Delivery | None:
         """None if there is nothing that could be delivered."""
         source, is_own = self.source, stack_of(self.path) == self.source.stack
-        is_able = self.state.delivering_nodes >= self.node_ids | self._created
-        if self._is_data or not (is_own and is_able and is_directory(self._tree)):
+        are_members = self.state.nodes.keys() >= self.node_ids | self._created
+        if self._is_data or not (is_own and are_members and is_directory(self._tree)):
             return None
         is_undoing = not source.project.name and self._deployed and self._deployed.has_cache
         return Delivery(
@@ -95,7 +95,7 @@ class Follower:
             return
         # Without a record on the node, only the digest tells what the seed was.
         is_spare = self.path == source.path or (reports and all(x.has_record for x in reports))
-        is_new = source.can_seed and state.can_store_directories and state.has_new_files(source)
+        is_new = source.can_seed and state.has_new_files(source)
         if is_new and (self._created or is_spare):
             self.plan.digests[source.name] = source.digest
         tree = None if self._is_data else self._deployed_tree
@@ -196,7 +196,7 @@ class Follower:
             if source.project.error:
                 reason = f"it {source.project.error}"
             elif stack_of(self.path):
-                reason = "a node does not respond, has lost it or runs an older version"
+                reason = "a node does not respond or has lost it"
             else:
                 reason = f"SwarmPy does not write to {self.path} on the node"
             finding = binds.LOCAL_FILES_NOT_SENT(source.name, target=target, reason_text=reason)

@@ -273,8 +273,7 @@ class _Locator:
             return
         state = self.state
         eligible = {name: state.eligible(self.workloads[name]) for name in names}
-        is_blocked = source.can_seed and not state.can_store_directories
-        unable = set(state.nodes) if is_blocked else state.unable(case.path)
+        unable = state.unable(case.path)
         if any(one & unable for one in eligible.values()):
             return
         if not state.allows_host_paths and stack_of(case.path) != source.stack:

@@ -19,7 +19,6 @@ import shlex
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
-from swarmpy.core.cluster.capabilities import STACK_DIRECTORIES
 from swarmpy.core.findings.catalogue import binds
 from swarmpy.core.model.binds import is_below
 from swarmpy.core.model.pod import mount_path
@@ -58,7 +57,7 @@ def resolve(
 
     Raises:
         InvalidInput: it has local data that cannot travel, or it has travelled and is now absent.
-        WrongState: a node that may have it does not respond, or a manager lacks a capability.
+        WrongState: a node that may have it does not respond.
     """
     case = _locate(source, [workloads[name] for name in source.workloads], state)
     if isinstance(case, OnNodes) and needs_placeholder(source, case.path, workloads, state):
@@ -191,11 +190,6 @@ def _without_holder(
     if source.has_local_data and (not source.can_seed or state.holders(stable)):
         require_response(source, eligible, state)
         raise _cannot_travel(source, state, is_parent=is_parent)
-    if eligible and not state.can_store_directories:
-        raise WrongState(
-            f"{source.name} needs the capability {STACK_DIRECTORIES.name} on all managers",
-            remedy="upgrade and start them (docs/operations/upgrades.md), or use a named volume",
-        )
     return OnNodes(stable)
 
 

@@ -4,7 +4,6 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
 
-from swarmpy.core.cluster.capabilities import OPTIONAL_TIMEZONE, has_capability
 from swarmpy.core.model.binds import TIMEZONE_PATH, bind_mounts
 from swarmpy.core.model.events import node_name
 from swarmpy.core.model.file_versions import secret_references
@@ -28,11 +27,6 @@ from swarmpy.pb.types_pb2 import Mount
 NAMES_MAX = 5
 
 
-def omits_mount(node: Node, path: str) -> bool:
-    """Return whether a node that lacks a source starts its tasks without that mount."""
-    return path == TIMEZONE_PATH and has_capability(node, OPTIONAL_TIMEZONE)
-
-
 @dataclass(frozen=True)
 class BindState:
     nodes: Mapping[str, Node]
@@ -45,14 +39,8 @@ class BindState:
     """The sources that a task of the stack has started with."""
     allows_host_paths: bool = True
     """False under a Pod Security Standard. Paths that the stack may not mount are unknown then."""
-    can_store_directories: bool = True
-    """Whether all managers have the capability `STACK_DIRECTORIES`."""
-    can_store_device_nodes: bool = True
-    """Whether all managers know `ContainerSpec.device_node_ids`."""
     host_paths: Sequence[Volume] = ()
     """The rows that record where the data at host paths is."""
-    delivering_nodes: set[str] = field(default_factory=set)
-    """Those with the capability `DELIVERED_FILES`, if all managers have it."""
     file: StackSpec | None = None
     """The whole file, if only some of its services are deployed."""
     anonymous_volumes: Sequence[Volume] = ()
@@ -83,8 +71,7 @@ class BindState:
 
     def omitting(self, path: str) -> set[str]:
         """Return the nodes that do not have a path, and start tasks without its mount."""
-        missing = self._with(path, PATH_STATE_MISSING)
-        return {key for key in missing if omits_mount(self.nodes[key], path)}
+        return self._with(path, PATH_STATE_MISSING) if path == TIMEZONE_PATH else set()
 
     def unable(self, path: str) -> set[str]:
         """Return the nodes that cannot tell, or that were not asked."""

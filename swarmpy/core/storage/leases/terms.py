@@ -3,7 +3,6 @@
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Final, NamedTuple
 
-from swarmpy.core.cluster.capabilities import VOLUME_STANDBYS, has_capability
 from swarmpy.core.model.events import node_display_name
 from swarmpy.core.model.standby import failover_after_s, fails_over_automatically, has_standby_on
 from swarmpy.core.network.kubernetes_service import HOST_NETWORK
@@ -64,8 +63,6 @@ def transfer_port(node: Node) -> int:
 
 def fence_error(node: Node) -> str:
     """Return why a node cannot be the source or the standby of a volume with a lease, or ""."""
-    if not has_capability(node, VOLUME_STANDBYS):
-        return "it runs an older version of SwarmPy"
     if node.description.fence_error:
         return node.description.fence_error
     return "" if transfer_port(node) else "its transfer port is disabled"

@@ -9,7 +9,7 @@ from typing import Final
 from swarmpy.core.model.clock_steps import is_in_future
 from swarmpy.core.model.events import lost_node_hint, start_hint
 from swarmpy.core.model.node import has_lost_engine, is_down, is_drained, is_ready, reboot_phase
-from swarmpy.core.model.standby import interval_s, snapshots_error
+from swarmpy.core.model.standby import interval_s
 from swarmpy.core.model.volumes import data_kind, describe
 from swarmpy.core.storage.standby.leftovers import is_former_source
 from swarmpy.core.storage.standby.status import (
@@ -265,7 +265,7 @@ class _Nodes:
         if not is_ready(node):
             remedy = f"{start_hint(node, node.id)}; or add a node"
             raise Unavailable(f"node {name} is down", remedy=remedy)
-        if reason := snapshots_error(node):
+        if reason := node.description.snapshots_error:
             raise WrongState(
                 f"node {name} cannot store snapshots: {reason}",
                 remedy="see the requirements in docs/guides/standby.md",

@@ -13,7 +13,7 @@ Binding copies and removes nothing: the other nodes that have a copy become the 
 """
 
 from collections import Counter
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from copy import deepcopy
 from dataclasses import dataclass
 from itertools import product
@@ -155,8 +155,6 @@ class BindingState:
     now_ms: int = 0
     is_enabled: bool = True
     """False if the cluster setting `per_node_volumes` is on."""
-    can_exempt: Callable[[], bool] = lambda: True
-    """Whether all managers know the bindings SHARED and DISPOSABLE."""
 
 
 def undeclared_volume(name: str) -> Volume:
@@ -245,7 +243,7 @@ def with_compose_data(volume: Volume, users: VolumeUsers, state: BindingState) -
 def reconcile(volume: Volume, users: VolumeUsers, state: BindingState) -> tuple[Action, ...]:
     """Return the actions that store a volume's binding. A volume without an id is created."""
     changed, nodes = decided(volume, users, state), state.nodes
-    if changed is volume or (changed.binding in BINDINGS.values() and not state.can_exempt()):
+    if changed is volume:
         return ()
     tasks = users.tasks()
     written = {task.node_id for task in tasks if task.status.started_at_ms}

@@ -7,7 +7,6 @@ If one has a copy that the backup does not know, an operator chooses with `swarm
 
 from collections.abc import Mapping
 
-from swarmpy.core.cluster.capabilities import VOLUME_MOVES, has_capability
 from swarmpy.core.findings.causes import set_message
 from swarmpy.core.model.events import node_name
 from swarmpy.core.model.volumes import has_identity, is_before_switch
@@ -28,9 +27,7 @@ def begin(volume: Volume, before: Nodes, kept: Nodes) -> None:
         return
     owner = owner_id(volume)
     check = CopyCheck(
-        awaited_node_ids=sorted(
-            key for key, node in kept.items() if key != owner and has_capability(node, VOLUME_MOVES)
-        ),
+        awaited_node_ids=sorted(key for key in kept if key != owner),
         known_identities={
             **{key: volume.found_identities.get(key, "") for key in volume.candidate_node_ids},
             **{

@@ -22,7 +22,7 @@ from swarmpy.core.model.service import (
     phase,
     update_pause_reason,
 )
-from swarmpy.core.model.standby import has_standby_on, is_subvolume, snapshots_error
+from swarmpy.core.model.standby import has_standby_on, is_subvolume
 from swarmpy.core.model.task import has_node, is_live, occupies_slot, should_run
 from swarmpy.core.model.volumes import (
     VolumeLookup,
@@ -159,7 +159,7 @@ def plan_move(
     raise CannotBePlaced(
         f"no other node can take volume {volume.spec.name!r}"
         + "".join(f"; {error.message}" for error in errors[:3]),
-        remedy=errors[0].remedy if errors else "add a node, or upgrade the other nodes",
+        remedy=errors[0].remedy if errors else "add a node",
     )
 
 
@@ -205,7 +205,7 @@ def check_restarts(volume: Volume, state: ClusterState) -> None:
 
 def check_can_store(volume: Volume, node: Node, state: ClusterState) -> None:
     """Raise CannotBePlaced unless the node can have the volume as a subvolume."""
-    if cause := snapshots_error(node):
+    if cause := node.description.snapshots_error:
         raise CannotBePlaced(
             f"node {state.name_of(node.id)} cannot store volume {volume.spec.name!r} in btrfs: "
             f"{cause}",

@@ -120,7 +120,7 @@ def read_amount(
             return "", ""
         amount = AMOUNTS[name](GROUPS[group](containers[container_name]))
         if not amount and group == "limits":
-            # Only nodes of 0.3 use the text. Another one would be a new version of stored configs.
+            # No node uses the text, but another one would be a new version of stored configs.
             text = "0" if name == "ephemeral-storage" else ""
             return text, f"{ALLOCATABLE}{name}/{ceil(divisor * NANO)}"
         return str(ceil(amount / divisor)), ""

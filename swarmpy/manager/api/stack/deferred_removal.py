@@ -7,7 +7,6 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 
 from swarmpy.core.allocator.ports import dropped_ports
-from swarmpy.core.cluster.capabilities import DEFERRED_REMOVAL
 from swarmpy.core.findings.catalogue import rollout
 from swarmpy.core.findings.catalogue.traffic import CALLERS_LOSE_NAME
 from swarmpy.core.model.actions import DeleteRow
@@ -25,7 +24,6 @@ from swarmpy.core.storage.writers import shared_source, written_by
 from swarmpy.manager.controllers.retirement import handovers
 from swarmpy.manager.history.route_versions import recorded_routes
 from swarmpy.manager.queries.volumes import volume_finder
-from swarmpy.manager.version_gate import may_use
 from swarmpy.pb.findings_pb2 import Finding
 from swarmpy.pb.objects_pb2 import Retirement, Route, Service
 from swarmpy.pb.specs_pb2 import StackSpec
@@ -49,7 +47,7 @@ class Deferral:
     ) -> None:
         self._tx, self._view, self._spec, self._stack_id = tx, tx.view, spec, stack_id
         self._planned, self._find = planned, volume_finder(tx.view)
-        self._is_active = is_wanted and may_use(tx.view, DEFERRED_REMOVAL)
+        self._is_active = is_wanted
         dropped = map(tx.view.services.get, planned.remove_services if self._is_active else ())
         self._retiring = {row.id: row for row in dropped if self._should_stay(row)}
         self._taken = match_set(spec.routes if self._is_active else ())

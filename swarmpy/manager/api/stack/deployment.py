@@ -49,14 +49,12 @@ from swarmpy.manager.api.stack.stack_warnings import (
     encrypted_values,
     failure_actions,
     hidden_ipv6_clients,
-    ignored_route_options,
     immediate_removals,
     lost_hosts,
     lost_protection,
     missing_trusted_proxy,
     released_hosts,
     shared_hosts,
-    unawaited_outcome,
 )
 from swarmpy.manager.api.stack.upgrade_point import (
     make_point,
@@ -424,12 +422,10 @@ def _apply(
         *released_hosts(tx, stack.id),
         *lost_hosts(tx, whole, stack.id),
         *lost_protection(tx, previous, stack.id),
-        *ignored_route_options(view, spec),
         *missing_trusted_proxy(view, spec),
         *concurrent_deployment(request, revisions, planned),
         *broken_calls(view, planned),
         *failure_actions(view, whole, planned),
-        *unawaited_outcome(request, planned),
         *(() if request.remove_now else immediate_removals(request, planned)),
         *hidden_ipv6_clients(view, planned),
     ):

@@ -5,7 +5,6 @@ from copy import deepcopy
 from dataclasses import dataclass, field, replace
 from functools import partial
 
-from swarmpy.core.cluster.capabilities import ROUTE_CLAIMS
 from swarmpy.core.container.images import NO_DIGESTS
 from swarmpy.core.model.guard import is_guarded
 from swarmpy.core.model.service import dependency_wait, is_job, reports_rollback, runs_to_completion
@@ -54,7 +53,6 @@ from swarmpy.manager.queries.stack_state import (
     deployment_pruning,
 )
 from swarmpy.manager.queries.stack_variables import delete_variables
-from swarmpy.manager.version_gate import may_use
 from swarmpy.pb.objects_pb2 import Network, Service, Stack, Volume
 from swarmpy.pb.specs_pb2 import NetworkSpec, ServiceSpec, StackSpec
 from swarmpy.rpc.call_warnings import warn
@@ -385,7 +383,7 @@ def _write_route_claims(tx: Transaction, stack_id: str, now_ms: int) -> None:
         for row in (tx.view.routes.by("stack_id", stack_id) if written else ())
         if row.retiring or row.id in written_ids or tx.routes.find(row.id) is None
     }
-    if not (written and may_use(tx.view, ROUTE_CLAIMS)):
+    if not written:
         return
     others = (row for row in tx.view.routes if row.id not in predecessors) if predecessors else ()
     contested = {pattern for row in others for pattern, _ in patterns_of(row.spec)}

@@ -3,12 +3,9 @@
 from collections.abc import Iterator, Sequence
 from copy import deepcopy
 
-from swarmpy.core.cluster.capabilities import BACKEND_TLS, TRUSTED_HEADERS, has_capability
 from swarmpy.core.findings.catalogue import rollout, traffic
 from swarmpy.core.findings.catalogue.origin import CONCURRENT_DEPLOYMENT
 from swarmpy.core.findings.catalogue.storage import VOLUMES_DELETED
-from swarmpy.core.model.events import node_display_name
-from swarmpy.core.model.field_search import has_any
 from swarmpy.core.model.file_versions import newest_of
 from swarmpy.core.model.kubernetes.kubernetes_index import TEMPLATE_PATHS
 from swarmpy.core.model.references import networks_of
@@ -22,7 +19,6 @@ from swarmpy.core.routes.hosts.host_claims import (
     patterns_of,
 )
 from swarmpy.core.routes.reports.status import match_keys, shadowed_matches
-from swarmpy.core.routes.role import is_ingress_node
 from swarmpy.core.stack.exposure import exposed_routes
 from swarmpy.core.stack.files import check_empty_secret
 from swarmpy.core.stack.origin import describe_deployer
@@ -154,24 +150,6 @@ def _is_working(view: View, route: Route, host: str) -> bool:
     return any(row.acme and row.chain_pem for row in rows)
 
 
-def ignored_route_options(view: View, spec: StackSpec) -> Iterator[Finding]:
-    """Name the ingress nodes whose version ignores an option of the stack's routes."""
-    for capability, kind in (
-        (BACKEND_TLS, traffic.BACKEND_TLS_UNSUPPORTED),
-        (TRUSTED_HEADERS, traffic.TRUSTED_HEADERS_UNSUPPORTED),
-    ):
-        routes = [route.name for route in spec.routes if has_any(route, capability.fields)]
-        if not routes:
-            continue
-        nodes = sorted(
-            node_display_name(node)
-            for node in view.nodes
-            if is_ingress_node(node) and not has_capability(node, capability)
-        )
-        if nodes:
-            yield kind(*routes, nodes=", ".join(nodes))
-
-
 def missing_trusted_proxy(view: View, spec: StackSpec) -> Iterator[Finding]:
     """Name the routes that accept headers from a trusted proxy, if the swarm has none."""
     routes = [route.name for route in spec.routes if route.trusted_headers]
@@ -229,9 +207,7 @@ def check_migrations(
             name = row.spec.name
             cause = f"the migration {name} of an earlier deployment is still running"
             if not request.dry_run:
-                remedy = (
-                    f"see swarmpy service logs -f {name}; if it hangs, use --take-over (since 0.4)"
-                )
+                remedy = f"see swarmpy service logs -f {name}; if it hangs, use --take-over"
                 since = str(request.waiting_since_ms or now_ms)
                 raise InUse(
                     cause, remedy=remedy, fields={"migration": name, "waiting_since_ms": since}
@@ -301,12 +277,6 @@ def _has_data(view: View, spec: ServiceSpec) -> bool:
         return True
     rows = view.services.by("name", spec.name)
     return any(writes_data(task) for row in rows for task in view.tasks.by("service_id", row.id))
-
-
-def unawaited_outcome(request: DeployStackRequest, planned: StackPlan) -> Iterator[Finding]:
-    """Warn a client that reports success as soon as the tasks of a new service run."""
-    if planned.create_services and not (request.reads_outcome or request.dry_run):
-        yield rollout.OUTCOME_NOT_AWAITED(request.spec.name)
 
 
 def encrypted_values(request: DeployStackRequest) -> Iterator[Finding]:

@@ -7,7 +7,6 @@ from typing import Final
 
 import structlog
 
-from swarmpy.core.cluster.capabilities import VOLUME_STANDBYS, has_capability
 from swarmpy.core.model.actions import Action
 from swarmpy.core.model.events import node_name, volume_event
 from swarmpy.core.model.node import is_down, is_schedulable
@@ -100,13 +99,12 @@ class LeaseKeeper:
     def _decide(self, view: View, volume: Volume) -> tuple[VolumeLease, list[Action]]:
         lease, silence = VolumeLease(), self._renewals.silence(volume)
         source = view.nodes.find(owner_id(volume))
-        is_downgraded = source is not None and not has_capability(source, VOLUME_STANDBYS)
         if rules.revoked_by(volume):
             lease.CopyFrom(volume.standby.lease)
             if has_ended(volume, silence):
                 lease.ended_for = volume.move.id
             return lease, []
-        if volume.standby.lease.terms.source_node_id == owner_id(volume) and not is_downgraded:
+        if volume.standby.lease.terms.source_node_id == owner_id(volume):
             lease.CopyFrom(volume.standby.lease)
         obstacle, actions = None, list[Action]()
         if fails_over_automatically(volume) and not volume.removing and volume.node_ids:

@@ -149,7 +149,7 @@ async def hold_volume(
 
     Raises:
         InUse: the volume already has a hold or a move.
-        WrongState: it is being removed, or a manager runs a release that ignores holds.
+        WrongState: it is being removed.
     """
     hold = Hold(ctx, volume_id, purpose)
     await hold.acquire(node_id=node_id, live=live)

@@ -2,7 +2,6 @@
 
 import pytest
 
-from swarmpy.core.cluster.capabilities import CAPABILITIES, RELEASE_0_6
 from swarmpy.core.findings.finding import is_risk
 from swarmpy.core.storage.binds.absent import PLACEHOLDERS_LABEL
 from swarmpy.errors import InvalidInput, WrongState
@@ -25,10 +24,7 @@ TIMEZONE = "'/etc/timezone:/etc/timezone:ro'"
 
 @pytest.fixture
 def world(tmp_path):
-    world = World(tmp_path)
-    for node in world.nodes.values():
-        node.description.capabilities[:] = sorted(CAPABILITIES)
-    return world
+    return World(tmp_path)
 
 
 def long(source, more="", target="/d"):
@@ -288,8 +284,3 @@ def test_a_missing_time_zone_file_changes_no_spec_and_gets_a_note(world, having)
     assert (plan.spec, plan.create) == (world.load(service(TIMEZONE)).spec, {})
     assert not warnings(plan)
     assert "n2, n3, and is not mounted there" in notes(plan)[0]
-
-
-def test_a_node_of_0_6_needs_the_time_zone_file(world):
-    world.nodes["n1"].description.capabilities[:] = sorted(RELEASE_0_6)
-    assert mounts(world.plan(service(TIMEZONE))) == {"web": [("/etc/timezone", "n2", "n3")]}

@@ -52,7 +52,7 @@ class World:
         self.nodes = {name: node(name) for name in ("n1", "n2", "n3")}
         self.paths = {name: Paths() for name in self.nodes}
         self.deployed, self.started, self.volumes = {}, set(), {}
-        self.allows_host_paths, self.can_store_directories, self.tasks = True, True, []
+        self.allows_host_paths, self.tasks = True, []
         self.anonymous_volumes = []
 
     def write(self, name, text="x", mode=0o644):
@@ -82,12 +82,11 @@ class World:
             self.deployed,
             self.started,
             self.allows_host_paths,
-            self.can_store_directories,
             anonymous_volumes=self.anonymous_volumes,
         )
         cluster = ClusterSnapshot(nodes, self.tasks, EMPTY_CONTEXT, 0, self.volumes.get)
         plan = plan_binds(loaded.spec, loaded.bind_sources, state, cluster)
-        for source in plan.located:  # these nodes cannot deliver edits
+        for source in plan.located:  # these nodes do not report their files
             Follower(source, plan, state, {}.get).finish([])
         validate_stack(plan.spec)
         return plan

@@ -2,7 +2,8 @@
 
 import pytest
 
-from swarmpy.errors import InvalidInput, PermissionDenied, WrongState
+from swarmpy.core.storage.binds.follow import Follower
+from swarmpy.errors import InvalidInput, PermissionDenied
 from swarmpy.pb.binds_pb2 import PATH_STATE_PRESENT as PRESENT
 from tests.core.storage.binds.test_plan import (
     GLOBAL,
@@ -33,9 +34,11 @@ def member(tmp_path):
     return world
 
 
-def test_an_older_node_is_seeded_once_and_each_plan_reports_a_change(world):
+def test_a_directory_that_0_4_has_seeded_stays_and_each_plan_reports_a_change(world, monkeypatch):
     world.write("data/sub/app.ini", "a=1", 0o640)
-    first = world.deploy(DATA)
+    with monkeypatch.context() as patch:
+        patch.setattr(Follower, "query", None)  # that release kept no record of the files
+        first = world.deploy(DATA)
     [paths] = first.create.values()
     file = paths[STABLE].content.entries[-1]
     assert (file.path, file.data, file.mode) == ("sub/app.ini", b"a=1", 0o640)
@@ -68,13 +71,6 @@ def test_a_deployment_that_seeded_only_some_nodes_can_be_repeated(world):
     plan = world.plan(service("'./data:/d'", GLOBAL))
     assert created(plan) == {STABLE: ["n1", "n3"]}
     assert plan.create["n3"][STABLE].content.entries[-1].data == b"x"
-
-
-def test_nothing_is_seeded_while_a_manager_lacks_the_capability(world):
-    world.write("data/file")
-    world.can_store_directories = False
-    with pytest.raises(WrongState, match="stack-directories on all managers"):
-        world.plan(DATA)
 
 
 def test_a_directory_that_exists_only_as_a_parent_does_not_count_as_seeded(world):

@@ -96,7 +96,6 @@ def workers(*node_ids):
             "two nodes": (removed("c", "d"), "the swarm has 2"),
             "the source cannot fence": (with_description("a", fence_error="no nft"), "a: no nft"),
             "the standby cannot fence": (with_description("b", fence_error="no nft"), "b: no nft"),
-            "an old standby": (with_description("b", capabilities=["other"]), "older version"),
             "no transfer port": (with_description("b", listeners=[]), "port is disabled"),
         }
     ),

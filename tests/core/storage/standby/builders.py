@@ -6,7 +6,6 @@ The source is node `a` and the standby is node `b`. A change is a function that 
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
-from swarmpy.core.cluster.capabilities import VOLUME_STANDBYS
 from swarmpy.core.network.reserved_ports import TRANSFER_PORT, TRANSFERS
 from swarmpy.core.scheduler.context import SchedulingContext
 from swarmpy.core.storage.volumes.move_plan import ClusterState
@@ -37,7 +36,6 @@ FAILOVER_AFTER_S = 60.0
 def node(node_id: str) -> Node:
     """Return a ready manager that can store snapshots and fence containers."""
     made = builders.node(node_id, role=NODE_ROLE_MANAGER)
-    made.description.capabilities.append(VOLUME_STANDBYS.name)
     made.description.listeners.add(purpose=TRANSFERS, port=TRANSFER_PORT)
     return made
 

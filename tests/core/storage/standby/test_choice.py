@@ -80,7 +80,6 @@ def test_a_lost_source_is_reported_with_what_can_be_done():
             "is drained": (drained("b"), "cannot take tasks"),
             "fails a constraint": (B_IS_UNFIT, "cannot run data"),
             "has no btrfs": (with_description("b", snapshots_error="no btrfs"), "no btrfs"),
-            "is too old": (with_description("b", capabilities=["other"]), "older version"),
             "has other data": (with_volume(candidate_node_ids=["b"]), "already has data"),
             "keeps the copy from before a move": (
                 with_volume(copies=[{"node_id": "b", "has_volume": True}]),
