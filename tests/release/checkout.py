@@ -1,4 +1,8 @@
-"""Unpacks the releases from git history, so that tests can run them beside the current code."""
+"""Unpacks the releases from git history, so that tests can run them.
+
+Only the latest runs beside the current code. An earlier one runs alone, to store state that the
+current code then opens, or to be refused.
+"""
 
 import contextlib
 import functools
@@ -24,11 +28,13 @@ RELEASES = {
 FIRST, *_, LATEST = RELEASES
 RELEASED_PACKAGES = ROOT / ".venv" / "released-packages"
 """The packages of requirements.txt, which scripts/install-test-tools installs."""
+NEED_RELEASED_PACKAGES = {"0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0"}
+"""The other releases run with the current dependencies."""
 NO_HISTORY = "the release is not in this checkout's git history"
 
 
 @functools.cache
-def release_tree(version: str = FIRST) -> Path:
+def release_tree(version: str) -> Path:
     """Return a directory with a release's `swarmpy` package. Skips the test without history."""
     git, commit = ["git", "-C", str(ROOT)], RELEASES[version]
     exists = [*git, "cat-file", "-e", f"{commit}^{{commit}}"]
@@ -40,11 +46,16 @@ def release_tree(version: str = FIRST) -> Path:
     tree = ROOT / "build" / "releases" / commit  # kept, so that Python compiles it only once
     if not tree.exists():
         _unpack(commit, tree)
+    if version in NEED_RELEASED_PACKAGES:
+        _link_released_packages(tree)
+    return tree
+
+
+def _link_released_packages(tree: Path) -> None:
     for package in RELEASED_PACKAGES.glob("*/__init__.py"):
         with contextlib.suppress(FileExistsError):
             link = tree / package.parent.name
             link.symlink_to(os.path.relpath(package.parent, tree))
-    return tree
 
 
 def _unpack(commit: str, tree: Path) -> None:

@@ -60,11 +60,14 @@ class MixedCluster(Cluster):
         self.upgraded.add(host)
         self.start(host)
 
-    def upgrade_all_stopped(self):
-        """Upgrade from a release that cannot be in a swarm with today's code."""
+    def upgrade_all_stopped(self, release=None):
+        """Upgrade to a later release or today's code, without running two versions together."""
         for host in self.hosts:
             self.stop(host)
-        self.upgraded.update(self.hosts)
+        if release is None:
+            self.upgraded.update(self.hosts)
+        else:
+            self.release = release
         with ThreadPoolExecutor() as pool:  # a manager is ready only with a quorum
             list(pool.map(self.start, self.hosts))
 

@@ -34,7 +34,7 @@ def pid_of(end):
 
 def install_release(end, other, monkeypatch):
     with monkeypatch.context() as patch:
-        for name, value in environment_for(release_tree()).items():
+        for name, value in environment_for(release_tree("0.1.0")).items():
             patch.setenv(name, value)
         end.install(other)
     assert psutil.Process(pid_of(end)).uids().effective == 0

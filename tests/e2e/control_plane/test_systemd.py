@@ -55,8 +55,8 @@ WantedBy=multi-user.target
 
 @pytest.fixture(scope="module")
 def box(tmp_path_factory):
-    """A node that the release has installed and `swarmpy restart` has upgraded, with one task."""
-    release = environment_for(release_tree())
+    """A node that 0.1 has installed and `swarmpy restart` has upgraded, with one task."""
+    release = environment_for(release_tree("0.1.0"))
     with systemd_box(tmp_path_factory.mktemp("box")) as box:
         variables = " ".join(f"{name}={value}" for name, value in release.items())
         box.run("systemctl", "set-environment", *variables.split())

@@ -65,11 +65,11 @@ def restart(site, host):
 
 
 def upgrade_to_the_latest_release(site):
+    """Each release in between runs alone, and adds its own records of the data."""
     versions = list(RELEASES)
     for version in versions[versions.index(OLD) + 1 :]:
-        site.cluster.release = version
-        for host in site.hosts:
-            restart(site, host)
+        site.cluster.upgrade_all_stopped(version)
+        site.until_ready()
 
 
 @contextlib.contextmanager
@@ -168,7 +168,7 @@ def check_later_deployments(site, databases):
     check_a_later_deployment_finds_the_data_although_another_node_is_less_busy(site, databases)
 
 
-def test_an_upgrade_node_by_node_through_each_release_keeps_the_data(site, databases):
+def test_an_upgrade_node_by_node_from_the_latest_release_keeps_the_data(site, databases):
     upgrade_to_the_latest_release(site)
     check_a_new_worker_keeps_its_data_under_a_released_manager(site, databases)
     check_the_upgrade_of_the_manager_restarts_nothing(site, databases)

@@ -10,7 +10,7 @@ import pytest
 
 from tests.e2e.cluster import until
 from tests.e2e.hosts import FABRIC, NET, run
-from tests.release.checkout import FIRST, release_tree
+from tests.release.checkout import FIRST
 from tests.release.mixed_cluster import WAIT_S, MixedCluster, containers
 from tests.support import packets
 from tests.support.privileges import assert_unprivileged
@@ -306,7 +306,6 @@ def test_leaving_removes_the_tunnels(cluster):
 
 def test_an_upgrade_from_0_1_closes_the_ports_of_running_containers(make_hosts, tmp_path):
     """It replaces the hosts of the other tests, so it comes last."""
-    release_tree()
     cluster = start_swarm(MixedCluster(make_hosts(3), release=FIRST), tmp_path)
     first, second, third = cluster.hosts
     check_serving(cluster)

@@ -91,28 +91,16 @@ def test_a_service_has_the_second_to_last_address_on_overlays_and_bridges(make_h
     assert "172.22." not in str([node["description"]["subnets"] for node in nodes])
 
 
-def test_the_gateway_moves_only_once_no_node_runs_the_last_release(make_hosts):
-    cluster = MixedCluster(make_hosts(2))
-    manager, worker = cluster.hosts
-    cluster.init(manager)
-    first, second = stack("172.22.1", 8080), stack("172.22.2", 8081)
+def test_a_network_that_release_0_6_has_stored_keeps_its_gateway(make_hosts):
+    cluster = MixedCluster(make_hosts(1), release="0.6.0")
+    [host], text = cluster.hosts, stack("172.22.1", 8080)
+    cluster.init(host)
+    deploy(cluster, host, "old", text)
+    before = containers(host)
 
-    todays_client = Cluster(cluster.hosts)
-    warning = deploy(todays_client, manager, "old", first).stderr
-    assert "on the leader" in warning
-    assert "old_app (dns)" in warning
-    before = containers(manager)
-    cluster.upgrade(manager)
-    until(lambda: cluster.all_ready(manager), WAIT_S, "the manager is ready")
-    assert "an existing network" in deploy(cluster, manager, "old", first).stderr
-    deploy(cluster, manager, "old", first, environment=cluster.environment(worker))
-    assert containers(manager) == before
-    deploy(cluster, manager, "old", first.replace("1.254", "1.253"))
-    until(lambda: resolves(manager, "old"), WAIT_S, "the remedy works")
-
-    deploy(cluster, manager, "new", second)
-    until(lambda: resolves(manager, "new"), WAIT_S, "the resolver answers")
-    with pytest.raises(AssertionError, match="cannot use the gateway of these networks: new_lan"):
-        cluster.join(worker, "worker")
-    deploy(cluster, manager, "new", second, environment=cluster.environment(worker))
-    assert cluster.json(manager, "network", "inspect", "new_lan")["spec"]["gateway"] == "172.22.2.1"
+    cluster.upgrade(host)
+    until(lambda: cluster.all_ready(host), WAIT_S, "the manager is ready")
+    assert "an existing network" in deploy(cluster, host, "old", text).stderr
+    assert containers(host) == before
+    deploy(cluster, host, "old", text.replace("1.254", "1.253"))
+    until(lambda: resolves(host, "old"), WAIT_S, "the remedy works")

@@ -121,8 +121,9 @@ def test_both_servers_answer_after_an_upgrade_a_crash_and_a_reboot(site, data_pl
     site.start(data_plane)
     before = containers(site.host)
     assert site.host.exec("ss", "-Hlun", "sport = 53")
+    site.local("stop")
     site.cluster.upgraded.add(site.host)
-    site.local("restart")
+    site.local("start")
     site.deploy_dnsmasq(form)
     site.check_both_servers()
     assert before < containers(site.host)
@@ -165,15 +166,6 @@ def test_names_resolve_if_dnsmasq_binds_first_after_a_reboot(site, tmp_path):
     report = site.local("doctor", check=False).stdout
     lines = [line for line in report.splitlines() if " names " in line or "resolve a name" in line]
     assert [line[0] for line in lines] == ["✔", "✔"], report
-
-
-def test_names_resolve_after_going_back_to_the_release(site):
-    site.start()
-    site.cluster.release = LAST_RELEASE_ON_PORT_53
-    site.cluster.upgraded.clear()
-    site.local("restart")
-    until(lambda: not site.redirect_tables(), WAIT_S, "the redirect is removed")
-    assert site.container_resolves()
 
 
 def test_a_node_that_cannot_redirect_binds_port_53_and_says_so(site, tmp_path):

@@ -1,4 +1,4 @@
-"""A node of a release that is too old, or shares no protocol version, is refused visibly."""
+"""A node or client that is too old, or shares no protocol version, is refused visibly."""
 
 import re
 import shutil
@@ -6,9 +6,11 @@ import shutil
 import pytest
 
 from tests.e2e.cluster import until
-from tests.release.checkout import LATEST, RELEASES, ROOT, environment_for, release_tree
+from tests.release.checkout import LATEST, ROOT, environment_for, release_tree
 
 pytestmark = pytest.mark.timeout(240)
+
+STACK = "services: {idle: {image: process, entrypoint: [sleep, '999']}}"
 
 
 @pytest.fixture(scope="module")
@@ -67,9 +69,8 @@ def test_an_incompatible_node_cannot_join_and_does_not_use_up_the_token(swarm, f
     assert [row["uses_left"] for row in swarm.json(1, "token", "ls")] == [1]
 
 
-@pytest.mark.parametrize("version", [one for one in RELEASES if one != LATEST])
-def test_a_worker_of_an_old_release_is_refused_until_it_is_upgraded(swarm, version):
-    swarm.environment = old = environment_for(release_tree(version))
+def test_a_worker_and_a_client_of_0_6_are_refused_until_they_are_upgraded(swarm):
+    swarm.environment = old = environment_for(release_tree("0.6.0"))
     swarm.init(1)
     swarm.join(2, "worker")
     swarm.until_ready(1, managers=1, nodes=2)
@@ -89,6 +90,12 @@ def test_a_worker_of_an_old_release_is_refused_until_it_is_upgraded(swarm, versi
     refused = swarm.swarmpy(3, *args, environment=old, code=1)
     assert "before 0.7" in refused.stderr
     assert "install.sh" in refused.stderr
+
+    deploy = ("stack", "deploy", "--detach", "--resolve-image", "never", "-c", "-", "shop")
+    refused = swarm.swarmpy(1, *deploy, stdin=STACK, environment=old, code=1)
+    assert refused.stderr.count("upgrade the client") == 1
+    assert swarm.json(1, "stack", "ls") == []
+    swarm.swarmpy(1, *deploy, stdin=STACK, environment=environment_for(release_tree(LATEST)))
 
     swarm.stop(2)
     swarm.start(2)

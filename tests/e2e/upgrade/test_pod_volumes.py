@@ -51,7 +51,7 @@ def swarm():
     require_engine()
     with state_directory() as root:
         started = LocalSwarm(root)
-        started.environment |= environment_for(release_tree())
+        started.environment |= environment_for(release_tree("0.1.0"))
         try:
             started.bootstrap()
             yield started

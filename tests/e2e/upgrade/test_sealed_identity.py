@@ -15,7 +15,7 @@ def test_the_key_of_a_released_node_is_sealed_once_it_is_unlocked(swarm):
     pem, file = swarm.dir(1) / "node.pem", swarm.root / "passphrase"
     file.write_text(PASSPHRASE)
     has_key = {"SWARMPY_PASSPHRASE": str(file)}
-    swarm.environment = {**environment_for(release_tree()), **has_key}
+    swarm.environment = {**environment_for(release_tree("0.1.0")), **has_key}
     swarm.init(1, "--key-source", "passphrase")
     swarm.stop(1)
     assert b"PRIVATE KEY" in pem.read_bytes()

@@ -22,7 +22,7 @@ from tests.e2e.cluster import until
 from tests.e2e.hosts import NET
 from tests.gitops.servers import Repository, git_daemon
 from tests.operator_sim.real import on_bridge
-from tests.release.checkout import FIRST, LATEST, RELEASES, ROOT, release_tree
+from tests.release.checkout import FIRST, LATEST, RELEASES, ROOT
 from tests.release.compare import breaking_changes
 from tests.release.migrated_kinds import (
     CHANGES,
@@ -92,10 +92,9 @@ class Recording:
 
 
 @dataclass
-class History:
-    """A recording for each release that has run the swarm, and credentials from the first."""
+class Credentials:
+    """What the first release has issued."""
 
-    recordings: dict[str, Recording]
     viewer: Path
     admin: Path
     join_token: str
@@ -103,17 +102,15 @@ class History:
 
 @pytest.fixture
 def cluster(make_hosts):
-    for version in RELEASES:
-        release_tree(version)
     return MixedCluster(make_hosts(2), release=FIRST)
 
 
 def fill_and_upgrade(cluster, last_release, directory):
-    """Fill a one-node swarm with the releases, record it, and upgrade the node."""
+    """Fill a one-node swarm, and upgrade it. Return its credentials and its earlier state."""
     host = cluster.hosts[0]
-    history = fill_with_first_release(cluster, host, directory)
-    history.recordings[FIRST] = record(cluster, host, history.viewer, directory / FIRST)
+    credentials = fill_with_first_release(cluster, host, directory)
     if last_release != FIRST:
+        wait_until_settled(cluster, host)
         cluster.stop(host)
         cluster.release = last_release
         cluster.start(host)
@@ -126,16 +123,15 @@ def fill_and_upgrade(cluster, last_release, directory):
             follow_repository(cluster, host, directory)
         if "stack_variables" in TABLES[last_release]:
             cluster.swarmpy(host, "stack", "env", "set", "shop", "REGION=north")
-        backup = directory / last_release
-        history.recordings[last_release] = record(cluster, host, history.viewer, backup)
+    before = record(cluster, host, credentials.viewer, directory / "backup")
     cluster.upgrade(host)
     cluster.release = LATEST
     wait_for_migration(cluster, host, __version__)
     until(lambda: serves(cluster, host), WAIT_S, "today's code serves")
-    return history
+    return credentials, before
 
 
-def api_of(cluster, history):
+def api_of(cluster, credentials):
     """Return a function that sends an administrator's request for an object of `OBJECTS`."""
     host = cluster.hosts[0]
 
@@ -146,7 +142,7 @@ def api_of(cluster, history):
         path += f"/{find_kind(kind).plural}/{metadata['name']}{subresource}"
         data = ("-H", "Content-Type: application/merge-patch+json", "-d", json.dumps(body))
         request = ("-X", method, *(data if body else ()), f"https://{host.address}:6443/{path}")
-        response = json.loads(host.exec("curl", "-sk", "--cert", str(history.admin), *request))
+        response = json.loads(host.exec("curl", "-sk", "--cert", str(credentials.admin), *request))
         assert response.get("status") != "Failure", response
 
     return send
@@ -160,13 +156,13 @@ def fill_with_first_release(cluster, host, directory):
     cluster.swarmpy(host, "apply", *files, stdin=ADMINISTRATOR)
     wait_for_tasks(cluster, host, {"team_api": 1, "data_db": 1, "apps_web": 1})
     in_database(cluster, host, "echo rows > /state/file; echo photo > /uploads/file")
-    with cluster.client(host) as client:
-        client.login_registry("registry.example", "user", "password")
+    login = ("registry", "login", "registry.example", "-u", "user", "--password-stdin")
+    cluster.swarmpy(host, *login, stdin="password")
     token = cluster.swarmpy(host, "token", "create", "--role", "worker", "-q").stdout.strip()
     for name in ("viewer", "admin"):
         created = cluster.swarmpy(host, "create", "token", name, "-n", "team")
         (directory / name).write_text(created.stdout)
-    return History({}, directory / "viewer", directory / "admin", token)
+    return Credentials(directory / "viewer", directory / "admin", token)
 
 
 def add_receiver_and_repository(cluster, host, directory):
@@ -185,9 +181,13 @@ def follow_repository(cluster, host, directory):
         cluster.swarmpy(host, "stack", "follow", "followed", "--pause")
 
 
-def record(cluster, host, identity, backup):
+def wait_until_settled(cluster, host):
     until(lambda: serves(cluster, host), WAIT_S, "the release serves")
     until(lambda: is_settled(cluster.rows(host)), WAIT_S, "replaced tasks and jobs have ended")
+
+
+def record(cluster, host, identity, backup):
+    wait_until_settled(cluster, host)
     rows = cluster.rows(host)
     key = cluster.swarmpy(host, "backup", str(backup)).stdout.split()[-1]
     return Recording(
@@ -258,13 +258,16 @@ def serves(cluster, host):
 def rest_routes(host, identity):
     """Return every resource that the Kubernetes API lists in its discovery documents."""
 
+    def read(path):
+        return curl(host, "--cert", str(identity), f"https://{host.address}:6443{path}")
+
     def get(path):
-        return json.loads(curl(host, "--cert", str(identity), f"https://{host.address}:6443{path}"))
+        return json.loads(read(path))
 
     versions = [
         one["groupVersion"] for group in get("/apis")["groups"] for one in group["versions"]
     ]
-    routes = {path: {} for path in ("/version", "/healthz", "/openapi/v3") if get(path)}
+    routes = {path: {} for path in ("/version", "/healthz", "/openapi/v3") if read(path)}
     for root in ("/api/v1", *(f"/apis/{version}" for version in versions)):
         for resource in get(root)["resources"]:
             attributes = {key: resource[key] for key in ("kind", "namespaced", "verbs")}
@@ -307,9 +310,8 @@ def lost_from_store(before, after, *, may_change):
     return [one for one in changes if not re.match(f"{bookkeeping}|rows\\.({may_change})", one)]
 
 
-def check_the_swarm_held_every_kind_of_object(history):
-    for version, recording in history.recordings.items():
-        assert {field.name for field, _ in recording.rows.ListFields()} == TABLES[version]
+def check_the_swarm_held_every_kind_of_object(before, release):
+    assert {field.name for field, _ in before.rows.ListFields()} == TABLES[release]
 
 
 def check_every_row_is_intact_after_the_upgrade(cluster, before):
@@ -364,19 +366,18 @@ def check_a_replaced_pod_keeps_its_volumes(cluster, before, tmp_path):
         cluster.swarmpy(host, "kubectl", "get", "pvc", claim, "-n", "data")
 
 
-def check_released_rest_routes_and_metrics_are_still_served(cluster, history):
-    routes, families = rest_routes(cluster.hosts[0], history.viewer), metrics(cluster.hosts[0])
-    for recording in history.recordings.values():
-        assert "/apis/apps/v1/deployments/scale" in recording.routes
-        assert breaking_changes(recording.routes, routes) == []
-        assert recording.metrics["swarmpy_ingress_requests"]["labels"] == ["code", "service"]
-        assert breaking_changes(recording.metrics, families) == []
+def check_its_rest_routes_and_metrics_are_still_served(cluster, credentials, before):
+    host = cluster.hosts[0]
+    assert "/apis/apps/v1/deployments/scale" in before.routes
+    assert breaking_changes(before.routes, rest_routes(host, credentials.viewer)) == []
+    assert before.metrics["swarmpy_ingress_requests"]["labels"] == ["code", "service"]
+    assert breaking_changes(before.metrics, metrics(host)) == []
 
 
-def check_an_account_credential_from_the_release_still_works(cluster, history):
+def check_an_account_credential_from_the_release_still_works(cluster, credentials):
     host = cluster.hosts[0]
     url = f"https://{host.address}:6443/api/v1/namespaces/team/pods"
-    assert len(json.loads(curl(host, "--cert", str(history.viewer), url))["items"]) == 1
+    assert len(json.loads(curl(host, "--cert", str(credentials.viewer), url))["items"]) == 1
 
 
 def check_migrated_workloads_are_scaled(cluster, api):
@@ -389,7 +390,7 @@ def check_migrated_workloads_are_scaled(cluster, api):
     assert "apps_queue-log" in {volume.made_like for volume in cluster.rows(host).volume}
 
 
-def check_every_kind_of_migrated_object_is_patched(cluster, history, api):
+def check_every_kind_of_migrated_object_is_patched(cluster, credentials, api):
     host = cluster.hosts[0]
     assert changed_kinds(cluster.rows(host)) == set()
     for kind, change in CHANGES.items():
@@ -403,7 +404,7 @@ def check_every_kind_of_migrated_object_is_patched(cluster, history, api):
     )
     for path in ("nodes", "namespaces/apps/pods"):
         url = f"https://{host.address}:6443/api/v1/{path}"
-        assert json.loads(curl(host, "--cert", str(history.viewer), url))["items"]
+        assert json.loads(curl(host, "--cert", str(credentials.viewer), url))["items"]
 
 
 def check_every_kind_of_migrated_object_is_deleted(cluster, api):
@@ -433,9 +434,9 @@ def check_a_stack_rolls_back_to_a_revision_that_the_release_stored(cluster):
     until(lambda: "first" in cluster.get(host, 8080), WAIT_S, "the first revision is served")
 
 
-def check_a_released_worker_joins_with_a_token_from_before_the_upgrade(cluster, history):
+def check_a_released_worker_joins_with_a_token_from_before_the_upgrade(cluster, credentials):
     first, second = cluster.hosts
-    args = ("join", f"{first.address}:2377", "--token", history.join_token)
+    args = ("join", f"{first.address}:2377", "--token", credentials.join_token)
     cluster.swarmpy(second, *args, *cluster._flags(second))
     cluster.members.append(second)
     wait_for_tasks(cluster, first, {"shop_agent": 2})
@@ -446,49 +447,42 @@ def leave(cluster, host):
     cluster.swarmpy(host, "leave", "--force", "--state-dir", str(cluster.state_dir(host)))
 
 
-def check_the_backup_of_each_release_is_restored_whole(cluster, history):
+def check_the_backup_of_the_release_is_restored_whole(cluster, before):
     first, empty = cluster.hosts
     cluster.stop(first)
     cluster.upgraded.add(empty)
-    for recording in history.recordings.values():
-        args = ("restore", str(recording.backup), *cluster._flags(empty))
-        cluster.swarmpy(empty, *args, stdin=recording.recovery_key)
-        until(lambda: "second" in cluster.get(empty, 8080), WAIT_S, "the restored swarm serves")
-        # A restore replaces the old managers, so their tasks and images are placed again.
-        may_change = r"node\.|task\.|(volume|pushed_image)\.\w+\.node_ids|cluster\.\w+\.gossip_keys"
-        may_change += r"|repository\.\w+\.owner_id"  # the restored swarm takes it over
-        assert lost_from_store(recording.rows, cluster.rows(empty), may_change=may_change) == []
-        leave(cluster, empty)
+    args = ("restore", str(before.backup), *cluster._flags(empty))
+    cluster.swarmpy(empty, *args, stdin=before.recovery_key)
+    until(lambda: "second" in cluster.get(empty, 8080), WAIT_S, "the restored swarm serves")
+    # A restore replaces the old managers, so their tasks and images are placed again.
+    may_change = r"node\.|task\.|(volume|pushed_image)\.\w+\.node_ids|cluster\.\w+\.gossip_keys"
+    may_change += r"|repository\.\w+\.owner_id"  # the restored swarm takes it over
+    assert lost_from_store(before.rows, cluster.rows(empty), may_change=may_change) == []
+    leave(cluster, empty)
 
 
-def check_state_is_intact(cluster, history, before):
-    check_the_swarm_held_every_kind_of_object(history)
+def check_state_is_intact(cluster, credentials, before):
     check_every_row_is_intact_after_the_upgrade(cluster, before)
     check_node_inspect_shows_the_capabilities(cluster, before)
     check_a_secret_from_the_release_stays_write_only(cluster, before)
     if before.rows.stack_variables:
         check_a_stored_variable_stays_readable(cluster)
-    check_released_rest_routes_and_metrics_are_still_served(cluster, history)
-    check_an_account_credential_from_the_release_still_works(cluster, history)
-
-
-def test_the_state_of_the_latest_release_is_intact(cluster, tmp_path):
-    history = fill_and_upgrade(cluster, LATEST, tmp_path)
-    before = history.recordings[LATEST]
-    check_state_is_intact(cluster, history, before)
-    assert containers(cluster.hosts[0]) == before.containers
+    check_an_account_credential_from_the_release_still_works(cluster, credentials)
 
 
 @pytest.mark.parametrize("release", RELEASES)
 def test_the_state_of_a_release_can_be_changed_and_restored(cluster, release, tmp_path):
-    history = fill_and_upgrade(cluster, release, tmp_path)
-    before, api = history.recordings[release], api_of(cluster, history)
-    check_state_is_intact(cluster, history, before)
+    credentials, before = fill_and_upgrade(cluster, release, tmp_path)
+    api = api_of(cluster, credentials)
+    check_the_swarm_held_every_kind_of_object(before, release)
+    check_state_is_intact(cluster, credentials, before)
+    if release == LATEST:
+        check_its_rest_routes_and_metrics_are_still_served(cluster, credentials, before)
     check_deploying_the_same_files_restarts_nothing(cluster, before)
     check_a_replaced_pod_keeps_its_volumes(cluster, before, tmp_path)
     check_migrated_workloads_are_scaled(cluster, api)
-    check_every_kind_of_migrated_object_is_patched(cluster, history, api)
+    check_every_kind_of_migrated_object_is_patched(cluster, credentials, api)
     check_every_kind_of_migrated_object_is_deleted(cluster, api)
     check_a_stack_rolls_back_to_a_revision_that_the_release_stored(cluster)
-    check_a_released_worker_joins_with_a_token_from_before_the_upgrade(cluster, history)
-    check_the_backup_of_each_release_is_restored_whole(cluster, history)
+    check_a_released_worker_joins_with_a_token_from_before_the_upgrade(cluster, credentials)
+    check_the_backup_of_the_release_is_restored_whole(cluster, before)

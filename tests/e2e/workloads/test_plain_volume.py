@@ -133,7 +133,7 @@ def drain(site, node_id):
 
 @pytest.fixture(scope="module")
 def site(request, make_hosts, tmp_path_factory):
-    """The parameter says whether the hosts start with the latest release."""
+    """The parameter says whether the hosts start with release 0.2."""
     first, *others = hosts = make_hosts(3)
     directory = tmp_path_factory.mktemp("site")
     site = Site(hosts, directory)
