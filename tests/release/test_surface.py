@@ -19,6 +19,10 @@ DELIBERATE_BREAKS = {
     "deploy_loaded: default of resolve_image changed from 'always' to None": "resolve_image",
     "deploy_stack: default of resolve_image changed from 'always' to None": "resolve_image",
     "FilesNotSent: removed": "FilesNotSent",
+    "BackendTlsUnsupported: removed": "BackendTlsUnsupported",
+    "OutcomeNotAwaited: removed": "OutcomeNotAwaited",
+    "SettingsKept: removed": "SettingsKept",
+    "TrustedHeadersUnsupported: removed": "TrustedHeadersUnsupported",
 }
 """Each break since the last release, and the name under which the changelog gives its step."""
 SAMPLES = {

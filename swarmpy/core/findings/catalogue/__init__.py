@@ -9,12 +9,16 @@ from swarmpy.errors import InvalidInput
 
 REMOVED_CODES = frozenset(
     {
+        "BackendTlsUnsupported",
         "ConditionNotAwaited",
         "DependencyRequired",
         "FilesNotSent",
         "MaintenancePageUnsupported",
         "NameWithNetwork",
+        "OutcomeNotAwaited",
         "RabbitmqHostname",
+        "SettingsKept",
+        "TrustedHeadersUnsupported",
     }
 )
 """Codes that no finding has, but that a stored stack or a followed repository can still list in

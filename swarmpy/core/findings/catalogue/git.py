@@ -12,11 +12,6 @@ BUILDS_ALLOWED = warning(
     "with the build node",
     "to undo it: swarmpy stack follow {object} --no-allow-build",
 )
-SETTINGS_KEPT = warning(
-    "SettingsKept",
-    "{object} keeps the stored settings that the request leaves empty: {names}",
-    "to remove one, use a client of 0.5 or later: swarmpy stack follow {object} --unset NAME",
-)
 STORED_VALUES_UNUSED = risk(
     "StoredValuesUnused",
     "this deployment of {object} does not get its stored values: {names}",

@@ -29,11 +29,6 @@ PAUSE_DISABLES_STACK_ROLLBACK = note(
     "if one service fails, the others keep their new version",
     "to roll them back together, remove that setting",
 )
-OUTCOME_NOT_AWAITED = warning(
-    "OutcomeNotAwaited",
-    "a client before 0.4 reports success while a new service can still fail",
-    "upgrade it, or see the outcome with swarmpy stack history {object}",
-)
 VALUE_STILL_ENCRYPTED = warning(
     "ValueStillEncrypted",
     "{object} gets a value that is still encrypted with sops",

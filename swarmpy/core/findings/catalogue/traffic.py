@@ -68,18 +68,6 @@ HOST_RELEASED = warning(
     "{owner} also has a route for {objects}; once this stack's route is removed, a rollback does "
     "not get these requests back",
 )
-BACKEND_TLS_UNSUPPORTED = warning(
-    "BackendTlsUnsupported",
-    "{objects}: these nodes run an older version, and send requests to the tasks without TLS: "
-    "{nodes}",
-    "upgrade them",
-)
-TRUSTED_HEADERS_UNSUPPORTED = warning(
-    "TrustedHeadersUnsupported",
-    "{objects}: these nodes run an older version, which drops all X-Forwarded headers and accepts "
-    "the other trusted_headers from any client: {nodes}",
-    "upgrade them",
-)
 NO_TRUSTED_PROXY = warning(
     "NoTrustedProxy",
     "{objects}: the swarm has no trusted proxy, so trusted_headers are removed from every request",
