@@ -13,6 +13,7 @@ from ipaddress import IPv4Network
 from swarmpy.core.findings.catalogue.compose import GATEWAY_ADDRESS
 from swarmpy.core.findings.catalogue.traffic import GATEWAY_MOVED, STATIC_ADDRESS_DROPPED
 from swarmpy.core.model.pod import all_containers, words_of
+from swarmpy.core.network.kubernetes_service import POD_NETWORK
 from swarmpy.core.network.overlay import default_gateway, gateway_of
 from swarmpy.core.validation.network import is_host_address
 from swarmpy.pb.findings_pb2 import Finding
@@ -22,12 +23,10 @@ from swarmpy.pb.specs_pb2 import NetworkAttachment, NetworkSpec, ServiceSpec, St
 
 @dataclass(frozen=True, slots=True)
 class GatewayState:
-    """What the swarm allows."""
+    """The swarm's existing networks."""
 
     find: Callable[[str], Network | None]
     """Returns the existing network with a name."""
-    obstacle: Callable[[NetworkSpec], str]
-    """Returns why a new network must have the default gateway, or ""."""
     taken: Callable[[Network], Iterable[str]] = lambda _network: ()
     """Returns the addresses that are in use in an existing network."""
 
@@ -52,6 +51,13 @@ def settle_gateways(stack: StackSpec, state: GatewayState) -> tuple[StackSpec, l
     return settled, findings
 
 
+def gateway_obstacle(spec: NetworkSpec) -> str:
+    """Return why a new network must have the default gateway, or "" if it may have another."""
+    if spec.name == POD_NETWORK:
+        return "the network of Kubernetes pods cannot have another gateway"
+    return ""
+
+
 def _settle(stack: StackSpec, spec: NetworkSpec, state: GatewayState) -> Iterator[Finding]:
     """Set the gateway of one of the stack's networks, and clear the requests for that address."""
     proposed, existing = spec.gateway, state.find(spec.name)
@@ -59,7 +65,7 @@ def _settle(stack: StackSpec, spec: NetworkSpec, state: GatewayState) -> Iterato
     if existing is not None:
         spec.gateway = existing.spec.gateway
         reason = "an existing network keeps its gateway"
-    elif proposed and (reason := state.obstacle(spec)):
+    elif proposed and (reason := gateway_obstacle(spec)):
         spec.gateway = ""
     elif proposed:
         yield GATEWAY_MOVED(spec.name, gateway=proposed, address=default_gateway(spec.subnet))

@@ -3,10 +3,10 @@
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 
+from swarmpy.core.allocator.gateways import gateway_obstacle
 from swarmpy.core.allocator.subnets import clashing_network, overlap_of
 from swarmpy.core.model.references import task_spec
 from swarmpy.core.network.host_subnets import describe_overlaps
-from swarmpy.core.network.kubernetes_service import POD_NETWORK
 from swarmpy.core.network.overlay import is_encrypted, is_overlay
 from swarmpy.errors import AlreadyExists, InUse, StateConflict, WrongState
 from swarmpy.pb.objects_pb2 import CronJob, Network, Node, Service
@@ -90,13 +90,6 @@ def reject_subnet_overlap(
             raise StateConflict(
                 f"network {spec.name!r} requests {subnet}, but {hidden}", remedy=SUBNET_REMEDY
             )
-
-
-def gateway_obstacle(spec: NetworkSpec) -> str:
-    """Return why a new network must have the default gateway, or "" if it may have another."""
-    if spec.name == POD_NETWORK:
-        return "the network of Kubernetes pods cannot have another gateway"
-    return ""
 
 
 def reject_unusable_gateway(spec: NetworkSpec) -> None:

@@ -5,7 +5,6 @@ from functools import partial
 
 from swarmpy.core.allocator.addresses import held_addresses
 from swarmpy.core.allocator.gateways import GatewayState
-from swarmpy.core.stack.networks import gateway_obstacle
 from swarmpy.pb.objects_pb2 import Network, NetworkAddress, VirtualAddress
 from swarmpy.store.view import View
 
@@ -27,6 +26,5 @@ def taken_addresses(view: View, network: Network) -> Iterator[str]:
 def gateway_state(view: View) -> GatewayState:
     return GatewayState(
         find=lambda name: next(iter(view.networks.by("name", name)), None),
-        obstacle=gateway_obstacle,
         taken=partial(taken_addresses, view),
     )

@@ -9,7 +9,7 @@ from swarmpy.core.status.service import ServiceLookup
 from swarmpy.core.storage.notes import kept_volume_notes
 from swarmpy.manager.api.lookup import caller_may
 from swarmpy.manager.api.stack.deployment import ApiCall, Origin, deploy
-from swarmpy.manager.api.stack.older_clients import for_older_clients
+from swarmpy.manager.api.stack.finding_texts import report_as_text
 from swarmpy.manager.api.stack.stack_changes import StackChanges
 from swarmpy.manager.api.stack.stack_warnings import (
     warn_of_removed_objects,
@@ -80,7 +80,7 @@ class Stacks:
         response = await deploy(
             self._ctx, broker, request, origin or ApiCall(request), self._backups
         )
-        for_older_clients(request, response)
+        report_as_text(request, response)
         return response
 
     async def list_stack_revisions(

@@ -1,4 +1,4 @@
-"""Renders a deployment's findings for clients and programs that do not read them."""
+"""Renders a deployment's findings as text, for callers such as the SDK without `on_finding`."""
 
 from swarmpy.core.findings.catalogue import binds, protection, storage, traffic
 from swarmpy.core.findings.finding import KINDS, is_risk, sentence
@@ -17,7 +17,7 @@ _BIND_NOTES = (binds.PROJECT_FILE_SENT, binds.BIND_SOURCE_LOCATED, binds.DEVICE_
 _IN_FORECASTS = (traffic.LOOPBACK_PORT_PUBLISHED, traffic.LOOPBACK_PORT_TAKEN)
 
 
-def for_older_clients(request: DeployStackRequest, response: DeployStackResponse) -> None:
+def report_as_text(request: DeployStackRequest, response: DeployStackResponse) -> None:
     """Fill the `*_notes` fields, and warn of the other findings unless the client reads them."""
     for index, one in enumerate(response.findings):
         kind, text = KINDS.get(one.code), sentence(one)
