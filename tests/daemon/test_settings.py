@@ -151,8 +151,9 @@ def test_format_3_names_the_capabilities_that_a_version_needs(tmp_path, monkeypa
     shutil.copy(GOLDEN / "node-format-2-transfer-port.json", path)
     record_capabilities(tmp_path, disk, ["example"])
     assert path.read_text() == (GOLDEN / "node-format-3.json").read_text()
-    save(replace(CURRENT, state_dir=tmp_path), disk)  # this keeps the record
+    settings = replace(CURRENT, state_dir=tmp_path)
+    save(settings, disk)  # this keeps the record
     with pytest.raises(WrongState, match="this version of SwarmPy lacks: example"):
         load(tmp_path, disk)
     monkeypatch.setitem(CAPABILITIES, "example", Capability("example", "be an example"))
-    assert load(tmp_path, disk) == CURRENT
+    assert load(tmp_path, disk) == settings
