@@ -168,7 +168,7 @@ class NativeChanges:
         set_initial_states(tx, self._initial_states)
         for part, owner in self._claimed.items():
             if (owner.kind, part.kind) == ("Pod", "service"):
-                relabel_stored_pod(self.changes.ctx, tx, owner)
+                relabel_stored_pod(tx, owner)
         workloads = {part.name for part in self.workloads}
         for part, row in rows:
             if part.kind == "volume" and not users_of(tx.view, row) - workloads:

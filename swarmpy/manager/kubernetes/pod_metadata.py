@@ -134,7 +134,7 @@ def _require_balancers(view: View, service: Service, old: Task, new: Task) -> No
     )
 
 
-def relabel_stored_pod(ctx: ManagerContext, tx: Transaction, row: KubernetesObject) -> None:
+def relabel_stored_pod(tx: Transaction, row: KubernetesObject) -> None:
     """Give the current and future tasks of a stored Pod its current labels and annotations."""
     metadata = object_of(row)["metadata"]
     for stored in native_rows(tx.view, owned_parts(row)[0]):
