@@ -59,7 +59,7 @@ def test_dropped_entries_are_reported(run, swarm):
     store(swarm, "m1", IngressRequest(at_ms=1, dropped=9))
     result = run("ingress", "logs")
     assert "9 entries were dropped" in result.stderr
-    assert (result.exit_code, len(result.stdout.splitlines())) == (0, 1)
+    assert (result.exit_code, len(result.stdout.splitlines())) == (0, 4)
 
 
 def test_a_request_cannot_control_the_terminal(run, swarm):
