@@ -10,23 +10,20 @@ from swarmpy.daemon.keys.renewal import Renewal
 from swarmpy.daemon.known_managers import KnownManagers
 from swarmpy.daemon.roles.raft_port import RaftPort
 from swarmpy.daemon.settings import Settings
-from swarmpy.errors import WrongState
 from swarmpy.manager.auth.join import JoinServer
-from swarmpy.pb.join_pb2 import JoinRequest, JoinResponse
+from swarmpy.pb.join_pb2 import JoinResponse
 from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER
 from swarmpy.raft.storage.disk import LocalDisk
 from swarmpy.rpc.cluster_port import JOIN_PROTOCOL, ClusterPort
 from swarmpy.rpc.dial import close_connection
-from swarmpy.rpc.join_client import rejoin
 from swarmpy.rpc.stream_pair import streams_of
 from swarmpy.rpc.streams import on_streams
 from swarmpy.security.certificates import Authority, new_key_and_csr
 from swarmpy.security.data_keys import DataKeys
 from swarmpy.security.node_identity import NodeIdentity
 from swarmpy.security.sealed import FileCipher
-from swarmpy.security.tokens import mint
 from tests.manager.auth.test_join import NoTransport
-from tests.manager.auth.test_rejoin import DAY_S, expired, swarm_with_workers, token_for
+from tests.manager.auth.test_rejoin import DAY_S, expired, swarm_with_workers
 from tests.manager.stopped_clock import EPOCH_S, StoppedClock
 
 RAFT_PROTOCOL = "swarmpy-raft/1"
@@ -72,23 +69,6 @@ async def test_a_certificate_that_expires_while_the_daemon_runs_is_renewed(tmp_p
     assert renewal.identity.is_valid_at(ctx.clock.now())
     assert NodeIdentity.load(disk, tmp_path, SEAL) == renewal.identity
     assert b"PRIVATE KEY" not in (tmp_path / "node.pem").read_bytes()
-
-
-class OlderJoinServer(JoinServer):
-    """Ignores the fields for renewal, as the first release does."""
-
-    async def _admit(self, request: JoinRequest) -> JoinResponse:
-        request.ClearField("expired_certificate_pem")
-        return await super()._admit(request)
-
-
-async def test_a_rejoin_does_not_accept_the_identity_of_a_new_node():
-    ctx = await swarm_with_workers()
-    made = await token_for(ctx)
-    token = mint(made.role, made.ca_digest, made.token_id, made.secret)
-    async with listening(join_port(OlderJoinServer(ctx, NoTransport()))) as address:
-        with pytest.raises(WrongState, match="older version"):
-            await rejoin(address, expired(), ctx.now_ms, token)
 
 
 def manager(node_id):

@@ -26,7 +26,6 @@ networks:
   lan: {ipam: {config: [{subnet: 10.9.0.0/24}]}}
 """
 WITHOUT_REQUEST = FILE.replace("ipv4_address: 10.9.0.254", "")
-"""Also what a client of 0.6 sends for FILE."""
 MOVED, UNMOVED = ("10.9.0.1", "10.9.0.254"), ("10.9.0.254", "")
 
 

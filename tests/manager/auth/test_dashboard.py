@@ -2,7 +2,6 @@
 
 import pytest
 
-from swarmpy.core.cluster.protocol_versions import SUPPORTED, to_wire
 from swarmpy.errors import InvalidInput, PermissionDenied, StateConflict, WrongState
 from swarmpy.manager.api.dashboard import LINKS_BURST
 from swarmpy.manager.auth.dashboard_tickets import LINK_TTL_S, check_ticket
@@ -19,11 +18,6 @@ def enabled(**settings):
 @pytest.fixture
 async def swarm():
     async with tenants() as fixture:
-        async with fixture.store.update() as tx:
-            for row in list(tx.view.nodes):
-                with tx.nodes.edit(row.id) as node:
-                    node.description.ClearField("protocols")
-                    node.description.protocols.extend(to_wire(SUPPORTED))
         yield fixture
 
 

@@ -15,7 +15,6 @@ from swarmpy.agent.images.lazy import PushedImages
 from swarmpy.client.client import Client
 from swarmpy.client.push.image_upload import push_without_layers
 from swarmpy.client.transport.connection import Connection
-from swarmpy.core.cluster.protocol_versions import SUPPORTED, to_wire
 from swarmpy.core.container.images import bind_pushed_images
 from swarmpy.core.container.pushed_images import engine_reference, subject_of
 from swarmpy.daemon.clock import SystemClock
@@ -138,8 +137,6 @@ async def swarm(tmp_path, monkeypatch):
     def describe(node):
         node.description.engine = "docker 28" if node.id in WORKERS else "process"
         node.description.platform.CopyFrom(Platform(os="linux", architecture="amd64"))
-        node.description.ClearField("protocols")
-        node.description.protocols.extend(to_wire(SUPPORTED))
 
     settings = replace(SETTINGS, missed_heartbeats=1000)  # these workers send none
     async with two_managers(settings, tmp_path) as managers, AsyncExitStack() as stack:
