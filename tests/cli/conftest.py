@@ -13,6 +13,12 @@ from tests.support.fakes.dns import use_records
 Run = Callable[..., Any]
 
 
+@pytest.fixture(autouse=True)
+def empty_working_directory(tmp_path_factory, monkeypatch) -> None:
+    """In this project's checkout, a deployment would run Git on its history and its changes."""
+    monkeypatch.chdir(tmp_path_factory.mktemp("cwd"))
+
+
 @pytest.fixture
 def swarm() -> Iterator[ServedSwarm]:
     with served() as swarm:
