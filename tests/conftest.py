@@ -148,6 +148,11 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
         )
 
 
+def pytest_runtest_logfinish() -> None:
+    """Free a test's cyclic garbage. That costs less now than in the middle of a later test."""
+    gc.collect(0)
+
+
 @pytest.hookimpl(trylast=True)
 def pytest_sessionfinish(session: pytest.Session) -> None:
     reporter = session.config.pluginmanager.get_plugin("terminalreporter")
