@@ -44,17 +44,18 @@ def populated(run: Run) -> Run:
     return run
 
 
-@pytest.mark.parametrize("args", LISTS, ids=" ".join)
-def test_lists_in_every_format(populated: Run, args: list[str]) -> None:
-    table = populated(*args)
-    assert table.exit_code == 0, table.output
-    assert len(table.stdout.splitlines()) >= 2
-    as_json = json.loads(populated(*args, "--format", "json").stdout)
-    as_yaml = yaml.safe_load(populated(*args, "--format", "yaml").stdout)
-    assert as_json == as_yaml
-    assert len(as_json) >= 1
-    ids = populated(*args, "-q").stdout.splitlines()
-    assert len(ids) == len(as_json)
+def test_lists_in_every_format(populated: Run, subtests: pytest.Subtests) -> None:
+    for args in LISTS:
+        with subtests.test(" ".join(args)):
+            table = populated(*args)
+            assert table.exit_code == 0, table.output
+            assert len(table.stdout.splitlines()) >= 2
+            as_json = json.loads(populated(*args, "--format", "json").stdout)
+            as_yaml = yaml.safe_load(populated(*args, "--format", "yaml").stdout)
+            assert as_json == as_yaml
+            assert len(as_json) >= 1
+            ids = populated(*args, "-q").stdout.splitlines()
+            assert len(ids) == len(as_json)
 
 
 def test_node_ls_marks_the_leader(populated: Run) -> None:
@@ -119,19 +120,13 @@ def test_no_colour_without_a_terminal(populated: Run) -> None:
     assert "\x1b" not in populated("node", "ls").stdout
 
 
-@pytest.mark.parametrize(
-    "args",
-    [
-        ["node", "inspect", "m1"],
-        ["service", "inspect", "shop_web"],
-        ["task", "inspect", "shop_web.1"],
-    ],
-    ids=" ".join,
-)
-def test_inspect_prints_yaml_or_json(populated: Run, args: list[str]) -> None:
-    as_yaml: dict[str, Any] = yaml.safe_load(populated(*args).stdout)
-    assert as_yaml == json.loads(populated(*args, "--format", "json").stdout)
-    assert as_yaml["id"]
+def test_inspect_prints_yaml_or_json(populated: Run, subtests: pytest.Subtests) -> None:
+    for kind, name in (("node", "m1"), ("service", "shop_web"), ("task", "shop_web.1")):
+        with subtests.test(kind):
+            as_yaml: dict[str, Any] = yaml.safe_load(populated(kind, "inspect", name).stdout)
+            as_json = json.loads(populated(kind, "inspect", name, "--format", "json").stdout)
+            assert as_yaml == as_json
+            assert as_yaml["id"]
 
 
 def test_network_inspect_shows_attached_tasks(populated: Run, swarm: ServedSwarm) -> None:
