@@ -36,7 +36,7 @@ services:
   web:
     image: process
     entrypoint: ["{sys.executable}", "-c", "import time; time.sleep(3600)"]
-    deploy: {{mode: global}}
+    deploy: {{mode: global, update_config: {{monitor: 1s}}}}
 """
 
 

@@ -36,7 +36,10 @@ PERSON = "oidc:alice@example.com"
 CLIENT_FILES = ("XDG_CONFIG_HOME", "KUBECONFIG", "DOCKER_CONFIG")
 STACK = """
 services:
-  web: {image: process, entrypoint: [sh, -c, "echo started; exec sleep 3600"]}
+  web:
+    image: process
+    entrypoint: [sh, -c, "echo started; exec sleep 3600"]
+    deploy: {update_config: {monitor: 1s}}
 """
 
 

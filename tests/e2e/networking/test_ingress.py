@@ -60,6 +60,7 @@ services:
   api:
     <<: *task
     environment: {{GREETING: api}}
+    deploy: {{update_config: {{monitor: 1s}}}}
     ports: ["{published}:80", "{published}:80/udp"]
     x-swarmpy:
       ingress:
@@ -73,6 +74,7 @@ services:
     image: process
     entrypoint: ["{python}", "-m", "swarmpy.testing.hello"]
     x-swarmpy: {{ingress: {{host: www.example, tls: acme}}}}
+    deploy: {{update_config: {{monitor: 1s}}}}
 """
 
 

@@ -33,16 +33,17 @@ services:
     <<: *who
     ports: ["8080:80"]
     networks: [back]
+    deploy: {update_config: &quick {monitor: 1s}}
   web:
     <<: *who
     networks: [back, inner, wide]
-    deploy: {replicas: 9}
+    deploy: {replicas: 9, update_config: *quick}
   blue: &colour
     <<: *who
     labels: {colour: blue, app: shop}
     ports: [{target: 80, mode: routed}]
     networks: [wide]
-    deploy: {replicas: 3}
+    deploy: {replicas: 3, update_config: *quick}
   green:
     <<: *colour
     labels: {colour: green, app: shop}
@@ -50,7 +51,7 @@ services:
     image: swarmpy/hello:1
     command: ["sleep", "3600"]
     networks: [inner, wide]
-    deploy: {mode: global}
+    deploy: {mode: global, update_config: *quick}
 networks:
   back: {x-swarmpy: {scope: node}}
   inner: {x-swarmpy: {scope: node}, internal: true}

@@ -2,6 +2,7 @@
 
 import pytest
 
+from swarmpy import SyncClient
 from tests.e2e.cluster import until
 from tests.e2e.loopback import LoopbackSwarm
 
@@ -21,7 +22,10 @@ services:
     image: process
     entrypoint: [python3, "{program}"]
     stop_grace_period: 1s
-    deploy: {{replicas: 1, resources: {{reservations: {{cpus: "0.1"}}}}}}
+    deploy:
+      replicas: 1
+      resources: {{reservations: {{cpus: "0.1"}}}}
+      update_config: {{monitor: 1s}}
     x-swarmpy:
       autoscale: {{min: 1, max: 2, cpu: 50%, scale_down_window: 0s}}
 """
@@ -70,9 +74,9 @@ def test_services_scale_up_to_the_maximum_and_down_to_the_minimum(swarm: Loopbac
         swarm.swarmpy(1, "apply", "-f", str(swarm.root / "db.yaml"), "--wait", *flags)
 
     def sizes() -> dict[str, int]:
-        specs = [row["spec"] for row in swarm.json(1, "service", "ls")]
-        modes = {spec["name"]: spec.get("replicated") or spec["stateful"] for spec in specs}
-        return {name: int(mode["replicas"]) for name, mode in modes.items()}
+        with SyncClient.connect(swarm.host(1)) as client:
+            specs = [row.spec for row in client.services().services]
+        return {spec.name: spec.replicated.replicas or spec.stateful.replicas for spec in specs}
 
     deploy()
     maximum = {"shop_web": 2, "default_db": 3}

@@ -77,7 +77,7 @@ services:
   web:
     image: swarmpy/hello:1
     configs: [{{source: page, target: /page}}]
-    deploy: {{replicas: 2}}
+    deploy: {{replicas: 2, update_config: {{monitor: 1s}}, rollback_config: {{monitor: 1s}}}}
 configs: {{page: {{content: {page}}}}}
 """
 

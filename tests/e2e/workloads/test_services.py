@@ -24,6 +24,7 @@ pytestmark = [pytest.mark.engine, pytest.mark.timeout(300)]
 PORT = 8090
 REQUESTS = 20_000
 HELLO = "swarmpy/hello:1"
+SHORT_MONITOR = ("--update-monitor", "1s")
 RUN_FOREVER = ("--", "/bin/sh", "-c", "trap exit TERM; while :; do sleep 1 & wait $!; done")
 """A command that runs until SIGTERM and then exits immediately."""
 
@@ -46,14 +47,14 @@ def nothing_stays(swarm: LocalSwarm) -> Iterator[None]:
 
 def create(swarm: LocalSwarm, name: str, *flags: str) -> None:
     argv = [flag for flag in flags if flag not in RUN_FOREVER]
-    swarm.must("service", "create", HELLO, "--name", name, *argv, *RUN_FOREVER)
+    swarm.must("service", "create", HELLO, "--name", name, *SHORT_MONITOR, *argv, *RUN_FOREVER)
 
 
 def serve(swarm: LocalSwarm, order: str) -> None:
     """Start three replicas of a web server that keep serving briefly after the stop signal."""
     swarm.must(
         *("service", "create", HELLO, "--name", "web", "--replicas", "3", "-p", f"{PORT}:80"),
-        *("--update-order", order, "--update-monitor", "1s"),
+        *("--update-order", order, *SHORT_MONITOR),
         *("--health-cmd", "wget -q -O /dev/null http://127.0.0.1:80/", "--health-interval", "1s"),
     )
 
