@@ -419,7 +419,7 @@ def _put(add: Callable[[], Assignment], entries: Iterable[tuple[tuple[str, str],
     for (table, _), item in entries:
         message = getattr(add(), _FIELD_OF[table])
         message.CopyFrom(item)
-        if isinstance(item, Task):  # present even if empty, unlike in an older leader's assignments
+        if isinstance(item, Task):  # the agent requires the field, even if it is empty
             message.offline_restart_ban = item.offline_restart_ban
 
 

@@ -116,7 +116,8 @@ def test_backup_of_a_context_never_reads_the_local_nodes_files(
 
 def test_a_user_without_contexts_loads_no_code_for_them():
     program = (
-        "import sys; from swarmpy.client import sync; from swarmpy.client.transport import address; "
+        "import sys; from swarmpy.client import sync; "
+        "from swarmpy.client.transport import address; "
         "assert address.selected_context() is None; print(*sys.modules)"
     )
     modules = subprocess.check_output([sys.executable, "-c", program], text=True).split()

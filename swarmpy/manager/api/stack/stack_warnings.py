@@ -280,7 +280,7 @@ def _has_data(view: View, spec: ServiceSpec) -> bool:
 
 
 def encrypted_values(request: DeployStackRequest) -> Iterator[Finding]:
-    """Warn of ciphertext from a client that is too old to decrypt it."""
+    """Warn of ciphertext from a client that does not decrypt it, such as a plain gRPC one."""
     if request.refuse_emptied_secrets:
         return
     values = [(one.name, one.data) for one in request.spec.secrets]
