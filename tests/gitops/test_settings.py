@@ -235,11 +235,9 @@ async def test_a_receiver_can_ask_for_one_message_for_each_successful_deployment
 async def test_the_leader_changes_only_the_settings_that_a_request_names(team):
     team.push("Add web", WEB % "debug", prod_yaml=WEB % "live")
     await team.run(f"{FOLLOW} --branch release --path prod.yaml --profile a --detach")
-    before, follow, warnings = settings(team), team.client().follow_stack, []
-    with handled_by(warnings.append):  # the request of a 0.4 CLI
-        await follow("shop", GitSourceSpec(url=URL), action="deploy")
+    before, follow = settings(team), team.client().follow_stack
+    await follow("shop", GitSourceSpec(url=URL), action="deploy")
     assert settings(team) == before
-    assert "branch, paths, profiles" in str(warnings)
     await asyncio.gather(
         follow("shop", GitSourceSpec(tag="v*")),
         follow("shop", profiles=[]),

@@ -67,7 +67,7 @@ def test_the_names_in_the_last_releases_examples_can_be_imported(released):
 
 def test_the_changelog_names_each_deliberate_break():
     unreleased = (ROOT / "CHANGELOG.md").read_text().partition(f"\n## {LATEST}")[0]
-    named = set(re.findall(r"\w+", " ".join(re.findall(r"`([^`]+)`", unreleased))))
+    named = set(re.findall(r"\w+", " ".join(re.findall(r"`([^`\n]+)`", unreleased))))
     assert set(DELIBERATE_BREAKS.values()) - named == set()
 
 

@@ -132,7 +132,9 @@ def test_only_a_pool_file_obeys_a_quota(pool, limit, expected):
     assert is_unlimited(Volume(standby={"source_pool": pool, **limit})) == expected
 
 
-def test_status_notes_a_pool_that_nothing_limits(run, deploy, swarm):
+def test_status_notes_a_pool_that_nothing_limits(run, deploy, swarm, monkeypatch):
+    # The served swarm has no daemon that could report on the local node.
+    monkeypatch.setattr("swarmpy.cli.local.status._shows_local_node", lambda: False)
     deploy("standby: {every: 5s, pool_size: 1GiB}")
     swarm.run_for(20)
     assert "no quota or pool_size limits" not in run("status").stdout
