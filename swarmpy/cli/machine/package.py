@@ -6,6 +6,7 @@ The wheel is written from the package's own files, so it needs neither a build b
 import base64
 import hashlib
 import io
+import re
 import shlex
 import tarfile
 import tomllib
@@ -18,7 +19,7 @@ from typing import IO
 import swarmpy
 from swarmpy import __version__
 from swarmpy.cli.machine.host import Host
-from swarmpy.cli.machine.python_archive import PythonArchive
+from swarmpy.cli.machine.python_archive import MINOR_MIN, PythonArchive
 from swarmpy.errors import InvalidInput, WrongState
 
 PACKAGE_DIR = Path(swarmpy.__file__).parent
@@ -28,6 +29,12 @@ PYTHON_NAME = "python.tar.gz"
 ENTRY_POINT = "swarmpy.cli.main:main"
 BUILD_PRODUCTS = frozenset({".pyc", ".so", ".pyd"})
 """They depend on the client's platform. The installer makes the host's own."""
+PYTHON_ABI = re.compile(r"-cp3[0-9]+-cp3([0-9]+)-")
+"""Finds the minor version in the name of a wheel that works with only one version of Python."""
+FILL_WHEELHOUSE = (
+    f"fill it in a checkout, on a machine like the hosts and with Python 3.{MINOR_MIN}: "
+    "scripts/with-constraints pip wheel --wheel-dir DIR ."
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -159,10 +166,13 @@ def _wheels_in(directory: Path) -> tuple[Path, ...]:
     except OSError as error:
         raise InvalidInput(f"--wheelhouse {error.filename}: {error.strerror}") from error
     if not wheels:
+        raise InvalidInput(f"--wheelhouse {directory} contains no wheels", remedy=FILL_WHEELHOUSE)
+    minors = {int(found[1]) for path in wheels if (found := PYTHON_ABI.search(path.name))}
+    if minors and max(minors) < MINOR_MIN:
         raise InvalidInput(
-            f"--wheelhouse {directory} contains no wheels",
-            remedy="fill it in a checkout, on a machine like the hosts: "
-            "scripts/with-constraints pip wheel --wheel-dir DIR .",
+            f"--wheelhouse {directory} has wheels for Python 3.{max(minors)}, "
+            f"and SwarmPy needs 3.{MINOR_MIN} or newer",
+            remedy=FILL_WHEELHOUSE,
         )
     return wheels
 

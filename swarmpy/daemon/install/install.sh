@@ -234,13 +234,15 @@ install_hint() {
 require_package() { install_packages "$1" || fail "$2" "$(install_hint "$1")"; }
 
 # Sets `python` to the Python of the current installation, or to another one on the host.
+# An unpacked archive is still there if the node has gone back to a version with an older Python.
 find_python() {
     python=$(realpath -m "$prefix/current/bin/python")
     case $python in
     "$prefix"/uv-python/cpython-*) ;; # uv has downloaded it, so it follows the pin
     *) ! is_supported "$python" || return 0 ;;
     esac
-    for name in /usr/bin/python3.15 python3.15 /usr/bin/python3 python3; do
+    for name in /usr/bin/python3.15 python3.15 /usr/bin/python3 python3 \
+        "$prefix"/uv-python/archive-*/bin/python3; do
         if python=$(command -v "$name") && is_supported "$python" && is_final "$python"; then
             return 0
         fi
@@ -291,7 +293,7 @@ unpack_python() {
     create_staging
     remedy="use the install_only archive of Python $PINNED_PYTHON for $(uname -m) from python-build-standalone"
     quietly tar -x -z --no-same-owner --no-same-permissions -f "$python_archive" -C "$staging" ||
-        fail "cannot unpack the Python archive" "check the free space in $prefix, and $remedy" 2
+        fail "cannot unpack the Python archive: it is damaged, or $prefix is full" "$remedy" 2
     problem=$(check_python "$staging/python") ||
         fail "the Python archive cannot be used: $problem" "$remedy" 2
     keep_python "$staging/python" "$name"
@@ -321,7 +323,7 @@ download_python() {
     quietly env -C / UV_PYTHON_INSTALL_DIR="$staging" UV_PYTHON_INSTALL_BIN=0 UV_NO_CACHE=1 \
         UV_SYSTEM_CERTS=1 "$staging/uv/bin/uv" python install "$PINNED_PYTHON" ||
         fail "uv cannot download Python $PINNED_PYTHON" \
-            "allow HTTPS to releases.astral.sh and github.com, $otherwise"
+            "see the output above; if uv cannot connect, allow HTTPS to releases.astral.sh and github.com, $otherwise"
     set -- "$staging/cpython-$PINNED_PYTHON"-*
     problem=$(check_python "$1") || fail "uv's download cannot be used: $problem" "$otherwise"
     keep_python "$1" "${1##*/}"
@@ -616,12 +618,15 @@ compile_ingress() {
         warn "the ingress router is not compiled, because $1 is not installed"
         return
     fi
-    step "Compiling the ingress router; this takes a few minutes"
     module=swarmpy.daemon.install.compile_ingress
+    "$build/bin/python" -m $module --requirements >"$work/requirements"
+    if ! run_pip install --target "$work/compiler" --requirement "$work/requirements" 2>/dev/null; then
+        warn "the ingress router runs as Python code, because pip cannot install its compiler: $(xargs <"$work/requirements")"
+        return
+    fi
+    step "Compiling the ingress router; this takes a few minutes"
     # A portable Python may name a compiler that the host does not have.
-    "$build/bin/python" -m $module --requirements >"$work/requirements" &&
-        run_pip install --target "$work/compiler" --requirement "$work/requirements" &&
-        quietly env CC="${CC:-cc}" PYTHONPATH="$work/compiler" nice "$build/bin/python" -m $module ||
+    quietly env CC="${CC:-cc}" PYTHONPATH="$work/compiler" nice "$build/bin/python" -m $module ||
         warn "the ingress router could not be compiled; it runs as Python code instead"
 }
 

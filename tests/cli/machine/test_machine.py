@@ -10,7 +10,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from swarmpy.cli.machine.package import PACKAGE_DIR, WHEEL_NAME, build_wheel
+from swarmpy.cli.machine.package import PACKAGE_DIR, WHEEL_NAME, Package, build_wheel
 from swarmpy.cli.machine.provision import inspect_host
 from swarmpy.cli.machine.python_archive import PythonArchive
 from swarmpy.cli.machine.upgrade import next_node
@@ -41,6 +41,18 @@ def test_bad_input_is_refused_before_ssh_runs(run, monkeypatch, words, message):
     monkeypatch.setenv("PATH", "/nowhere")
     result = run("machine", *words.split())
     assert (result.exit_code, message in result.stderr) == (2, True), result.stderr
+
+
+@pytest.mark.parametrize(("abis", "is_refused"), [([311], True), ([311, 315], False), ([], False)])
+def test_a_wheelhouse_for_an_older_python_is_refused(run, monkeypatch, tmp_path, abis, is_refused):
+    for tag in ("py3-none", "cp39-abi3", *(f"cp{abi}-cp{abi}" for abi in abis)):
+        (tmp_path / f"package-1.0-{tag}-linux_x86_64.whl").touch()
+    if is_refused:
+        monkeypatch.setenv("PATH", "/nowhere")
+        result = run("machine", "add", "root@a", "--wheelhouse", str(tmp_path))
+        assert (result.exit_code, "wheels for Python 3.11" in result.stderr) == (2, True)
+    else:
+        assert len(Package.build(tmp_path, None).dependencies) == len(abis) + 2
 
 
 ARM64 = b"\x7fELF".ljust(18, b"\0") + (183).to_bytes(2, "little")

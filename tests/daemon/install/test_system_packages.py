@@ -206,6 +206,12 @@ def test_a_failed_download_leaves_nothing_and_names_the_remedy(jammy, missing, p
     assert not [command for command in jammy.commands() if command.startswith("apt-get")]
 
 
+def test_an_unpacked_archive_is_used_again_after_the_node_has_gone_back(jammy):
+    unpacked, _ = jammy.install(*jammy.archive(python(15)))
+    assert jammy.install()[0] == unpacked
+    assert not [command for command in jammy.commands() if command.startswith("uv")]
+
+
 def test_the_python_of_an_archive_is_used_until_another_archive_is_given(jammy):
     archive = jammy.archive(python(15))
     first, _ = jammy.install(*archive)
