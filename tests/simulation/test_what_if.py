@@ -545,7 +545,8 @@ def test_a_source_dies_during_an_update_that_fits_on_no_other_node(simulate, pol
         await site.swarm.break_node("lose", "w1")
         await asyncio.sleep(90)
         if not copy["is_usable"]:
-            assert len(site.swarm.tasks) == 1
+            # The updated task may have started on w1 just before its loss, but nowhere else.
+            assert {task.node for task in site.swarm.tasks} == {"w1"}
             await site.run("service", "rollback", "--detach", "shop_db")
         if policy is STANDBY:
             await site.run("volume", "failover", "--force", "shop_db")
