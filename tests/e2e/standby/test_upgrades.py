@@ -47,22 +47,26 @@ def remove_hosts():
     test_hosts.down()
 
 
-def install(prefix: Path) -> None:
-    """Lay out the release and this checkout as install.sh does."""
-    for version, tree in ((LATEST, release_tree(LATEST)), (__version__, REPO_ROOT)):
+def install(prefix: Path, release: str) -> Path:
+    """Lay out the release and this checkout as install.sh does. Return the release's Python."""
+    for version, tree in ((release, release_tree(release)), (__version__, REPO_ROOT)):
         environment = prefix / "versions" / version
         venv.create(environment, symlinks=True)
         (packages,) = environment.glob("lib/*/site-packages")
         (packages / "swarmpy.pth").write_text(f"{tree}\n{SITE_PACKAGES}\n")
         (environment / "digest").touch()
-    (prefix / "current").symlink_to(f"versions/{LATEST}")
+    (prefix / "current").symlink_to(f"versions/{release}")
+    return prefix / "versions" / release / "bin" / "python3"
 
 
+@dataclass
 class OldCluster(Cluster):
     """Its commands and daemons are those of the release."""
 
+    release: str = LATEST
+
     def swarmpy(self, host, *argv, check=True, stdin=""):
-        python = host.root / "opt" / "versions" / LATEST / "bin" / "python3"
+        python = host.root / "opt" / "versions" / self.release / "bin" / "python3"
         variables = (
             f"DOCKER_HOST={host.docker_host}",
             f"SWARMPY_HOST=unix://{self.state_dir(host)}/swarmpy.sock",
@@ -79,13 +83,13 @@ class OldCluster(Cluster):
         return result
 
 
-def old_site(make_hosts, directory, *init_flags):
+def old_site(make_hosts, directory, *init_flags, release=LATEST):
     """Return three managers of the release with a database."""
-    old = OldCluster(make_hosts(3))
+    old = OldCluster(make_hosts(3), release=release)
     first, *others = old.hosts
     import_postgres(old.hosts, directory)
     for host in old.hosts:
-        install(host.root / "opt")
+        install(host.root / "opt", release)
     old.init(first, "--hostname", first.name, *init_flags)
     for host in others:
         old.join(host, "manager", "--hostname", host.name)
@@ -134,6 +138,23 @@ def test_an_upgrade_by_the_old_command_keeps_the_database_running(make_hosts, tm
         pair = site.pair()
         check_writes(site, writes)
     assert (pair, running) == ((source, standby), before)
+
+
+def test_a_stop_of_an_old_daemon_keeps_the_database_running(make_hosts, tmp_path):
+    """A daemon of 0.3 leaves its leases behind, like a crashed one. The command releases them."""
+    old, site = old_site(make_hosts, tmp_path, release="0.3.0")
+    source, standby = site.pair()
+    before, here = containers(source), ("--state-dir", str(site.cluster.state_dir(source)))
+    with site.writing(source, standby) as writes:
+        result = site.cluster.swarmpy(source, "stop", *here)
+        print(result.stdout, result.stderr)
+        time.sleep(OUTLAST_S)
+        running = containers(source)
+        old.swarmpy(source, "start", *here)
+        pair = site.pair()
+        check_writes(site, writes)
+    assert (pair, running) == ((source, standby), before)
+    assert "no automatic failover" in result.stderr
 
 
 @dataclass(frozen=True)
