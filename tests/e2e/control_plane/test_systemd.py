@@ -55,17 +55,18 @@ WantedBy=multi-user.target
 
 @pytest.fixture(scope="module")
 def box(tmp_path_factory):
-    """A node that 0.1 has installed and `swarmpy restart` has upgraded, with one task."""
+    """A node with one task, which 0.1 has installed and this version has stopped and taken over."""
     release = environment_for(release_tree("0.1.0"))
     with systemd_box(tmp_path_factory.mktemp("box")) as box:
         variables = " ".join(f"{name}={value}" for name, value in release.items())
         box.run("systemctl", "set-environment", *variables.split())
         box.swarmpy("init", "--runtime", "process", **release)
         box.write("/srv/server.py", SERVER)
-        box.swarmpy("stack", "deploy", "-c", "-", "shop", stdin=STACK)
+        box.swarmpy("stack", "deploy", "-c", "-", "shop", stdin=STACK, **release)
         box.run("systemctl", "unset-environment", *release)
         tasks = box.pids("/srv/server.py$")
         assert (len(tasks), box.show(UNIT, "Type")) == (1, "simple")
+        box.swarmpy("stop")
         box.swarmpy("restart")
         assert box.pids("/srv/server.py$") == tasks
         yield box
