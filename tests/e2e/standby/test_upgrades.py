@@ -47,26 +47,22 @@ def remove_hosts():
     test_hosts.down()
 
 
-def install(prefix: Path, release: str) -> Path:
-    """Lay out the release and this checkout as install.sh does. Return the release's Python."""
-    for version, tree in ((release, release_tree(release)), (__version__, REPO_ROOT)):
+def install(prefix: Path) -> None:
+    """Lay out the release and this checkout as install.sh does."""
+    for version, tree in ((LATEST, release_tree(LATEST)), (__version__, REPO_ROOT)):
         environment = prefix / "versions" / version
         venv.create(environment, symlinks=True)
         (packages,) = environment.glob("lib/*/site-packages")
         (packages / "swarmpy.pth").write_text(f"{tree}\n{SITE_PACKAGES}\n")
         (environment / "digest").touch()
-    (prefix / "current").symlink_to(f"versions/{release}")
-    return prefix / "versions" / release / "bin" / "python3"
+    (prefix / "current").symlink_to(f"versions/{LATEST}")
 
 
-@dataclass
 class OldCluster(Cluster):
     """Its commands and daemons are those of the release."""
 
-    release: str = LATEST
-
     def swarmpy(self, host, *argv, check=True, stdin=""):
-        python = host.root / "opt" / "versions" / self.release / "bin" / "python3"
+        python = host.root / "opt" / "versions" / LATEST / "bin" / "python3"
         variables = (
             f"DOCKER_HOST={host.docker_host}",
             f"SWARMPY_HOST=unix://{self.state_dir(host)}/swarmpy.sock",
@@ -83,13 +79,21 @@ class OldCluster(Cluster):
         return result
 
 
-def old_site(make_hosts, directory, *init_flags, release=LATEST):
+def add_startup_code(host, version: str, code: str) -> None:
+    """Make the daemons of an installed version run one line of Python before anything else."""
+    (packages,) = host.root.glob(f"opt/versions/{version}/lib/*/site-packages")
+    line = f"import sys; 'swarmpy.daemon' in sys.orig_argv and exec({code!r})\n"
+    (packages / "startup.pth").write_text(line)
+
+
+def old_site(make_hosts, directory, *init_flags, startup_code="pass"):
     """Return three managers of the release with a database."""
-    old = OldCluster(make_hosts(3), release=release)
+    old = OldCluster(make_hosts(3))
     first, *others = old.hosts
     import_postgres(old.hosts, directory)
     for host in old.hosts:
-        install(host.root / "opt", release)
+        install(host.root / "opt")
+        add_startup_code(host, LATEST, startup_code)
     old.init(first, "--hostname", first.name, *init_flags)
     for host in others:
         old.join(host, "manager", "--hostname", host.name)
@@ -122,9 +126,7 @@ def test_an_upgrade_by_the_old_command_keeps_the_database_running(make_hosts, tm
     before, here = containers(source), ("--state-dir", str(old.state_dir(source)))
     key = old.swarmpy(standby, "unlock-key", "--quiet").stdout if autolock else ""
     if start == "late":
-        (packages,) = source.root.glob(f"opt/versions/{__version__}/lib/*/site-packages")
-        delay = f"import sys, time; 'swarmpy.daemon' in sys.orig_argv and time.sleep({OUTLAST_S})"
-        (packages / "late.pth").write_text(f"{delay}\n")
+        add_startup_code(source, __version__, f"import time; time.sleep({OUTLAST_S})")
     with site.writing(source, standby) as writes:
         result = old.swarmpy(source, "upgrade", __version__, *here, check=start == "plain")
         print(result.stdout, result.stderr)
@@ -140,21 +142,20 @@ def test_an_upgrade_by_the_old_command_keeps_the_database_running(make_hosts, tm
     assert (pair, running) == ((source, standby), before)
 
 
-def test_a_stop_of_an_old_daemon_keeps_the_database_running(make_hosts, tmp_path):
-    """A daemon of 0.3 leaves its leases behind, like a crashed one. The command releases them."""
-    old, site = old_site(make_hosts, tmp_path, release="0.3.0")
+def test_stop_releases_the_leases_of_a_daemon_that_dies_as_it_stops(make_hosts, tmp_path):
+    no_handlers = "import asyncio; asyncio.SelectorEventLoop.add_signal_handler = lambda *_: None"
+    old, site = old_site(make_hosts, tmp_path, startup_code=no_handlers)
     source, standby = site.pair()
     before, here = containers(source), ("--state-dir", str(site.cluster.state_dir(source)))
     with site.writing(source, standby) as writes:
         result = site.cluster.swarmpy(source, "stop", *here)
-        print(result.stdout, result.stderr)
+        assert "the daemon did not hand over its volumes" in result.stderr
         time.sleep(OUTLAST_S)
         running = containers(source)
         old.swarmpy(source, "start", *here)
         pair = site.pair()
         check_writes(site, writes)
     assert (pair, running) == ((source, standby), before)
-    assert "no automatic failover" in result.stderr
 
 
 @dataclass(frozen=True)
