@@ -90,12 +90,10 @@ class Upgrade:
         if before and old.environment == new.environment:
             self.activate(new)
             return old
+        # This comes first, because a much older daemon may lack the calls of the other checks.
+        self._check_skew(new, {"this node": old.version})
         self.check_node()
-        skew = skew_problem(new.version, {**self.node.node_versions(), "this node": old.version})
-        if skew and not self.force:
-            raise WrongState(
-                skew, remedy="move all nodes one minor version at a time, or use --force"
-            )
+        self._check_skew(new, self.node.node_versions())
         old_format = self.node.state_format()
         try:
             self.report(f"restarting the node with {new}")
@@ -119,6 +117,12 @@ class Upgrade:
             self._go_back(old, new, old_format, failure)
         self.activate(new)
         return old
+
+    def _check_skew(self, new: Installation, versions: dict[str, str]) -> None:
+        if not self.force and (skew := skew_problem(new.version, versions)):
+            raise WrongState(
+                skew, remedy="move all nodes one minor version at a time, or use --force"
+            )
 
     def _go_back(
         self, old: Installation, new: Installation, old_format: int, failure: str

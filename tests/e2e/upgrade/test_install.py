@@ -18,7 +18,7 @@ from tests.e2e.upgrade.installer import (
     edit,
     write_wheel,
 )
-from tests.release.checkout import FIRST, release_tree
+from tests.release.checkout import FIRST, environment_for, release_tree
 
 pytestmark = pytest.mark.timeout(600)
 
@@ -125,7 +125,9 @@ def test_a_stopped_node_of_the_first_release_is_moved_to_the_new_layout_and_unin
     host.command.parent.mkdir(parents=True)
     host.command.symlink_to(old_command)
     host.run("env", "-C", "/", host.command, "init", *swarm.flags(1))
+    current, swarm.environment = swarm.environment, environment_for(release_tree(FIRST))
     swarm.deploy(1, "canary")
+    swarm.environment = current
     tasks = swarm.task_pids(1)
 
     checkout = copy_checkout(host.root / "checkout")
