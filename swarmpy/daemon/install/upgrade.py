@@ -118,7 +118,7 @@ class Upgrade:
         self.activate(new)
         return old
 
-    def _check_skew(self, new: Installation, versions: dict[str, str]) -> None:
+    def _check_skew(self, new: Installation, versions: Mapping[str, str]) -> None:
         if not self.force and (skew := skew_problem(new.version, versions)):
             raise WrongState(
                 skew, remedy="move all nodes one minor version at a time, or use --force"
