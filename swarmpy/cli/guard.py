@@ -1,21 +1,20 @@
 """Asks a person before a command deletes data, ends a service or opens access.
 
 A command lists no effects itself. It passes its SDK calls to `Guard`, which asks the leader what
-they would do, and `decide` turns that into a question or none.
+they would do, and `needs_confirmation` selects what it asks about.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING
 
 from swarmpy import SyncClient
 from swarmpy.cli.output import render
-from swarmpy.cli.questions import Questions
+from swarmpy.cli.questions import Questions, cancelled
 from swarmpy.cli.stack_context import check_context
 from swarmpy.client.transport.preview import effects_of
 from swarmpy.core.findings.finding import identities
-from swarmpy.errors import StateConflict, SwarmPyError
+from swarmpy.errors import SwarmPyError
 from swarmpy.pb.effects_pb2 import (
     EFFECT_KIND_DELETES_DATA,
     EFFECT_KIND_DELETES_VALUE,
@@ -29,7 +28,6 @@ from swarmpy.rpc.call_warnings import reported_to
 if TYPE_CHECKING:
     from swarmpy.client.deploy.deployment import Deployment
 
-_DELETIONS = {EFFECT_KIND_DELETES_DATA, EFFECT_KIND_DELETES_VALUE}
 _VERBS = {
     EFFECT_KIND_DELETES_DATA: "delete",
     EFFECT_KIND_DELETES_VALUE: "discard the swarm's only copy of",
@@ -40,22 +38,13 @@ _VERBS = {
 """In the order in which the effects are printed."""
 
 
-@dataclass(frozen=True, slots=True)
-class Decision:
-    reasons: list[Effect]
-    """The effects that a person must confirm. Without any, nothing is asked."""
-    continues_on_silence: bool
+def needs_confirmation(effect: Effect) -> bool:
+    """Return whether a person is asked about an effect.
 
-
-def decide(effects: Iterable[Effect]) -> Decision:
-    """Return whether a command with these effects asks, and what no answer means.
-
-    On a guarded stack, every effect counts, and silence never deletes. On any other, only a
-    deletion counts that the command does not mention.
+    That is so for any deletion of data, for a deletion that the command does not mention, and for
+    every effect on a guarded stack.
     """
-    reasons = [one for one in effects if one.guarded or one.implied]
-    deletes_guarded = any(one.guarded and one.kind in _DELETIONS for one in reasons)
-    return Decision(reasons, continues_on_silence=not deletes_guarded)
+    return effect.kind == EFFECT_KIND_DELETES_DATA or effect.implied or effect.guarded
 
 
 class Guard:
@@ -97,9 +86,8 @@ class Guard:
 
     def confirm(self, effects: Iterable[Effect]) -> None:
         """Ask if the effects need it. Raises StateConflict if the answer is no."""
-        decision = self._decide(effects)
-        if decision.reasons:
-            self._ask("Continue?", decision)
+        if reasons := self._unconfirmed(effects):
+            self._ask("Continue?", reasons)
 
     def confirm_deployment(self, client: SyncClient, deployment: Deployment) -> bool:
         """Ask about a planned deployment's effects, and about its findings, which are printed.
@@ -109,24 +97,22 @@ class Guard:
         if not self.questions.can_ask:
             return False
         findings = identities(deployment.findings_to_confirm())
-        decision = self._decide(self.effects(lambda: client.run(deployment.commit(0))))
-        if not decision.reasons and findings <= self._confirmed_findings:
+        reasons = self._unconfirmed(self.effects(lambda: client.run(deployment.commit(0))))
+        if not reasons and findings <= self._confirmed_findings:
             return False
-        self._ask(f"Deploy {deployment.request.spec.name} anyway?", decision)
+        self._ask(f"Deploy {deployment.request.spec.name} anyway?", reasons)
         self._confirmed_findings |= findings
         return True
 
-    def _decide(self, effects: Iterable[Effect]) -> Decision:
-        return decide(one for one in effects if one not in self._confirmed_effects)
+    def _unconfirmed(self, effects: Iterable[Effect]) -> list[Effect]:
+        reasons = filter(needs_confirmation, effects)
+        return [one for one in reasons if one not in self._confirmed_effects]
 
-    def _ask(self, question: str, decision: Decision) -> None:
-        _show(decision.reasons)
-        if not self.questions.ask(question, on_silence=decision.continues_on_silence):
-            raise StateConflict(
-                "cancelled, because the answer was not yes",
-                remedy="to continue without this question, as in a script, add --yes",
-            )
-        self._confirmed_effects += decision.reasons
+    def _ask(self, question: str, reasons: list[Effect]) -> None:
+        _show(reasons)
+        if not self.questions.ask(question):
+            raise cancelled()
+        self._confirmed_effects += reasons
 
 
 def _show(effects: Sequence[Effect]) -> None:

@@ -13,6 +13,7 @@ from contextlib import contextmanager
 import typer
 
 from swarmpy.cli.output import render
+from swarmpy.errors import StateConflict
 
 TIMEOUT_S = 120.0
 _POLL_S = 0.02
@@ -23,12 +24,18 @@ _ABORT_KEYS = {"", "\x03", "\x04"}
 """A closed terminal, Ctrl-C and Ctrl-D."""
 
 
+def cancelled() -> StateConflict:
+    return StateConflict(
+        "cancelled, because the answer was not yes",
+        remedy="to continue without this question, as in a script, add --yes",
+    )
+
+
 class Questions:
     """The yes-or-no questions of one command. "Yes" must be what the command does for a script."""
 
     def __init__(self, *, assume_yes: bool) -> None:
         self._assume_yes = assume_yes
-        self._has_expired = False
 
     @property
     def can_ask(self) -> bool:
@@ -37,27 +44,23 @@ class Questions:
         is_terminal = sys.stdin is not None and sys.stdin.isatty() and sys.stderr.isatty()
         return is_terminal and _is_in_foreground()
 
-    def ask(self, question: str, *, on_silence: bool = True) -> bool:
+    def ask(self, question: str) -> bool:
         """Return the answer. It is False for Enter, and True without an interactive user.
 
-        After one question has expired, no other waits. Raises typer.Abort for Ctrl-D.
+        Raises:
+            StateConflict: nobody answers. Silence ends the command, whatever "no" would do.
+            typer.Abort: for Ctrl-D.
         """
         if not self.can_ask:
             return True
-        if self._has_expired:
-            return on_silence
         prompt = f"{question} [y/N] "
-        silent_answer = "yes" if on_silence else "no"
         with _single_keys():
             typed_ahead = _unread_keys()
-            render.note(
-                f"After two minutes without input, the answer is {silent_answer}. --yes skips this."
-            )
+            render.note("After two minutes without input, the command ends. --yes skips this.")
             render.write(prompt, sys.stderr)
             if not _wait_for_key(typed_ahead):
-                render.note(f"{silent_answer} (no input)")
-                self._has_expired = True
-                return on_silence
+                render.note("no (no input)")
+                raise cancelled()
             for _ in range(typed_ahead):
                 _read_key()
             while answer := _read_line().strip().lower():

@@ -7,7 +7,6 @@ class Case(NamedTuple):
     command: str
     arguments: str
     shown: str
-    deletes: bool = False
     before: tuple[str, ...] = ()
     files: dict[str, str] = {}  # noqa: RUF012
 
@@ -63,9 +62,9 @@ OPEN = "open access to port 5432/tcp of service shop_db"
 ASKS = [
     Case("stack stop", "shop -d", "stop service shop_"),
     Case("stack rm", "shop -d", "remove service shop_"),
-    Case("stack rm", "shop -d --volumes", DATA, deletes=True),
-    Case("stack env set", "shop PASSWORD=two", "variable PASSWORD", deletes=True),
-    Case("stack env rm", "shop PASSWORD", "variable PASSWORD", deletes=True),
+    Case("stack rm", "shop -d --volumes", DATA),
+    Case("stack env set", "shop PASSWORD=two", "variable PASSWORD"),
+    Case("stack env rm", "shop PASSWORD", "variable PASSWORD"),
     Case(
         "stack env apply",
         "shop -d",
@@ -89,20 +88,19 @@ ASKS = [
     Case("cronjob suspend", "shop_report", "stop cron job shop_report"),
     Case("cronjob update", "shop_report --suspend", "stop cron job shop_report"),
     Case("cronjob rm", "shop_report", "remove cron job shop_report"),
-    Case("volume rm", "shop_data", DATA, deletes=True, before=("service rm shop_db -y",)),
-    Case("secret rm", "shop_key", "secret shop_key", True, ("secret create key - --stack shop",)),
+    Case("volume rm", "shop_data", DATA, before=("service rm shop_db -y",)),
+    Case("secret rm", "shop_key", "secret shop_key", ("secret create key - --stack shop",)),
     Case(
         "secret update",
         "shop_key shop.yaml",
         "secret shop_key",
-        True,
         ("secret create key - --stack shop",),
     ),
-    Case("secret rm", "shop_k", "secret shop_k", True, WITH_SECRET),
-    Case("kubectl delete", "-n shop secret k", "secret shop_k", True, WITH_SECRET),
-    Case("kubectl apply", "-f secret.yaml", "secret shop_k", True, WITH_SECRET, OTHER_SECRET),
+    Case("secret rm", "shop_k", "secret shop_k", WITH_SECRET),
+    Case("kubectl delete", "-n shop secret k", "secret shop_k", WITH_SECRET),
+    Case("kubectl apply", "-f secret.yaml", "secret shop_k", WITH_SECRET, OTHER_SECRET),
     Case("stack deploy", deploy("more.yaml"), "port 80/tcp of service shop_adminer", files=ADMINER),
-    Case("config rm", "shop_key", "config shop_key", True, ("config create key - --stack shop",)),
+    Case("config rm", "shop_key", "config shop_key", ("config create key - --stack shop",)),
     Case(
         "balancer create",
         "open --selector app=api --port 8080@80 --network pods",
@@ -110,9 +108,9 @@ ASKS = [
         before=WITH_API,
         files=API,
     ),
-    Case("kubectl delete", "namespace shop --now", DATA, deletes=True),
+    Case("kubectl delete", "namespace shop --now", "service shop_db"),
     Case("kubectl delete", "-n shop deployment web --now", REMOVE),
-    Case("kubectl delete", "-f on.yaml --now", "remove service shop_api", False, WITH_API, API),
+    Case("kubectl delete", "-f on.yaml --now", "remove service shop_api", WITH_API, API),
     Case("kubectl scale", "-n shop deployment web --replicas 0", STOP),
     Case("kubectl patch", """-n shop deployment web -p '{"spec": {"replicas": 0}}'""", STOP),
     Case(
@@ -121,13 +119,12 @@ ASKS = [
         STOP,
         files={"editor": "#!/bin/sh\nsed -i 's/^  replicas: 1/  replicas: 0/' \"$1\"\n"},
     ),
-    Case("kubectl apply", "-f off.yaml", "stop service shop_api", False, WITH_API, API),
-    Case("kubectl replace", "-f off.yaml", "stop service shop_api", False, WITH_API, API),
+    Case("kubectl apply", "-f off.yaml", "stop service shop_api", WITH_API, API),
+    Case("kubectl replace", "-f off.yaml", "stop service shop_api", WITH_API, API),
     Case(
         "kubectl create",
         "-f open.yaml",
         "port 80/tcp",
-        False,
         WITH_API,
         API | {"open.yaml": NODE_PORT},
     ),

@@ -1,4 +1,4 @@
-"""Which commands ask a person, and what silence means. Every command is in one of the tables."""
+"""Which commands ask a person. Every command is in one of the tables."""
 
 import json
 import shlex
@@ -8,7 +8,7 @@ import pytest
 import typer.main
 
 from swarmpy import SyncClient
-from swarmpy.cli.guard import decide
+from swarmpy.cli.guard import needs_confirmation
 from swarmpy.cli.main import app
 from swarmpy.client.deploy.stored_inputs import stored_values
 from swarmpy.pb.effects_pb2 import (
@@ -105,15 +105,15 @@ def test_a_guarded_stack_needs_an_answer(shell, swarm, person, monkeypatch, case
     monkeypatch.setenv("KUBE_EDITOR", "./editor")
     prepare(shell, case, GUARD)
     line, before = f"{case.command} {case.arguments}", stored(swarm)
-    person.answer, person.silent_answers = False, []
+    person.answer, person.questions = False, []
 
     refused = shell(line, code=1 if line.startswith("kubectl") else 6)
 
     assert case.shown in refused.stderr
-    assert person.silent_answers == [not case.deletes]
+    assert len(person.questions) == 1
     assert stored(swarm) == before
     shell(f"{line} --yes")
-    assert len(person.silent_answers) == 1
+    assert len(person.questions) == 1
     assert stored(swarm) != before
 
 
@@ -121,17 +121,17 @@ def test_a_guarded_stack_needs_an_answer(shell, swarm, person, monkeypatch, case
     ("line", "is_asked"),
     [
         ("stack stop shop -d", False),
-        ("stack rm shop --volumes", False),
+        ("stack rm shop --volumes", True),
         ("stack env rm shop PASSWORD", False),
         ("service update -d --publish-add 5432:5432 shop_db", False),
         ("stack env set shop PASSWORD=two", True),
-        ("delete namespace shop", True),
+        ("delete namespace shop", False),
     ],
 )
-def test_another_stack_asks_only_about_a_deletion_that_is_not_named(shell, person, line, is_asked):
+def test_another_stack_asks_only_about_data_and_unnamed_deletions(shell, person, line, is_asked):
     deploy(shell, SHOP)
-    shell(line)
-    assert person.silent_answers == [True] * is_asked
+    shell(line, code=6 if is_asked else 0)
+    assert len(person.questions) == is_asked
 
 
 SLOTS = """
@@ -180,7 +180,7 @@ def test_a_plan_and_a_script_are_told_what_a_retention_policy_deletes(shell):
 def test_daily_work_on_a_guarded_stack_asks_nothing(shell, person, line):
     deploy(shell, SHOP + GUARD)
     shell(line)
-    assert person.silent_answers == []
+    assert person.questions == []
 
 
 @pytest.mark.parametrize("keeps_variables", [False, True])
@@ -188,18 +188,16 @@ def test_silence_never_deletes_what_a_removal_has_kept(shell, person, keeps_vari
     deploy(shell, SHOP + GUARD)
     if not keeps_variables:  # the namespace then goes too
         shell("stack env rm shop PASSWORD -y")
-    shell("stack rm shop")
+    shell("stack rm shop -y")
     lines = ["volume rm shop_data"]
     if keeps_variables:
-        lines += ["delete namespace shop", "stack rm shop --volumes", "stack env rm shop PASSWORD"]
+        lines += ["delete namespace shop", "stack env rm shop PASSWORD"]
     for line in lines:
         assert "guarded" in shell(line, code=6).stderr
     assert "shop_data" in shell("volume ls").stdout
 
     deploy(shell, SHOP)
-    person.silent_answers.clear()
-    shell("stack rm shop --volumes")
-    assert person.silent_answers == []
+    assert "guarded" not in shell("stack rm shop --volumes", code=6).stderr
 
 
 def test_a_changed_config_map_asks_nothing(shell, person):
@@ -207,7 +205,7 @@ def test_a_changed_config_map_asks_nothing(shell, person):
     shell("create -n shop configmap a --from-literal k=1")
     for value in "abc":
         shell(f"""patch -n shop configmap a -p '{{"data": {{"k": "{value}"}}}}'""")
-    assert person.silent_answers == []
+    assert person.questions == []
 
 
 def test_a_rollback_that_drops_a_routes_restriction_needs_an_answer(shell, person):
@@ -217,7 +215,7 @@ def test_a_rollback_that_drops_a_routes_restriction_needs_an_answer(shell, perso
     person.answer = False
     assert "open access to route shop_web" in shell("stack rollback shop -d", code=6).stderr
     shell("stack rollback shop -d --accept RouteExposed")
-    assert len(person.silent_answers) == 1
+    assert len(person.questions) == 1
 
 
 def test_an_open_route_beside_a_restricted_one_needs_an_answer(shell, person):
@@ -279,18 +277,16 @@ def test_a_stop_a_start_and_a_removal_name_their_user(shell):
 
 
 @pytest.mark.parametrize(
-    ("kind", "deletes"),
+    ("kind", "always_asks"),
     [
         (EFFECT_KIND_DELETES_DATA, True),
-        (EFFECT_KIND_DELETES_VALUE, True),
+        (EFFECT_KIND_DELETES_VALUE, False),
         (EFFECT_KIND_REMOVES, False),
         (EFFECT_KIND_STOPS, False),
         (EFFECT_KIND_OPENS_ACCESS, False),
     ],
 )
-def test_the_decision(kind, deletes):
-    guarded, implied = Effect(kind=kind, guarded=True), Effect(kind=kind, implied=True)
-    assert decide([Effect(kind=kind)]).reasons == []
-    assert decide([guarded, implied]).reasons == [guarded, implied]
-    assert decide([guarded, implied]).continues_on_silence is not deletes
-    assert decide([implied]).continues_on_silence
+def test_the_decision(kind, always_asks):
+    assert needs_confirmation(Effect(kind=kind)) is always_asks
+    assert needs_confirmation(Effect(kind=kind, guarded=True))
+    assert needs_confirmation(Effect(kind=kind, implied=True))

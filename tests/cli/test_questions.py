@@ -14,8 +14,10 @@ import sys
 from swarmpy.cli import questions
 questions.TIMEOUT_S = float(sys.argv[1])
 person = questions.Questions(assume_yes=False)
-answers = [person.ask(text, on_silence="Delete" not in text) for text in sys.argv[2:]]
-print("answers:", *answers, "end")
+try:
+    print("answers:", *map(person.ask, sys.argv[2:]), "end")
+except questions.StateConflict as error:
+    print("exit code", error.exit_code, "end")
 """
 
 
@@ -36,20 +38,13 @@ def test_only_what_is_typed_after_a_question_answers_it():
         assert not terminal.is_raw()
 
 
-def test_a_script_waits_once_and_keeps_its_input():
+def test_silence_ends_the_command_and_a_script_keeps_its_input():
     with asking(0.1, "One?", "Two?", shell="read; {}; read; echo got $REPLY.") as terminal:
-        terminal.type("start\nno\n")
-        shown = terminal.expect("got no.")
-    assert "answers: True True" in shown
+        terminal.type("start\nyes\n")
+        shown = terminal.expect("got yes.")
+    assert "exit code 6" in shown
     assert "One?" in shown
     assert "Two?" not in shown
-
-
-@pytest.mark.parametrize("texts", [("Delete?", "Stop?"), ("Stop?", "Delete?")])
-def test_silence_is_no_for_a_deletion_also_after_another_question(texts):
-    with asking(0.1, *texts) as terminal:
-        answers = terminal.expect(" end").split()[-2:]
-    assert dict(zip(texts, answers, strict=True)) == {"Delete?": "False", "Stop?": "True"}
 
 
 @pytest.mark.parametrize(

@@ -149,7 +149,7 @@ async def test_data_keeps_its_image_after_the_stack_was_removed(team):
     await team.run("stack rm shop")
     asked = []
 
-    def agree(_self, question, on_silence):
+    def agree(_self, question):
         asked.append(question)
         return True
 

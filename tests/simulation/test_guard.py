@@ -52,7 +52,7 @@ async def test_silence_keeps_the_values_that_only_commits_get(team):
         person = Person(monkeypatch)
         for flags in ("--now", f"--env-file {file}", "--every 30s", "--pause", "--resume"):
             await team.run(f"stack follow shop {flags}")
-        assert person.silent_answers == []
+        assert person.questions == []
         file.write_text("PASSWORD=two")
         for flags in (f"--env-file {file}", "--env-rm PASSWORD", "--stop"):
             assert "variable PASSWORD" in await team.run(f"stack follow shop {flags}", 6)
@@ -70,7 +70,8 @@ async def test_a_member_learns_nothing_about_another_stack(team):
     with pytest.MonkeyPatch.context() as monkeypatch:
         person = Person(monkeypatch)
         assert "bank_web" not in await team.run("stack stop bank", 1, "ann")
-        assert person.silent_answers == []
+        assert person.questions == []
         assert "shop_data" in await team.run("stack rm shop --volumes", 6, "ann")
+        person.answer = True
         await team.run("stack stop shop", user="ann")
     assert "stopped by system:serviceaccount:shop:ann" in await team.run("events", user="ann")

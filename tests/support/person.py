@@ -1,6 +1,6 @@
 """A person at the terminal of the CLI, for tests that run it in their own process."""
 
-from swarmpy.cli.questions import Questions
+from swarmpy.cli.questions import Questions, cancelled
 
 
 class Person:
@@ -8,11 +8,13 @@ class Person:
 
     def __init__(self, monkeypatch):
         self.answer = None
-        self.silent_answers = []
-        """For each question so far, what silence has meant."""
+        self.questions = []
+        """What has been asked so far."""
         monkeypatch.setattr(Questions, "can_ask", property(lambda one: not one._assume_yes))
         monkeypatch.setattr(Questions, "ask", self._ask)
 
-    def _ask(self, _question, *, on_silence=True):
-        self.silent_answers.append(on_silence)
-        return on_silence if self.answer is None else self.answer
+    def _ask(self, question):
+        self.questions.append(question)
+        if self.answer is None:
+            raise cancelled()
+        return self.answer
