@@ -3194,7 +3194,7 @@ class GetStackRequest(_message.Message):
     BEFORE_REMOVAL_FIELD_NUMBER: _builtins.int
     stack: _builtins.str
     before_removal: _builtins.bool
-    """also return the warnings that RemoveStack would give"""
+    """a leader of 0.7 warns of what else its RemoveStack would remove"""
     def __init__(
         self,
         *,
@@ -3245,7 +3245,7 @@ class RemoveStackRequest(_message.Message):
     VOLUMES_FIELD_NUMBER: _builtins.int
     stack: _builtins.str
     volumes: _builtins.bool
-    """also remove its volumes and their data"""
+    """also remove the volumes of its latest file, and their data"""
     def __init__(
         self,
         *,
@@ -3269,9 +3269,7 @@ class RemoveStackResponse(_message.Message):
     VOLUME_NOTES_FIELD_NUMBER: _builtins.int
     FINDINGS_FIELD_NUMBER: _builtins.int
     namespace_kept: _builtins.bool
-    """The namespace has users, or the caller may not delete it, so only what a Compose file can
-    declare was removed.
-    """
+    """The namespace has more than the stack's objects, or the caller may not delete it."""
     @_builtins.property
     def bind_notes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """one for each bind directory that stays, with its nodes"""

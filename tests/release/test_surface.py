@@ -23,6 +23,8 @@ DELIBERATE_BREAKS = {
     "OutcomeNotAwaited: removed": "OutcomeNotAwaited",
     "SettingsKept: removed": "SettingsKept",
     "TrustedHeadersUnsupported: removed": "TrustedHeadersUnsupported",
+    "UndeclaredObjectsRemoved: removed": "UndeclaredObjectsRemoved",
+    "VolumesDeleted: removed": "VolumesDeleted",
 }
 """Each break since the last release, and the name under which the changelog gives its step."""
 SAMPLES = {

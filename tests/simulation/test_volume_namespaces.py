@@ -236,7 +236,7 @@ def test_the_volumes_of_a_removed_stack_are_not_claims_of_the_default_namespace(
     simulate(scenario)
 
 
-def test_deleting_a_namespace_names_the_compose_volumes_that_it_erases(simulate):
+def test_deleting_a_namespace_keeps_the_data_of_a_compose_stack(simulate):
     async def scenario(site):
         await deploy_and_back_up(site)
         await add_member(site, "ann", "shop")
@@ -244,18 +244,24 @@ def test_deleting_a_namespace_names_the_compose_volumes_that_it_erases(simulate)
         for flags in (["--dry-run=server"], []):
             assert await volume_names(site) == {VOLUME}
             output = await site.run("kubectl", "delete", "namespace", "shop", *flags)
-            assert f"also deleting volumes and their data: {VOLUME}" in output
+            assert VOLUME in output
+            assert "swarmpy volume rm" in output
+        assert await volume_names(site) == {VOLUME}
+        await site.run("volume", "rm", VOLUME)
+        assert await volume_names(site) == set()
 
     simulate(scenario)
 
 
-def test_a_namespace_without_members_is_removed_and_its_data_stays(simulate):
+def test_a_namespace_keeps_its_pod_security_level_until_it_is_deleted(simulate):
     async def scenario(site):
         await deploy_and_back_up(site)
         await add_member(site, "ann", "shop")
         await site.run("stack", "rm", "shop")
         await site.run("user", "rm", "ann")
         await site.run("stack", "rm", "shop")
+        assert "baseline" in await site.run("kubectl", "get", "namespace", "shop", "-o", "yaml")
+        await site.run("kubectl", "delete", "namespace", "shop")
         assert "shop" not in await site.run("kubectl", "get", "namespaces")
         assert await volume_names(site) == {VOLUME}
 

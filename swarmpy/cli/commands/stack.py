@@ -179,14 +179,14 @@ def rm(
     stacks: Annotated[list[str], typer.Argument(metavar="STACK...")],
     flags: WaitFlags,
     volumes: Annotated[
-        bool, typer.Option("--volumes", help="Also delete the stacks' volumes and their data.")
+        bool, typer.Option("--volumes", help="Also delete the volumes of the latest file.")
     ] = False,
     yes: YesOption = False,
 ) -> None:
     """Remove one or more stacks.
 
-    Stored variables are kept, and by default so is volume data. Unless --detach is given, the
-    stacks can be deployed again when the command returns.
+    Only what a stack's file has declared is removed, and volume data only with --volumes. Unless
+    --detach is given, the stacks can be deployed again when the command returns.
     """
     guard = Guard(*stacks, yes=yes)
     with SyncClient.connect() as client:
@@ -200,9 +200,7 @@ def rm(
             for note in (*response.volume_notes, *response.bind_notes):
                 render.note(note)
             if response.namespace_kept:
-                render.note(
-                    f"namespace {stack} stays, with its members, variables and standalone objects"
-                )
+                render.note(f"namespace {stack} stays, with its members, variables and objects")
             kept = {row.id for row in (listed_volumes(client) if rows else ()) if not row.removing}
             report_removed(client, (row for row in rows if row.id not in kept))
             if names := sorted(row.spec.name for row in rows if row.id in kept):

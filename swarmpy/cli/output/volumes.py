@@ -97,24 +97,25 @@ def report_removed(client: SyncClient, volumes: Iterable[Volume]) -> None:
             for key in dict.fromkeys((*volume.node_ids, *copies, *standby_holder_ids(volume)))
             if (node := nodes.get(key)) is not None
         ]
-        if not places:
-            detail = "; no node of the swarm has its data"
-        elif data_kind(volume).is_host_path:
-            detail = f", which is only a record; the files stay on {', '.join(places)}"
-        elif volume.identity.startswith(EXTERNAL_IDENTITY) and not GENERATED_NAME.fullmatch(
-            volume.engine_name
-        ):
-            name = engine_name(volume)
-            detail = (
-                f" from the swarm; a volume {name} that the swarm did not create stays on "
-                f"{', '.join(places)}, and a new deployment uses its data; to delete that, run "
-                f"there: docker volume rm {name}"
-            )
-        elif nonlocal_data_reason(volume.spec):
-            detail = f" from {', '.join(places)}; its driver decides what happens to the data"
-        else:
-            detail = f" and its data on {', '.join(places)}"
-        render.note(f"removing volume {volume.spec.name}{detail}")
+        render.note(_removal_text(volume, ", ".join(places)))
+
+
+def _removal_text(volume: Volume, places: str) -> str:
+    """Say what happens to the data of a volume that is on these nodes."""
+    name, actual = volume.spec.name, engine_name(volume)
+    if not places:
+        return f"removing volume {name}; no node of the swarm has its data"
+    if data_kind(volume).is_host_path:
+        return f"keeping the files of {name} on {places}; only the swarm's record is deleted"
+    is_anonymous = GENERATED_NAME.fullmatch(volume.engine_name)
+    if volume.identity.startswith(EXTERNAL_IDENTITY) and not is_anonymous:
+        return (
+            f"keeping volume {actual} on {places}, because the swarm did not create it, and a new "
+            f"deployment uses its data; to delete that, run there: docker volume rm {actual}"
+        )
+    if nonlocal_data_reason(volume.spec):
+        return f"removing volume {name} from {places}; its driver decides what happens to the data"
+    return f"removing volume {name} and its data on {places}"
 
 
 def report_left_behind(node: str, volumes: Iterable[Volume]) -> None:

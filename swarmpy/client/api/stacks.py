@@ -1,12 +1,12 @@
 """Client methods for stacks."""
 
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from typing import TYPE_CHECKING
 
 from swarmpy.client.api.calls import Calls
 from swarmpy.core.findings.catalogue import accepted_codes
-from swarmpy.errors import NotFound, PermissionDenied
+from swarmpy.errors import NotFound, PermissionDenied, WrongState
 from swarmpy.pb.binds_pb2 import BindSource
 from swarmpy.pb.control_pb2 import (
     DeployStackRequest,
@@ -28,7 +28,7 @@ from swarmpy.pb.objects_pb2 import (
     StackRevision,
 )
 from swarmpy.pb.specs_pb2 import StackSpec
-from swarmpy.rpc.call_warnings import reported_to, warn
+from swarmpy.rpc.call_warnings import reported_to
 
 if TYPE_CHECKING:
     from swarmpy.client.deploy.deployment import Deployment
@@ -273,25 +273,27 @@ class StackCalls(Calls):
         volumes: bool = False,
         on_finding: Callable[[Finding], None] | None = None,
     ) -> RemoveStackResponse:
-        """Remove a stack and all its objects. Volume data is deleted only with `volumes`.
+        """Remove what a stack's file has declared. Volume data is deleted only with `volumes`.
 
-        A namespace that has users, or that the caller may not delete, stays with its members,
-        policies and standalone objects. Use `wait_gone` to wait until the stack can be deployed
-        again. Workloads, secrets and configs that are not from the stack's file are named in a
-        warning beforehand.
+        `volumes` deletes the volumes of the latest file, and keeps those of earlier ones. The
+        namespace stays if it has anything else, such as users, policies or objects of kubectl, or
+        if the caller may not delete it. Use `wait_gone` to wait until the stack can be deployed
+        again.
+
+        Raises:
+            WrongState: the leader runs 0.7, and would also remove objects that are not the file's.
         """
-        before: list[Finding] = []
-        after: list[Finding] = []
+        others: list[Finding] = []
         # The removal raises its own errors, and a role may allow it but not this read.
-        with suppress(NotFound, PermissionDenied), reported_to(before.append):
+        with suppress(NotFound, PermissionDenied), reported_to(others.append):
             preview = GetStackRequest(stack=name, before_removal=True)
             await self.connection.read(lambda c: c.GetStack, preview)
-        for one in before:
-            (on_finding or warn)(one)
-        with reported_to(after.append):
+        if names := sorted(item for finding in others for item in finding.objects):
+            raise WrongState(
+                f"stack {name!r} was not removed: the leader runs SwarmPy 0.7, and would also "
+                f"remove {', '.join(names)}",
+                remedy="upgrade the managers first; see docs/operations/upgrades.md",
+            )
+        with reported_to(on_finding) if on_finding else nullcontext():
             request = RemoveStackRequest(stack=name, volumes=volumes)
-            response = await self.connection.write(lambda c: c.RemoveStack, request)
-        for one in after:
-            if one not in before:
-                (on_finding or warn)(one)
-        return response
+            return await self.connection.write(lambda c: c.RemoveStack, request)

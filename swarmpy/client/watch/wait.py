@@ -262,11 +262,16 @@ class WaitCalls(StreamCalls, ServiceCalls, StackCalls):
 
 def _occupied_stacks(cache: ObjectCache) -> set[str]:
     """Return the names of the stacks that are deployed or are still being removed."""
-    services = (row for row in cache.services.values() if not row.cron_job_id)
-    workloads = (*services, *cache.tables["cron_jobs"].values())
-    used = {row.stack_id for row in workloads if not row.standalone}
-    stacks = cache.tables["stacks"].values()
-    return {row.name for row in stacks if row.removing or row.source or row.id in used}
+    workloads = (*cache.services.values(), *cache.tables["cron_jobs"].values())
+    used = {row.stack_id for row in workloads}
+    stopping = {row.stack_id for row in workloads if row.removing}
+    names = set()
+    for row in cache.tables["stacks"].values():
+        # The workloads that stay after a removal, such as those of kubectl, are not the stack's.
+        is_deployed = bool(row.source) or (row.id in used and not row.times_emptied)
+        if is_deployed or row.removing or row.id in stopping:
+            names.add(row.name)
+    return names
 
 
 class _Deadline:

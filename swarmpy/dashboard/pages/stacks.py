@@ -165,7 +165,7 @@ def _removal(stack: Stack, *, with_namespace: bool) -> Offer:
         "only are deleted. "
     )
     effect += (
-        "So is its namespace, with all that is in it, unless it has members or other variables."
+        "What is not from its file stays. Its namespace is deleted if nothing is left in it."
         if with_namespace
         else "Its namespace stays, with the members and what they created outside the file."
     )
@@ -177,7 +177,7 @@ def _removal(stack: Stack, *, with_namespace: bool) -> Offer:
         confirm=f"{effect} This cannot be undone.",
         danger=True,
         fields=[
-            Field("volumes", "Also delete the data in its volumes", "checkbox"),
+            Field("volumes", "Also delete the data in the volumes of its latest file", "checkbox"),
             Field("repeated", "Type the stack's name to confirm", "repeat"),
         ],
         next_page=["stacks"],
@@ -272,9 +272,10 @@ async def roll_back(client: Client, params: Params) -> Json:
 async def remove(client: Client, params: Params) -> Json:
     name = params.reference("name")
     response = await client.remove_stack(name, volumes=params.flag("volumes"))
-    return {
-        "message": "; ".join([f"Removing {name}", *response.volume_notes, *response.bind_notes])
-    }
+    notes = [f"Removing {name}", *response.volume_notes, *response.bind_notes]
+    if response.namespace_kept:
+        notes.append("its namespace stays, with all that is not from its file")
+    return {"message": "; ".join(notes)}
 
 
 VIEWS = {

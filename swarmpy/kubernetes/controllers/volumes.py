@@ -195,9 +195,11 @@ def with_template_claims(
         specs = (spec for stack in stacks for spec in stack.volumes)
         if spec := next((spec for spec in specs if spec.name == template.volume_name), None):
             _add_class_policies(spec, state, template.claim, declared, objects)
-        changes.set_state(declared or Volume(spec=VolumeSpec(name=template.volume_name)), state)
         if declared is None:
+            # Even an empty state is stored, because it tells a claim from a Compose file's volume.
+            changes.states[template.volume_name] = state
             continue
+        changes.set_state(declared, state)
         for volume in objects.view.volumes.by("made_like", template.volume_name):
             if not volume.removing:
                 changes.set_state(volume, _state_from_class(volume, claim, objects))

@@ -224,10 +224,10 @@ async def _check_built_in(client: Client, kind: ResourceType, obj: Object) -> No
     await client.check_access(ResourcePath.of(kind, obj).permission("delete"), enforce=True)
     if not is_always_present(obj):
         name = obj["metadata"]["name"]
-        is_stack = kind.name == "Namespace"
+        remedy = f"delete its objects instead; to list them: swarmpy get all -n {name}"
         raise InvalidInput(
             f"{name} is built in and cannot be deleted",
-            remedy=f"to remove its objects: swarmpy stack rm {name}" if is_stack else "",
+            remedy=remedy if kind.name == "Namespace" else "",
         )
 
 

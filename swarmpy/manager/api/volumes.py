@@ -4,7 +4,6 @@ from collections.abc import Callable
 
 from swarmpy.core.model.events import node_display_name, task_name
 from swarmpy.core.model.kubernetes.claims import outlives_claim, release
-from swarmpy.core.model.pod import follows_kubernetes_rules
 from swarmpy.core.model.references import task_spec
 from swarmpy.core.model.service import desired_slots, phase
 from swarmpy.core.model.task import is_live, occupies_slot
@@ -19,7 +18,6 @@ from swarmpy.core.model.volumes import (
 )
 from swarmpy.core.stack.volumes import reject_immutable_change
 from swarmpy.core.storage.anonymous import may_mount
-from swarmpy.core.storage.binds.sources import workloads_of
 from swarmpy.core.storage.policy_changes import keeps_less
 from swarmpy.core.storage.recovery.rewinds import record_rewind
 from swarmpy.core.storage.standby.leftovers import prune_diverged
@@ -42,7 +40,6 @@ from swarmpy.manager.brokers.storage import StorageBroker
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.apply_actions import apply_actions
 from swarmpy.manager.events import record_user_action
-from swarmpy.manager.history.stack_revisions import revisions_of
 from swarmpy.manager.queries.volumes import volume_finder
 from swarmpy.manager.storage.choices import choose_copy, return_to_anonymous
 from swarmpy.manager.storage.quorum_warnings import warn_of_new_source
@@ -59,7 +56,7 @@ from swarmpy.pb.control_pb2 import (
     RemoveVolumeResponse,
     VolumeSummary,
 )
-from swarmpy.pb.objects_pb2 import VOLUME_BINDING_BOUND, CronJob, Node, Service, Task, Volume
+from swarmpy.pb.objects_pb2 import VOLUME_BINDING_BOUND, Node, Service, Task, Volume
 from swarmpy.pb.specs_pb2 import VolumeSpec
 from swarmpy.pb.standby_pb2 import PruneDivergedCopiesRequest, PruneDivergedCopiesResponse
 from swarmpy.pb.storage_pb2 import DataFacts
@@ -346,57 +343,6 @@ def remove_service_volumes(tx: Transaction, service_id: str) -> None:
     for row in (*tx.view.volumes.by("service_id", service_id), *anonymous):
         if service_id and not row.removing:
             mark_volume_removing(tx, row)
-
-
-def remove_stack_volumes(tx: Transaction, stack_id: str, *, keep_standalone: bool) -> None:
-    """Mark a stack's volumes for removal. `keep_standalone` applies to its workloads too.
-
-    Raises:
-        InUse: a service or cron job that stays, such as one of another stack, mounts one of them.
-    """
-    view = tx.view
-    workloads: list[Service | CronJob] = [*view.services, *view.cron_jobs]
-    remaining = {
-        row.spec.name
-        for row in workloads
-        if not row.removing and (row.stack_id != stack_id or (keep_standalone and row.standalone))
-    }
-    name = view.stacks.get(stack_id).name
-    # Those of an earlier stack of this name have another id until a task uses them.
-    own = {row.spec.name for row in workloads if row.stack_id == stack_id}
-    anonymous = [
-        row
-        for row in view.volumes.by("kind", "anonymous")
-        if row.anonymous.stack == name and row.anonymous.workload in own
-    ]
-    external = _external_names(view, stack_id)
-    for row in (*view.volumes.by("stack_id", stack_id), *anonymous):
-        if (
-            row.removing
-            or row.spec.name in external
-            or (keep_standalone and row.standalone)
-            or row.anonymous.workload in remaining
-        ):
-            continue
-        if users := users_of(view, row) & remaining:
-            raise InUse(
-                f"volume {row.spec.name!r} is used by {', '.join(sorted(users))}",
-                remedy="remove these first, or omit --volumes",
-            )
-        mark_volume_removing(tx, row)
-
-
-def _external_names(view: View, stack_id: str) -> set[str]:
-    """Return the volumes that a stack's latest file mounts without declaring them."""
-    latest = [row.spec for row in revisions_of(view, stack_id)[-1:]]
-    tasks = (one.task for spec in latest for one in workloads_of(spec).values())
-    names = {
-        name
-        for task in tasks
-        if not follows_kubernetes_rules(task)
-        for name in mounted_volumes(task)
-    }
-    return names - {volume.name for spec in latest for volume in spec.volumes}
 
 
 def _summary(view: View, row: Volume) -> VolumeSummary:

@@ -242,7 +242,7 @@ class KubernetesController:
     def _delete(self, tx: Transaction, row: KubernetesObject) -> None:
         if not self._is_deleted(tx.view, row):
             return
-        if _has_lost_namespace(tx.view, row):  # `stack rm` decides whether volumes are kept
+        if _has_lost_namespace(tx.view, row):  # its deletion has dealt with the volumes
             tx.kubernetes_objects.delete(row.id)
         elif (
             has_finalizers(row)

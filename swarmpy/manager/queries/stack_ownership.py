@@ -5,16 +5,17 @@ a secret that a rollback may need. They can outlive every revision that named th
 `Stack.dropped` holds their ids.
 """
 
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Mapping
 from typing import Any
 
 from swarmpy.core.container.templates.template import STACK_LABEL
 from swarmpy.core.model.service import is_one_off
+from swarmpy.core.model.volumes import data_kind, mounted_volumes
 from swarmpy.core.stack.objects import NOUNS
 from swarmpy.manager.auth.namespaces import name_of
 from swarmpy.manager.history.stack_revisions import revisions_of
 from swarmpy.manager.queries.stack_state import STANDALONE_TABLES
-from swarmpy.pb.objects_pb2 import Stack, StackRevision
+from swarmpy.pb.objects_pb2 import Stack, StackRevision, Volume
 from swarmpy.pb.specs_pb2 import StackSpec
 from swarmpy.store.view import View
 
@@ -67,14 +68,43 @@ def from_kubernetes(view: View, keys: Collection[Key]) -> list[Key]:
     return [by_value[value] for value in view.kubernetes_objects.among("derived", by_value)]
 
 
-def removed_undeclared(
-    view: View, stack: Stack, *kinds: str, keeps_namespace: bool
-) -> Iterator[Any]:
-    """Yield the objects of these kinds that go with a stack, but that no deployment declared."""
-    declared = declared_objects(view, stack)
-    for kind in kinds:
-        for row in view.table(_TABLES[kind]).by("stack_id", stack.id):
+def is_claimed(view: View, volume: Volume) -> bool:
+    """Return whether a volume is that of a Kubernetes claim, or of a claim's template."""
+    name = volume.made_like or volume.spec.name
+    if volume.HasField("claim") or is_from_kubernetes(view, ("volume", name)):
+        return True
+    # Until release 0.7, a template could lack `claim`. Its StatefulSet then shows what it is.
+    if not (volume.made_like or data_kind(volume).is_template):
+        return False
+    return any(
+        name in mounted_volumes(row.spec.task)
+        and is_from_kubernetes(view, ("service", row.spec.name))
+        for row in view.services.by("stack_id", volume.stack_id)
+    )
+
+
+def foreign_objects(view: View, stack: Stack) -> set[Key]:
+    """Return the native objects of a namespace that are not from its stack's file.
+
+    A command, a program, kubectl or Helm has created them, so the stack's removal leaves them.
+    """
+    found = set()
+    for kind, table in _TABLES.items():
+        for row in view.table(table).by("stack_id", stack.id):
+            # A run goes with its cron job or its service.
             is_run = kind == "service" and (row.cron_job_id or is_one_off(row))
-            is_unaffected = getattr(row, "removing", False) or (keeps_namespace and row.standalone)
-            if not (is_run or is_unaffected or (kind, name_of(row)) in declared):
-                yield row
+            if not (is_run or getattr(row, "removing", False)):
+                found.add((kind, name_of(row)))
+    return found - declared_objects(view, stack).keys()
+
+
+def has_foreign_content(view: View, stack: Stack) -> bool:
+    """Return whether anything is left in a namespace once its stack's objects are gone."""
+    volumes = (row for row in view.volumes.by("stack_id", stack.id) if not row.removing)
+    if any(row.standalone or is_claimed(view, row) for row in volumes):
+        return True
+    # An Event only describes another object.
+    objects = view.kubernetes_objects.by("namespace", stack.name)
+    if any(not row.tombstone and row.kind != "Event" for row in objects):
+        return True
+    return bool(foreign_objects(view, stack))

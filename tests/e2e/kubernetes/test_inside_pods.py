@@ -105,7 +105,7 @@ def test_a_crashing_pod_and_a_crashing_compose_service_back_off(
         name = wait_for(kubectl, prefix, "CrashLoopBackOff", namespace)[0]
         assert kubectl("logs", "-n", namespace, name, "-p") == "cannot reach the database\n"
     until(lambda: "CrashLoopBackOff" in swarm.must("service", "ps", "shop_crash"), WAIT_S, "ps")
-    swarm.must("stack", "rm", "shop")
+    swarm.must("delete", "namespace", "shop")
     kubectl("delete", "pod", "loop", "--wait=false")
 
 

@@ -96,7 +96,7 @@ def test_a_manifest_and_a_compose_file_find_each_other_by_name(
 
     until(lambda: all("version 1" in one for one in answers()), 60, f"the Ingress: {answers()}")
     assert not any(node.get(80, host="other.example") for node in swarm.nodes)
-    swarm.must("stack", "rm", "shop")
+    swarm.must("delete", "namespace", "shop")
     swarm.must("delete", "-f", "-", stdin=PAGE)
 
 

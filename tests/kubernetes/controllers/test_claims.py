@@ -2,11 +2,10 @@
 
 import json
 
-import pytest
 import yaml
 
 from swarmpy.core.model.task import should_run
-from swarmpy.rpc.call_warnings import handled_by
+from swarmpy.manifest.load import load_stack_text
 from tests.kubernetes.apiserver.simulated import CORE, MERGE_PATCH, with_api
 from tests.kubernetes.controllers import cluster as k
 
@@ -162,72 +161,39 @@ async def test_deleting_a_namespace_deletes_only_the_data_that_is_not_retained(k
     assert kubectl.mounts() == {"shop_web": mounts["shop_web"]}
 
 
-@pytest.mark.parametrize("keeps_namespace", [False, True])
-def test_stack_rm_keeps_the_claims_of_a_stateful_set_that_is_not_from_its_file(keeps_namespace):
-    async def scenario(kubectl):
-        client, database = kubectl.api.client, stateful_set(2, {"whenDeleted": "Delete"})
-        await kubectl.apply(database)
-        if keeps_namespace:
-            await client.add_user("ann", role="edit", namespace="shop")
-        mounts = kubectl.mounts()
-        assert (await client.remove_stack("shop")).namespace_kept == keeps_namespace
-        await kubectl.settle()
-        assert kubectl.mounts() == {}
-        await kubectl.apply(database)
-        assert kubectl.mounts() == mounts
-        await kubectl.delete(STATEFUL_SET)
-        assert await kubectl.claims() == {}, "whenDeleted applies again"
-        await kubectl.apply(database)
-        await client.remove_stack("shop", volumes=True)
-        await kubectl.settle()
-        assert not kubectl.view.volumes
-
-    simulated(scenario)()
-
-
 @simulated
-async def test_stack_rm_names_waiting_workloads_and_secrets(kubectl):
-    await kubectl.apply(stateful_set(), k.mounting("missing"), k.secret("key"))
-    found = []
-    with handled_by(found.append):
-        await kubectl.api.client.remove_stack("shop")
-    assert [(text.split()[2], text.partition(": ")[2]) for text in found] == [
-        ("workloads", "shop_db, shop_web"),
-        ("secrets", "shop_key"),
-    ]
-
-
-@simulated
-async def test_a_stateful_set_lacks_a_backup_until_each_claim_has_one(kubectl):
-    async def is_noted():
-        return any("no backup of" in one.cause for one in (await kubectl.api.client.health()).notes)
-
-    await kubectl.apply(stateful_set(2))
-    patch = {"metadata": {"annotations": {"swarmpy.io/backup": '{schedule: "@hourly"}'}}}
-    for name in ("data-db-0", "data-db-1"):
-        assert await is_noted()
-        assert (await kubectl.api("PATCH", claim_path(name), patch, MERGE_PATCH)).code == 200
-        await kubectl.settle()
-    assert not await is_noted()
-
-
-@simulated
-async def test_the_remedy_for_a_persistent_volume_on_a_lost_node_keeps_its_path(kubectl):
+async def test_stack_rm_leaves_the_workloads_claims_and_secrets_of_kubectl(kubectl):
     client = kubectl.api.client
-    on_worker = k.mounting("data")
-    on_worker["spec"]["template"]["spec"]["nodeSelector"] = {"kubernetes.io/hostname": "w1"}
-    await kubectl.apply(disk(), k.claim(volumeName="disk"), on_worker)
-    await client.remove_node("w1", force=True)
-    await kubectl.apply(k.mounting("data"))
-    [remedy] = [one.remedy for one in (await client.health()).problems if one.name == "shop_data"]
-    assert remedy.endswith("swarmpy node what-if w1")
-    loss = await client.node_what_if("w1")
-    assert "/srv/disk" in loss.notes[0]
-    assert loss.commands == ["swarmpy volume rm --force shop_data"]
-    await client.remove_volume("shop_data", force=True)
+    await kubectl.apply(stateful_set(2, {"whenDeleted": "Delete"}), k.secret("key"))
+    before = (kubectl.mounts(), await kubectl.claims(), list(kubectl.view.secrets))
+    file = "services: {app: {image: app, volumes: ['own:/data']}}\nvolumes: {own: }"
+    await client.deploy(load_stack_text(file, name="shop", deployed={}).spec)
     await kubectl.settle()
-    volume = kubectl.view.volumes.get(kubectl.mounts()["shop_web"][1])
-    assert volume.spec.options["device"] == "/srv/disk"
+
+    assert (await client.remove_stack("shop", volumes=True)).namespace_kept
+    await client.wait_gone(stacks=["shop"], timeout_s=60)
+    await kubectl.settle()
+    assert (kubectl.mounts(), await kubectl.claims(), list(kubectl.view.secrets)) == before
+
+
+@simulated
+async def test_deleting_a_namespace_deletes_the_claims_that_a_stateful_set_has_left(kubectl):
+    await kubectl.apply(stateful_set())
+    await kubectl.delete(STATEFUL_SET)
+    assert await kubectl.claims()
+    await kubectl.delete(SHOP)
+    assert not list(kubectl.view.volumes)
+
+
+@simulated
+async def test_deleting_a_namespace_deletes_the_claims_that_release_0_7_has_stored(kubectl):
+    await kubectl.apply(stateful_set())
+    async with kubectl.api.swarm.stores()["m1"].update() as tx:
+        for row in tx.view.volumes:
+            with tx.volumes.edit(row.id) as volume:
+                volume.ClearField("claim")
+    await kubectl.delete(SHOP)
+    assert not list(kubectl.view.volumes)
 
 
 @simulated
@@ -277,7 +243,8 @@ async def test_a_released_volume_is_reserved_until_its_claim_ref_is_removed(kube
 @simulated
 async def test_a_reservation_outlives_the_native_volume(kubectl):
     await kubectl.apply(disk(), k.claim(storageClassName="manual"))
-    await kubectl.api.client.remove_stack("shop", volumes=True)
+    await kubectl.delete(f"{SHOP}/persistentvolumeclaims/data")
+    await kubectl.api.client.remove_volume("shop_data")
     await kubectl.claim_in_other_namespace()
     assert await kubectl.volumes() == {"disk": ("Retain", "Released", "shop/data")}
 

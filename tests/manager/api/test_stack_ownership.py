@@ -16,8 +16,6 @@ from swarmpy.manifest.load import load_stack_text
 from swarmpy.pb.control_pb2 import (
     ApplyObjectsRequest,
     DeployStackRequest,
-    GetStackRequest,
-    RemoveStackRequest,
 )
 from swarmpy.pb.objects_pb2 import DerivedObject, KubernetesObject
 from swarmpy.pb.specs_pb2 import SecretSpec, StackSpec
@@ -123,23 +121,6 @@ async def test_a_name_that_kubectl_has_reused_is_not_removed():
     with warnings() as found:
         await deploy(ctx, compose(services={"cache": WEB}), dry_run=True)
     assert "shop_cache was created with Helm or kubectl" in found[0]
-
-
-async def test_removing_a_stack_names_the_workloads_that_its_file_did_not_declare():
-    ctx = await leader_context()
-    await deploy(ctx, everything("own"))
-    await apply(ctx, everything("helm"))
-    with warnings() as announced:
-        await Stacks(ctx).get_stack(GetStackRequest(stack="shop"))
-        await Stacks(ctx).get_stack(GetStackRequest(stack="shop", before_removal=True))
-    with warnings() as found:
-        await Stacks(ctx).remove_stack(RemoveStackRequest(stack="shop"))
-    assert announced == found
-    assert {text.split()[2]: text.partition(": ")[2] for text in found} == {
-        "workloads": "shop_helm, shop_helm-cron",
-        "secrets": "shop_helm",
-        "configs": "shop_helm",
-    }
 
 
 @pytest.mark.parametrize(

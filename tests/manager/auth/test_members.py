@@ -12,7 +12,7 @@ from swarmpy.errors import InUse, NotFound, PermissionDenied
 from swarmpy.manager.auth.rules import NETWORKS_MAX
 from swarmpy.manifest.load import load_stack_text
 from swarmpy.pb.access_pb2 import AccessQuestion
-from swarmpy.pb.control_pb2 import GetStackRequest, ListNodesRequest, ObjectName
+from swarmpy.pb.control_pb2 import ListNodesRequest, ObjectName
 from swarmpy.pb.images_pb2 import PushedImage
 from swarmpy.pb.objects_pb2 import Event, RegistryCredential, Volume
 from swarmpy.pb.specs_pb2 import NetworkSpec, StackSpec, VolumeSpec
@@ -198,36 +198,18 @@ async def test_a_member_removes_the_stack_and_the_namespace_stays(swarm):
         tx.cron_jobs.delete(cron_job.id)
     await ed.wait_gone(stacks=["a"])
     await ed.deploy(compose())
-    assert not (await swarm.admin.remove_stack("a")).namespace_kept
+    assert (await swarm.admin.remove_stack("a")).namespace_kept
+    assert list(map(family_of, await ed.secrets())) == ["a_token"]
 
 
-async def test_a_removal_names_other_workloads_once_and_before_it_begins(swarm):
+async def test_a_member_and_an_administrator_remove_the_same_objects(swarm):
     await swarm.ed.deploy(compose())
     await swarm.ed.create_service(builders.service_spec("a_tool"))
     await swarm.ed.apply_objects(stack(services=[builders.service_spec("a_helm")]))
-    found = []
-
-    def record(text):
-        name = text.removeprefix("also removing workloads that are not from the stack's file: ")
-        found.append((name, swarm.service(name).removing))
-
-    # The member's removal keeps the namespace, and with it the standalone service.
-    for client, name in ((swarm.ed, "a_helm"), (swarm.admin, "a_tool")):
-        found.clear()
-        with handled_by(record):
-            await client.remove_stack("a")
-        assert found == [(name, False)]
-        assert swarm.service(name).removing
-
-
-async def test_a_removal_names_secrets_only_to_those_who_may_list_them(swarm):
-    await swarm.admin.apply_objects(stack("c", secrets=[{"name": "c_helm", "data": b"x"}]))
-    await swarm.bind("view", "c")
-    for client, is_named in ((swarm.admin, True), (swarm.ed, False)):
-        found, request = [], GetStackRequest(stack="c", before_removal=True)
-        with handled_by(found.append):
-            await client.connection.read(lambda c: c.GetStack, request)
-        assert any("c_helm" in text for text in found) == is_named
+    for client in (swarm.ed, swarm.admin):
+        assert (await client.remove_stack("a")).namespace_kept
+        removed = [swarm.service(name).removing for name in ("a_web", "a_tool", "a_helm")]
+        assert removed == [True, False, False]
 
 
 async def test_what_a_member_creates_is_in_its_namespace_and_outlives_deployments(swarm):

@@ -392,7 +392,6 @@ def _deleted(history: History, uses: list[Use], losses: list[Loss]) -> Iterator[
                 result.started_s + 1,
                 f"no node has the records that {writer} wrote at {writer.mount.target}",
                 _circumstances(history, writer, result.ended_s),
-                Excuse(writer.names, "VolumesDeleted"),
             )
 
 

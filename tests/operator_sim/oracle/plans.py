@@ -193,9 +193,9 @@ def _shared_volume_removed(history: History, period: Period) -> Iterator[Violati
 
 
 def _is_named_by_command(period: Period, task: Task) -> bool:
-    """`stack rm` and `stack restart` cover their whole namespace, and must say what else it has."""
+    """`stack restart` covers its whole namespace, and must say what else it has."""
     lines = (line.text for line in period.command.lines if line.at_s < task.ended_s)
-    covers_namespace = period.step.action in {"remove", "remove-volumes", "stack-restart"}
+    covers_namespace = period.step.action == "stack-restart"
     return covers_namespace and task.stack == STACK and any(task.service in line for line in lines)
 
 

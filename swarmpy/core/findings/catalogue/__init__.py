@@ -19,6 +19,8 @@ REMOVED_CODES = frozenset(
         "RabbitmqHostname",
         "SettingsKept",
         "TrustedHeadersUnsupported",
+        "UndeclaredObjectsRemoved",
+        "VolumesDeleted",
     }
 )
 """Codes that no finding has, but that a stored stack or a followed repository can still list in

@@ -34,9 +34,6 @@ VALUE_STILL_ENCRYPTED = warning(
     "{object} gets a value that is still encrypted with sops",
     "upgrade the client",
 )
-UNDECLARED_OBJECTS_REMOVED = risk(
-    "UndeclaredObjectsRemoved", "also removing {kind} that are not from the stack's file: {objects}"
-)
 HANDOVER_WITHOUT_FALLBACK = risk(
     "HandoverWithoutFallback",
     "{object} is scaled to 0 at once, so the ports and routes that it hands over stay down if "

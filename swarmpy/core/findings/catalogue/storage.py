@@ -181,7 +181,11 @@ DATA_NOT_BOUND = warning(
     "data or none",
     "constrain it to one node, or use swarmpy stack deploy",
 )
-VOLUMES_DELETED = risk("VolumesDeleted", "also deleting volumes and their data: {objects}")
+NAMESPACE_VOLUMES_KEPT = warning(
+    "NamespaceVolumesKept",
+    "keeping these volumes and their data, because they are not claims: {objects}",
+    "to delete one with its data: swarmpy volume rm NAME",
+)
 SLOT_VOLUMES_DELETED = note(
     "SlotVolumesDeleted",
     "the retention policy deletes these volumes and their data with their replicas: {objects}",

@@ -6,6 +6,7 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 
 from swarmpy.core.container.images import NO_DIGESTS
+from swarmpy.core.findings.catalogue.storage import NAMESPACE_VOLUMES_KEPT
 from swarmpy.core.model.guard import is_guarded
 from swarmpy.core.model.service import dependency_wait, is_job, reports_rollback, runs_to_completion
 from swarmpy.core.model.volumes import is_derived
@@ -20,11 +21,10 @@ from swarmpy.core.storage.policy_changes import Expiry, reduced_protection
 from swarmpy.errors import InUse
 from swarmpy.manager.api.file_versions import update_followers
 from swarmpy.manager.api.stack.deferred_removal import Deferral
-from swarmpy.manager.api.stack.stack_warnings import warn_of_erased_volumes
+from swarmpy.manager.api.stack.volume_removal import remove_stack_volumes
 from swarmpy.manager.api.volumes import (
     reclaim_volume,
     redeclare_volume,
-    remove_stack_volumes,
 )
 from swarmpy.manager.api.workloads import cron_jobs
 from swarmpy.manager.api.workloads.service_changes import (
@@ -46,6 +46,7 @@ from swarmpy.manager.queries.git_sources import stop_following
 from swarmpy.manager.queries.image_pins import record_platforms
 from swarmpy.manager.queries.route_policies import policy_warnings
 from swarmpy.manager.queries.route_status import rivals_of, validate_route_certificates
+from swarmpy.manager.queries.stack_ownership import foreign_objects, is_claimed
 from swarmpy.manager.queries.stack_state import (
     PRUNE_ALL,
     Pruning,
@@ -193,16 +194,18 @@ class StackChanges:
         stop_following(self.tx, stack)
         delete_variables(self.tx, stack.name)
         if volumes:
-            remove_stack_volumes(self.tx, stack.id, keep_standalone=False)
+            remove_stack_volumes(self.tx, stack)
 
     def empty(self, stack: Stack, *, volumes: bool) -> None:
-        """Remove what a Compose file can declare, and the stack's history. The namespace stays.
+        """Remove what the stack's file has declared, and the stack's history. The namespace stays.
 
         Raises:
             InUse: an object that stays uses one of them.
         """
         tx, view, nothing = self.tx, self.tx.view, StackSpec(name=stack.name)
-        pruning = deployment_pruning(view, stack.id, nothing, nothing)
+        may_remove = deployment_pruning(view, stack.id, nothing, nothing).accepts
+        foreign = foreign_objects(view, stack)
+        pruning = Pruning(lambda kind, name: may_remove(kind, name) and (kind, name) not in foreign)
         # No rollback will need the configs and secrets, and no task will start with them.
         current = replace(
             current_state(view, nothing, stack.id, pruning), tasks=(), retained_file_ids=()
@@ -219,20 +222,24 @@ class StackChanges:
             edited.ClearField("fail_on")
         stop_following(tx, stack)
         if volumes:
-            remove_stack_volumes(tx, stack.id, keep_standalone=True)
+            remove_stack_volumes(tx, stack)
 
     def remove_namespace(self, stack: Stack) -> None:
-        """Remove a stack, its registry logins and the volumes that are not retained."""
+        """Remove a namespace with all its objects. Of its data, only claims are reclaimed."""
         self.remove(stack, volumes=False)
         for login in self.tx.view.registry_credentials:
             if login.namespace == stack.name and self.tx.registry_credentials.find(login.id):
                 self.tx.registry_credentials.delete(login.id)
-        for row in self.tx.view.volumes.by("stack_id", stack.id):
-            if not (row.removing or is_derived(row)):
-                reclaim_volume(self.tx, row)
-        warn_of_erased_volumes(self.tx, stack)
+        view = self.tx.view
+        stored = view.volumes.by("stack_id", stack.id)
+        volumes = [row for row in stored if not (row.removing or is_derived(row))]
+        claims = [row for row in volumes if is_claimed(view, row)]
+        for row in claims:
+            reclaim_volume(self.tx, row)
+        if kept := sorted(row.spec.name for row in volumes if not is_claimed(view, row)):
+            warn(NAMESPACE_VOLUMES_KEPT(*kept))
         if not stack.removing:
-            record_user_action(self.ctx, self.tx, stack, "Removed", with_data=True)
+            record_user_action(self.ctx, self.tx, stack, "Removed", with_data=bool(claims))
 
     def _end_restore(self, stack: Stack) -> None:
         if stack.HasField("restore"):

@@ -1,13 +1,11 @@
-"""Finds the effects of a stack's deployment or removal that its caller may not intend."""
+"""Finds the effects of a stack's deployment that its caller may not intend."""
 
 from collections.abc import Iterator, Sequence
 from copy import deepcopy
 
 from swarmpy.core.findings.catalogue import rollout, traffic
 from swarmpy.core.findings.catalogue.origin import CONCURRENT_DEPLOYMENT
-from swarmpy.core.findings.catalogue.storage import VOLUMES_DELETED
 from swarmpy.core.model.file_versions import newest_of
-from swarmpy.core.model.kubernetes.kubernetes_index import TEMPLATE_PATHS
 from swarmpy.core.model.references import networks_of
 from swarmpy.core.model.service import rules_of
 from swarmpy.core.network.address_checks import has_ipv6, hides_ipv6_clients
@@ -28,19 +26,17 @@ from swarmpy.core.stack.rollback.restrictions import with_restrictions
 from swarmpy.core.storage.model import data_of, writes_data
 from swarmpy.errors import InUse, StateConflict
 from swarmpy.manager.api.lookup import caller_may
-from swarmpy.manager.auth.namespaces import Namespaces, name_of
+from swarmpy.manager.auth.namespaces import Namespaces
 from swarmpy.manager.history.stack_revisions import revisions_of
 from swarmpy.manager.queries.route_status import rivals_of
 from swarmpy.manager.queries.selectors import cluster_settings
-from swarmpy.manager.queries.stack_ownership import removed_undeclared
 from swarmpy.pb.access_pb2 import AccessQuestion
 from swarmpy.pb.control_pb2 import DeployStackRequest
 from swarmpy.pb.findings_pb2 import Finding
 from swarmpy.pb.http_pb2 import RouteSpec
-from swarmpy.pb.objects_pb2 import Route, Stack, StackRevision
+from swarmpy.pb.objects_pb2 import Route, StackRevision
 from swarmpy.pb.specs_pb2 import ServiceSpec, StackSpec
 from swarmpy.pb.types_pb2 import FAILURE_ACTION_CONTINUE, FAILURE_ACTION_ROLLBACK
-from swarmpy.rpc.call_warnings import warn
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
 
@@ -292,35 +288,3 @@ def encrypted_values(request: DeployStackRequest) -> Iterator[Finding]:
     )
     for name in sorted({name for name, data in values if b"ENC[AES256_GCM," in data}):
         yield rollout.VALUE_STILL_ENCRYPTED(name)
-
-
-def warn_of_removed_objects(view: View, stack: Stack, *, keeps_namespace: bool) -> None:
-    """Name the workloads, secrets and configs that go with a stack but are not from its file."""
-
-    def names_of(*kinds: str) -> set[str]:
-        rows = removed_undeclared(view, stack, *kinds, keeps_namespace=keeps_namespace)
-        return set(map(name_of, rows))
-
-    waiting = {
-        f"{stack.name}_{row.name}"
-        for row in (() if keeps_namespace else view.kubernetes_objects.by("namespace", stack.name))
-        if row.waiting and not row.tombstone and (row.group, row.kind) in TEMPLATE_PATHS
-    }
-    removed = {"workloads": sorted(names_of("service", "cron job") | waiting)}
-    for kind, resource in (("secret", "secrets"), ("config", "configmaps")):
-        if caller_may(view, AccessQuestion(verb="list", resource=resource, namespace=stack.name)):
-            removed[f"{kind}s"] = sorted(names_of(kind))
-    for noun, names in removed.items():
-        if names:
-            warn(rollout.UNDECLARED_OBJECTS_REMOVED(*names, kind=noun))
-
-
-def warn_of_erased_volumes(tx: Transaction, stack: Stack) -> None:
-    """Name the volumes that go with a namespace, except claims, whose users expect that."""
-    names = sorted(
-        row.spec.name
-        for _, row in tx.volumes.written()
-        if row.stack_id == stack.id and row.removing and not row.HasField("claim")
-    )
-    if names:
-        warn(VOLUMES_DELETED(*names))

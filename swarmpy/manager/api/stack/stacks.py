@@ -10,20 +10,16 @@ from swarmpy.core.storage.notes import kept_volume_notes
 from swarmpy.manager.api.lookup import caller_may
 from swarmpy.manager.api.stack.deployment import ApiCall, Origin, deploy
 from swarmpy.manager.api.stack.finding_texts import report_as_text
-from swarmpy.manager.api.stack.stack_changes import StackChanges
-from swarmpy.manager.api.stack.stack_warnings import (
-    warn_of_removed_objects,
-)
+from swarmpy.manager.api.stack.stack_changes import NAME_LABEL, StackChanges
 from swarmpy.manager.brokers.storage import StorageBroker
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.events import record_user_action
 from swarmpy.manager.history import stack_revisions
-from swarmpy.manager.kubernetes.orphans import retain_claims
 from swarmpy.manager.queries.deployment_report import report_of
 from swarmpy.manager.queries.git_sources import git_state
 from swarmpy.manager.queries.service_status import service_lookup
 from swarmpy.manager.queries.stack_ownership import (
-    removed_undeclared,
+    has_foreign_content,
 )
 from swarmpy.manager.queries.stack_variables import readable_values
 from swarmpy.manager.queries.volumes import unretained_volumes
@@ -100,8 +96,6 @@ class Stacks:
     async def get_stack(self, request: GetStackRequest) -> GetStackResponse:
         view = await self._ctx.read()
         stack = view.stacks.resolve(request.stack)
-        if request.before_removal:
-            warn_of_removed_objects(view, stack, keeps_namespace=_keeps_namespace(view, stack))
         services = view.services.by("stack_id", stack.id)
         return GetStackResponse(
             stack=stack,
@@ -110,7 +104,7 @@ class Stacks:
         )
 
     async def remove_stack(self, request: RemoveStackRequest) -> RemoveStackResponse:
-        """Mark a stack for removal. It is deleted once its tasks have stopped. Idempotent."""
+        """Remove what a stack's file has declared, and its namespace if that is then empty."""
 
         def decide(tx: Transaction) -> RemoveStackResponse:
             found, changes = tx.view.stacks.resolve(request.stack), StackChanges(self._ctx, tx)
@@ -118,10 +112,6 @@ class Stacks:
             (changes.empty if is_kept else changes.remove)(found, volumes=request.volumes)
             if not found.removing:
                 record_user_action(self._ctx, tx, found, "Removed", with_data=request.volumes)
-            warn_of_removed_objects(tx.view, found, keeps_namespace=is_kept)
-            if not request.volumes:  # neither the command nor the file asks to delete this data
-                for row in removed_undeclared(tx.view, found, "service", keeps_namespace=is_kept):
-                    retain_claims(tx, row)
             removed = (row.id for _, row in tx.services.written() if row.removing)
             directories = record_directories(tx, found.name, None, removed)
             binds = removal_notes(tx.view, directories)
@@ -140,16 +130,18 @@ class Stacks:
 
 
 def _keeps_namespace(view: View, stack: Stack) -> bool:
-    """Return whether removing a stack only empties it.
-
-    That is so if the caller may not delete its namespace, or if that has users, who would all need
-    new invitations, or variables, which may be the only copy of the passwords for its data.
-    """
+    """Return whether removing a stack only empties it, because its namespace has to stay."""
     question = AccessQuestion(verb="delete", resource="namespaces", name=stack.name)
-    accounts = view.accounts.by("stack_id", stack.id)
-    has_users = not stack.removing and any(row.HasField("user") for row in accounts)
+    if not caller_may(view, question):
+        return True
+    # The namespace is already being deleted with all that it has.
+    if stack.removing:
+        return False
+    # A label can be a restriction, such as a pod security level.
+    has_labels = bool(stack.labels.keys() - {NAME_LABEL})
+    # Variables may be the only copy of the passwords for the stack's data.
     has_variables = bool(readable_values(view, stack.name))
-    return has_users or has_variables or not caller_may(view, question)
+    return has_labels or has_variables or has_foreign_content(view, stack)
 
 
 def _summary(view: View, stack: Stack, lookup: ServiceLookup) -> StackSummary:
