@@ -164,6 +164,14 @@ def leave(scene, node, source, files):
     )
 
 
+@simulated
+async def test_an_external_volume_is_missing_only_if_no_node_has_even_an_empty_one(scene):
+    missing = "no node has the external volume s_external"
+    assert missing in await scene.apply(user("s_external"), dry_run=True)
+    leave(scene, "w2", "s_external", {})
+    assert missing not in await scene.apply(user("s_external"), dry_run=True)
+
+
 @for_each("s_data", "s_pinned", "s_external", *ON_HOST)
 async def test_the_first_task_goes_to_the_data_that_a_node_already_has(scene, source):
     await scene.apply(crowd("w2"))

@@ -51,6 +51,7 @@ from swarmpy.core.storage.volumes.binding import (
 from swarmpy.core.storage.volumes.reattach import owner_id
 from swarmpy.errors import NotFound, WrongState
 from swarmpy.pb.backups_pb2 import Repository
+from swarmpy.pb.binds_pb2 import PATH_STATE_EMPTY
 from swarmpy.pb.findings_pb2 import Finding
 from swarmpy.pb.objects_pb2 import (
     VOLUME_BINDING_BOUND,
@@ -145,13 +146,14 @@ def volume_notes(one: PlannedVolume, *, will_move: bool) -> Iterator[Finding]:
     name, nodes = planned.spec.name, state.nodes
     services = ", ".join(sorted(service.spec.name for service in users.services))
     is_new = not (one.before.node_ids or one.before.binding)
-    if is_new and name in state.survey.facts:
-        yield from _silent_nodes(name, state.survey.of(name, nodes), nodes)
-    if (
-        not planned.id
-        and planned.implicit
-        and not (planned.node_ids or planned.binding in BINDINGS.values())
-    ):
+    facts = state.survey.of(name, nodes) if name in state.survey.facts else {}
+    if is_new:
+        yield from _silent_nodes(name, facts, nodes)
+    is_new_external = planned.implicit and not planned.id
+    has_location = bool(planned.node_ids) or planned.binding in BINDINGS.values()
+    # An empty volume binds nothing to its node, but it shows that the name is right.
+    exists_empty = any(found.state == PATH_STATE_EMPTY for found in facts.values())
+    if is_new_external and not (has_location or exists_empty):
         yield storage.EXTERNAL_VOLUME_MISSING(name)
     scope = data_kind(planned)
     if (scope.is_pinned or scope.is_per_slot) and users.stated_location() is not Location.NODE:
