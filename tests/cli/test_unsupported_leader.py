@@ -5,7 +5,7 @@ import pytest
 
 from swarmpy import SyncClient
 from swarmpy.core.cluster.capabilities import CAPABILITIES, MINIMUM, Capability
-from swarmpy.errors import WrongState
+from swarmpy.errors import SwarmPyError, WrongState
 from swarmpy.pb.control_pb2 import GetCapabilitiesResponse
 
 
@@ -71,6 +71,7 @@ def test_a_supported_leader_gets_no_field_that_it_lacks(run, endpoint, monkeypat
     endpoint.wrappers["GetCapabilities"] = last_release
     with SyncClient.connect() as client:
         client.stacks()
-        with pytest.raises(WrongState, match="cannot choose the user"):
+        with pytest.raises(SwarmPyError) as refused:
             next(client.exec("t1", ["id"], user="33"))
     assert "Exec" not in endpoint.calls
+    assert (refused.type, "cannot choose the user" in refused.value.message) == (WrongState, True)
