@@ -2,9 +2,11 @@
 
 import shlex
 import sys
+from pathlib import Path
 
 import pytest
 
+import swarmpy
 from tests.e2e.terminal import on_terminal
 
 pytestmark = pytest.mark.slow
@@ -23,7 +25,8 @@ except questions.StateConflict as error:
 
 def asking(timeout_s, *texts, shell="{}"):
     command = shlex.join([sys.executable, "-c", PROGRAM, str(timeout_s), *texts])
-    return on_terminal(["bash", "-c", shell.format(command)], {"PATH": "/usr/bin:/bin"})
+    environment = {"PATH": "/usr/bin:/bin", "PYTHONPATH": str(Path(swarmpy.__file__).parents[1])}
+    return on_terminal(["bash", "-c", shell.format(command)], environment)
 
 
 def test_only_what_is_typed_after_a_question_answers_it():
