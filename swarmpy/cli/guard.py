@@ -41,10 +41,13 @@ _VERBS = {
 def needs_confirmation(effect: Effect) -> bool:
     """Return whether a person is asked about an effect.
 
-    That is so for any deletion of data, for a deletion that the command does not mention, and for
+    That is so for a deletion of data, for a deletion that the command does not mention, and for
     every effect on a guarded stack.
     """
-    return effect.kind == EFFECT_KIND_DELETES_DATA or effect.implied or effect.guarded
+    if effect.implied or effect.guarded:
+        return True
+    # A restore may be an emergency, and already needs --force to overwrite data.
+    return effect.kind == EFFECT_KIND_DELETES_DATA and not effect.is_restore
 
 
 class Guard:

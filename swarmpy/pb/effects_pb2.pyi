@@ -57,6 +57,7 @@ class Effect(_message.Message):
     STACK_FIELD_NUMBER: _builtins.int
     GUARDED_FIELD_NUMBER: _builtins.int
     IMPLIED_FIELD_NUMBER: _builtins.int
+    IS_RESTORE_FIELD_NUMBER: _builtins.int
     kind: Global___EffectKind.ValueType
     subject: _builtins.str
     """for people: "volume shop_data" """
@@ -65,6 +66,8 @@ class Effect(_message.Message):
     """the stack has fail_on, or had it when it was removed"""
     implied: _builtins.bool
     """it is a deletion that the call does not mention"""
+    is_restore: _builtins.bool
+    """a restore overwrites the data, which its caller has forced"""
     def __init__(
         self,
         *,
@@ -73,10 +76,11 @@ class Effect(_message.Message):
         stack: _builtins.str = ...,
         guarded: _builtins.bool = ...,
         implied: _builtins.bool = ...,
+        is_restore: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["guarded", b"guarded", "implied", b"implied", "kind", b"kind", "stack", b"stack", "subject", b"subject"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["guarded", b"guarded", "implied", b"implied", "is_restore", b"is_restore", "kind", b"kind", "stack", b"stack", "subject", b"subject"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

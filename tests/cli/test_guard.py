@@ -254,6 +254,12 @@ def test_silence_keeps_the_data_that_an_upload_or_a_prune_would_replace(shell, s
     assert "the current data" in shell("volume restore shop_data old.tar --force", code=6).stderr
 
 
+def test_a_forced_restore_asks_only_on_a_guarded_stack(shell, person):
+    deploy(shell, SHOP)
+    shell("volume restore shop_data missing.tar --force", code=2)
+    assert person.questions == []
+
+
 def test_a_stop_a_start_and_a_removal_name_their_user(shell):
     deploy(shell, SHOP)
     for line in ("stack stop shop", "stack stop shop", "stack start shop", "service stop shop_web"):
@@ -288,5 +294,6 @@ def test_a_stop_a_start_and_a_removal_name_their_user(shell):
 )
 def test_the_decision(kind, always_asks):
     assert needs_confirmation(Effect(kind=kind)) is always_asks
-    assert needs_confirmation(Effect(kind=kind, guarded=True))
+    assert not needs_confirmation(Effect(kind=kind, is_restore=True))
+    assert needs_confirmation(Effect(kind=kind, guarded=True, is_restore=True))
     assert needs_confirmation(Effect(kind=kind, implied=True))

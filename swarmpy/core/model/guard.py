@@ -34,4 +34,6 @@ def effect_on_data(
 
 
 def effect_on_overwritten(volume: Volume, stack: Stack | None) -> Effect:
-    return effect_on_data(volume, stack, f"the current data of {describe(volume)}")
+    effect = effect_on_data(volume, stack, f"the current data of {describe(volume)}")
+    effect.is_restore = True
+    return effect
