@@ -48,7 +48,7 @@ class Questions:
         """Return the answer. It is False for Enter, and True without an interactive user.
 
         Raises:
-            StateConflict: nobody answers. Silence ends the command, whatever "no" would do.
+            StateConflict: no key is pressed in time. That ends the command, even if "no" would not.
             typer.Abort: for Ctrl-D.
         """
         if not self.can_ask:
