@@ -125,13 +125,21 @@ def test_a_guarded_stack_needs_an_answer(shell, swarm, person, monkeypatch, case
         ("stack env rm shop PASSWORD", False),
         ("service update -d --publish-add 5432:5432 shop_db", False),
         ("stack env set shop PASSWORD=two", True),
-        ("delete namespace shop", False),
+        ("delete namespace shop", True),
     ],
 )
 def test_another_stack_asks_only_about_data_and_unnamed_deletions(shell, person, line, is_asked):
     deploy(shell, SHOP)
     shell(line, code=6 if is_asked else 0)
     assert len(person.questions) == is_asked
+
+
+@pytest.mark.parametrize("has_data", [False, True])
+def test_a_namespace_asks_before_it_takes_the_passwords_of_data_that_stays(shell, person, has_data):
+    deploy(shell, SHOP if has_data else "services: {web: {image: web:1}}")
+    shell("secret create key - --stack shop")
+    shown = shell("delete namespace shop", code=6 if has_data else 0).stderr
+    assert ("secret shop_key, variable PASSWORD" in shown) == has_data
 
 
 SLOTS = """

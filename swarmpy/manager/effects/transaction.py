@@ -133,6 +133,14 @@ def _diverged_ids(volume: Volume) -> set[str]:
 # --- values
 
 
+def _leaves_data_behind(tx: Transaction, stack: Stack | None) -> bool:
+    """Return whether a namespace is deleted while data of it stays, which may need its values."""
+    if stack is None or stack.id not in _removed_stack_ids(tx):
+        return False
+    volumes = (tx.volumes.find(row.id) for row in tx.view.volumes.by("stack_id", stack.id))
+    return any(row is not None and not row.removing and _has_data(row) for row in volumes)
+
+
 def _deleted_files(tx: Transaction) -> Iterator[Effect]:
     """Yield the secrets and configs that no Compose file can create again."""
     removed_stack_ids = _removed_stack_ids(tx)
@@ -149,7 +157,8 @@ def _deleted_files(tx: Transaction) -> Iterator[Effect]:
                 continue
             listing = AccessQuestion(verb="list", resource=resource, namespace=stack.name)
             subject = f"{kind} {family_of(row)}" if caller_may(tx.view, listing) else f"{kind}s"
-            yield effect_on(EFFECT_KIND_DELETES_VALUE, subject, stack)
+            is_implied = _leaves_data_behind(tx, stack)
+            yield effect_on(EFFECT_KIND_DELETES_VALUE, subject, stack, implied=is_implied)
 
 
 def _removed_families(tx: Transaction, table: str) -> Iterator[Config | Secret]:
@@ -194,7 +203,8 @@ def _lost_inputs(tx: Transaction, request: Any, git: Callable[[], GitBackend]) -
             is_assigned = subject in assigned_subjects
             is_lost = kept.get((row.name, subject)) != content
             if is_lost or (is_assigned and not may_compare):
-                yield effect_on(EFFECT_KIND_DELETES_VALUE, subject, stack, implied=is_assigned)
+                is_implied = is_assigned or _leaves_data_behind(tx, stack)
+                yield effect_on(EFFECT_KIND_DELETES_VALUE, subject, stack, implied=is_implied)
 
 
 def _inputs(row: _InputsRow, git: Callable[[], GitBackend]) -> Iterator[tuple[str, str | bytes]]:
