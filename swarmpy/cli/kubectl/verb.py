@@ -75,7 +75,8 @@ class Verb(PlainCommand):
         """Run the verb, as another user if --as was given."""
         if (context := ctx.meta.get(CONTEXT)) is not None:
             ctx.with_resource(use_context(context))
-        user, groups = ctx.meta.get(AS, ""), ctx.meta.get(AS_GROUP, ())
+        # Typer stores None for an option that was not given.
+        user, groups = ctx.meta.get(AS) or "", ctx.meta.get(AS_GROUP) or ()
         if not user and not groups:
             return super().invoke(ctx)
         from swarmpy import SyncClient  # noqa: PLC0415  --help needs no gRPC

@@ -132,3 +132,11 @@ def test_attaching_to_a_container_that_has_just_exited_prints_its_logs(run, swar
     endpoint.wrappers["Exec"] = exit_first
     result = run("attach", "deploy/web")
     assert (result.exit_code, result.stdout.strip()) == (3, "hello"), result.output
+
+
+def test_each_impersonation_flag_can_be_given_without_the_other(run):
+    as_user = run("get", "pods", "--as", "system:serviceaccount:shop:unknown")
+    assert isinstance(as_user.exception, SystemExit), as_user.exception
+    assert "shop:unknown" in as_user.stderr
+    as_group = run("get", "pods", "--as-group", "ops")
+    assert (as_group.exit_code, "needs a user name" in as_group.stderr) == (2, True)
