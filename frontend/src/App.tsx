@@ -4,6 +4,7 @@ import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
 import { Login, Logout } from "./access/Login";
 import { Toasts } from "./components/Actions";
 import { Badge, Empty, Icon, Page } from "./components/basics";
+import { RiskQuestion } from "./components/Risks";
 import { capitalize, userName } from "./format";
 import { type Connection, connection, useView } from "./live";
 import { GROUPS, PAGES } from "./pages";
@@ -119,6 +120,7 @@ function Frame(props: { status: Connection; theme: Theme; setTheme: (theme: Them
         <Banner status={status} />
         <Content key={pageKey} id={rest[0] ?? ""} path={rest} />
         <Toasts />
+        <RiskQuestion />
       </main>
     </div>
   );

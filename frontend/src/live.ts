@@ -7,6 +7,8 @@ export interface ApiError {
   kind: string;
   message: string;
   remedy: string;
+  /** Set if the change was refused for a risk: the parameter that accepts it. */
+  accept?: string;
 }
 export interface Live<T> {
   data?: T;
@@ -188,6 +190,3 @@ export async function post<T>(path: string, body: Params = {}): Promise<Live<T>>
   const remedy = "the change may have been applied; check before you try again";
   return { error: { kind: "OutcomeUnknown", message: "the server did not respond", remedy } };
 }
-
-export const runAction = <T = { message: string }>(name: string, params: Params) =>
-  post<T>(`api/actions/${name}`, params);

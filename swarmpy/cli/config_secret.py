@@ -11,6 +11,7 @@ import typer
 from swarmpy import SyncClient
 from swarmpy.cli.flags import unsupported
 from swarmpy.cli.flags.base import (
+    AcceptOption,
     AllowEmptySecretsOption,
     Format,
     InspectFlags,
@@ -116,6 +117,7 @@ def add_commands[T: (Config, Secret)](app: typer.Typer, resource: FileResource[T
             kind,
             resource.update,
             lambda name, updated: f"{name} is at version {version_number(updated)}",
+            is_update=True,
             update_to_empty=resource.update_to_empty,
         )
     )
@@ -155,10 +157,11 @@ def _write_command(
     kind: str,
     write: WriteMethod,
     format_result: Callable[[str, Config | Secret], str],
+    *,
+    is_update: bool = False,
     update_to_empty: WriteMethod | None = None,
 ) -> Callable[..., None]:
     """Return a command that reads the content, calls `write` and prints the result."""
-    is_secret_update = update_to_empty is not None
 
     def command(  # noqa: PLR0913, PLR0917  one parameter per flag
         name: Annotated[str, typer.Argument(metavar="NAME")],
@@ -171,8 +174,9 @@ def _write_command(
         label: LabelOption = None,
         stack: StackOption = "",
         decrypt: DecryptOption = None,
-        allow_empty_secrets: AllowEmptySecretsOption = False,
         yes: YesOption = False,
+        accept: AcceptOption = None,
+        allow_empty_secrets: AllowEmptySecretsOption = False,
     ) -> None:
         if template_driver not in {"", "golang"}:
             raise typer.BadParameter(
@@ -194,10 +198,12 @@ def _write_command(
                 labels=labels(label or []),
                 stack=stack,
             )
-            result = Guard(yes=yes).run(store) if is_secret_update else store()
+            result = Guard(yes=yes, accept=accept).run(store) if is_update else store()
         render.echo(format_result(name, result))
 
-    if not is_secret_update:  # only that command has the last two flags
-        parameters = list(signature(command).parameters.values())
-        command.__signature__ = Signature(parameters[:-2])  # type: ignore[attr-defined]
+    omitted = set() if is_update else {"yes", "accept"}
+    if update_to_empty is None:
+        omitted.add("allow_empty_secrets")
+    parameters = [x for x in signature(command).parameters.values() if x.name not in omitted]
+    command.__signature__ = Signature(parameters)  # type: ignore[attr-defined]
     return command

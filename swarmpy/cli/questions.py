@@ -32,7 +32,7 @@ def cancelled() -> StateConflict:
 
 
 class Questions:
-    """The yes-or-no questions of one command. "Yes" must be what the command does for a script."""
+    """The yes-or-no questions of one command."""
 
     def __init__(self, *, assume_yes: bool) -> None:
         self._assume_yes = assume_yes
@@ -44,23 +44,19 @@ class Questions:
         is_terminal = sys.stdin is not None and sys.stdin.isatty() and sys.stderr.isatty()
         return is_terminal and _is_in_foreground()
 
-    def ask(self, question: str) -> bool:
-        """Return the answer. It is False for Enter, and True without an interactive user.
+    def ask(self, question: str, flag: str) -> bool:
+        """Return the answer, which is False for Enter and for silence. It requires `can_ask`.
 
-        Raises:
-            StateConflict: no key is pressed in time. That ends the command, even if "no" would not.
-            typer.Abort: for Ctrl-D.
+        `flag` is the one that skips this question. Raises typer.Abort for Ctrl-D.
         """
-        if not self.can_ask:
-            return True
         prompt = f"{question} [y/N] "
         with _single_keys():
             typed_ahead = _unread_keys()
-            render.note("After two minutes without input, the command ends. --yes skips this.")
+            render.note(f"After two minutes without input, the answer is no. {flag} skips this.")
             render.write(prompt, sys.stderr)
             if not _wait_for_key(typed_ahead):
                 render.note("no (no input)")
-                raise cancelled()
+                return False
             for _ in range(typed_ahead):
                 _read_key()
             while answer := _read_line().strip().lower():

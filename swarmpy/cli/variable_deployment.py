@@ -24,8 +24,8 @@ def apply_variables(
         deployment = client.run(
             plan_variables(sdk, running, loaded, request, fail_on=fail_on, on_finding=printer)
         )
-        printer.flush()
-        guard.confirm_deployment(client, deployment)
+        deployment.is_printed = printer.has_printed
+        guard.confirm_deployment(deployment, printer)
         response = client.run(deployment.commit(flags.timeout))
         printer.flush()
         show_deployed(response.changes)

@@ -16,6 +16,8 @@ from starlette.staticfiles import StaticFiles
 from starlette.websockets import WebSocket, WebSocketDisconnect
 
 from swarmpy import errors
+from swarmpy.client.transport.consent import accepting
+from swarmpy.core.findings.catalogue import accepted_codes
 from swarmpy.dashboard.auth import Authenticator, Unauthenticated
 from swarmpy.dashboard.live import (
     CLOSE_RECONNECT,
@@ -75,7 +77,8 @@ def create_app(
                 raise errors.NotFound("unknown action", remedy="reload the page")
             params = await read_params(request)
             warnings: list[str] = []
-            with call_warnings.handled_by(warnings.append):
+            accept = accepted_codes(params.text("accept", "").splitlines())
+            with call_warnings.handled_by(warnings.append), accepting(accept):
                 result = await action(session.client, params)
             return JSONResponse({**result, "call_warnings": list(dict.fromkeys(warnings))})
         except errors.SwarmPyError as error:

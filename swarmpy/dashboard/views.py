@@ -241,4 +241,8 @@ async def paged[T](
 
 
 def error_model(error: SwarmPyError) -> Json:
-    return {"kind": type(error).__name__, "message": error.message, "remedy": error.remedy}
+    """A refusal has `accept`, the parameter with which the same action goes ahead."""
+    model = {"kind": type(error).__name__, "message": error.message, "remedy": error.remedy}
+    if accept := error.fields.get("accept"):
+        model |= {"accept": accept, "remedy": "if this is intended, accept it"}
+    return model

@@ -13,12 +13,13 @@ from pathlib import Path
 from typing import Final, Protocol
 
 from swarmpy.core.container.images import always_pulled, images_of, replace_image, stack_tasks
-from swarmpy.core.findings.catalogue.git import OVERRIDE_NOT_READ
 from swarmpy.core.findings.catalogue.manifest import UNUSED_VARIABLE
-from swarmpy.core.findings.catalogue.origin import FILES_CHANGED, PROJECT_CHANGED
+from swarmpy.core.findings.catalogue.origin import FILES_CHANGED, OVERRIDE_NOT_READ, PROJECT_CHANGED
+from swarmpy.core.findings.finding import demoted, is_risk
 from swarmpy.core.findings.policy import is_refused
 from swarmpy.core.model.volumes import mount_sources
 from swarmpy.core.stack.builds import BuiltImages, apply_lookups, disable_pinning, lookup_request
+from swarmpy.core.stack.consent import foreign_removals
 from swarmpy.core.stack.git_source import content_hash, short_id, title
 from swarmpy.core.stack.image_choice import keepable_images, with_digests
 from swarmpy.core.stack.origin import (
@@ -129,7 +130,8 @@ class GitDeployer:
                     profiles=source.spec.profiles, elsewhere=labels, stored=lambda _name: stored,
                 )
             )  # fmt: skip
-            ignored = await confined(lambda: list(_ignored_overrides(paths)))
+            is_chosen = paths == [root / system_path(path) for path in source.spec.paths]
+            ignored = await confined(lambda: list(_ignored_overrides(paths, is_chosen=is_chosen)))
             unbuilt = await confined(
                 partial(
                     resolve_builds, source, commit, checkout, loaded, stored.values(), built or {}
@@ -262,12 +264,16 @@ def _placeholders(unbuilt: BuildInputs | None) -> list[str]:
     return [one.image for one in unbuilt.builds] if unbuilt else []
 
 
-def _ignored_overrides(paths: Sequence[Path]) -> Iterator[Finding]:
+def _ignored_overrides(paths: Sequence[Path], *, is_chosen: bool) -> Iterator[Finding]:
+    """`is_chosen`: the source names its files, and not only their directory."""
     names = DEFAULT_FILES if paths[0].name in DEFAULT_FILES else [paths[0].name]
     for stem in sorted({Path(name).stem for name in names}):
         for path in (paths[0].with_name(f"{stem}.override.{end}") for end in ("yaml", "yml")):
             if path not in paths and is_file(path):
-                yield OVERRIDE_NOT_READ(name_of(path))
+                remedy = "to use it, pass each file with --path"
+                yield demoted(
+                    OVERRIDE_NOT_READ(name_of(path), remedy_text=remedy), unless=not is_chosen
+                )
 
 
 @dataclass(frozen=True, slots=True)
@@ -333,11 +339,13 @@ class _ComposeCommit:
         )
         if request.spec.resolve_image != "always":
             request.keepable_images[:] = keepable_images(found, self.commit.images)
+            request.kept_images[:] = sorted(self.loaded.kept_images)
         apply_lookups(request.spec, found, BuiltImages(), mode="changed", dry_run=dry_run)
         response: DeployStackResponse = await self.calls.call("DeployStack", request)
         if dry_run and response.HasField("running"):
-            for finding in _mismatches(request.spec.name, response.running.origin, self.origin):
-                if is_refused(finding, response.fail_on):
+            mismatches = list(_mismatches(request.spec.name, response.running.origin, self.origin))
+            for finding in (*mismatches, *foreign_removals(mismatches, response.changes)):
+                if is_risk(finding) or is_refused(finding, response.fail_on):
                     warn(finding)
         response.image_digests.update(with_digests(found.digests, response.node_digests))
         return response

@@ -6,7 +6,7 @@ Writes commit together, or concurrently, as long as none of them reads what anot
 import asyncio
 import random
 from collections.abc import Awaitable, Callable, Mapping
-from contextlib import suppress
+from contextlib import AbstractContextManager, nullcontext, suppress
 from dataclasses import dataclass, field
 from typing import Any, Protocol
 
@@ -16,6 +16,7 @@ from swarmpy.interfaces import Clock, Consensus, GossipMembership, ImageResolver
 from swarmpy.interfaces.backups import BackupEngineFactory, no_backup_engine
 from swarmpy.interfaces.notifications import NotificationSender
 from swarmpy.manager.auth.admission import admit
+from swarmpy.manager.consent import checked_risks
 from swarmpy.manager.effects.preview import end_if_preview, is_preview
 from swarmpy.manager.git.interface import GitBackend, no_git_backend
 from swarmpy.manager.ignored_fields import warn_of_ignored_fields
@@ -64,6 +65,11 @@ def _guarded[T](
         return result
 
     return guarded
+
+
+def _risks_of(guard: WriteGuard | None, *, is_dry_run: bool) -> AbstractContextManager[None]:
+    """A guard decides about the risks itself, because it also knows those from before the write."""
+    return checked_risks(is_dry_run=is_dry_run) if guard is None else nullcontext()
 
 
 class Executor(Protocol):
@@ -281,11 +287,12 @@ class ManagerContext:
     ) -> T:
         """Return or raise what `write` would, without committing anything."""
         tx = Transaction(await self.read())
-        result = admit(tx, _guarded(decide, guard), self.kubernetes)
-        self.store.check(tx)
+        with _risks_of(guard, is_dry_run=True):
+            result = admit(tx, _guarded(decide, guard), self.kubernetes)
+            self.store.check(tx)
+            warn_of_ignored_fields(tx, self.store.view.nodes)
+            warn_of_service_changes(tx)
         end_if_preview(tx)
-        warn_of_ignored_fields(tx, self.store.view.nodes)
-        warn_of_service_changes(tx)
         check_write_size(tx.view, tx, len(tx.entry("dry run", self.now_ms)))
         if self.kubernetes is not None and has_admission_webhooks(tx.view):
             review = NativeReview(self.kubernetes, dry_run=True)
@@ -306,6 +313,7 @@ class ManagerContext:
 
         Raises:
             PermissionDenied: admission control rejected the write; see manager/auth/admission.py.
+            StateConflict: the call does not accept a risk; see manager/consent.py.
             InvalidInput, WrongState: the write is too large; see manager/write_size.py.
             WrongState: a manager lacks a capability; see manager/version_gate.py.
             NotLeader, OutcomeUnknown, StorageFull: as `Consensus.propose`.
@@ -318,9 +326,10 @@ class ManagerContext:
 
         def decide_as_leader(tx: Transaction) -> T:
             self.require_leader()
-            result = admit(tx, guarded, self.kubernetes)
-            warn_of_ignored_fields(tx, self.store.view.nodes)
-            warn_of_service_changes(tx)
+            with _risks_of(guard, is_dry_run=False):
+                result = admit(tx, guarded, self.kubernetes)
+                warn_of_ignored_fields(tx, self.store.view.nodes)
+                warn_of_service_changes(tx)
             if review is not None:
                 review.check(tx, reflect_native_changes(review.backend, tx))
             self.store.check(tx)

@@ -23,6 +23,7 @@ from google.protobuf.message_factory import GetMessageClass
 
 from swarmpy.concurrency.task_group import shielded
 from swarmpy.errors import Unavailable
+from swarmpy.manager.consent import REQUEST
 from swarmpy.rpc.peer import Peer
 
 type Context = grpc.aio.ServicerContext[Any, Any]
@@ -137,6 +138,7 @@ async def _call_handler(method: Method, request: Any, send: Send, *peer: Peer) -
     if method.streams_response:
         await method.handler(*peer, decoded, send)
         return None
+    REQUEST.set(decoded)
     response: Message = await method.handler(*peer, decoded)
     return response.SerializeToString()
 

@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Sequence
 from functools import partial
 
-from swarmpy.core.container.images import digests_for, images_of
+from swarmpy.core.container.images import digests_for, images_of, repository_of
 from swarmpy.core.findings.catalogue import traffic
 from swarmpy.core.findings.catalogue.fallback import OLD_VERSION_ON_CHANGED_DATA
 from swarmpy.core.findings.catalogue.rollout import NEXT_COMMIT_REVERTS
@@ -21,6 +21,7 @@ from swarmpy.core.model.task import is_serving
 from swarmpy.core.model.volumes import VolumeLookup, is_per_node, path_key
 from swarmpy.core.network.hold import hold_time_s
 from swarmpy.core.scheduler.constraint import matches
+from swarmpy.core.stack.exposure import exposed_ports
 from swarmpy.core.status.fallback import blocking_changes, describe_changes
 from swarmpy.core.status.replicas import Replicas
 from swarmpy.core.status.restore_point import way_back
@@ -58,6 +59,7 @@ def warn_of_service_changes(tx: Transaction) -> None:
         for finding in concurrent_writers(old, new, find, stack) if is_workload(new) else ():
             warn(finding)
         _warn_of_changed_data(tx.view, old, new)
+        _warn_of_exposed_ports(tx, old, new)
         if old is None or old.spec.task != new.spec.task:
             tasks = tx.view.tasks.by("service_id", new.id)
             if rules_of(new.spec).is_docker and concurrency(new):
@@ -71,6 +73,25 @@ def warn_of_service_changes(tx: Transaction) -> None:
 def _warn_of_unretained_volumes(tx: Transaction) -> None:
     if names := sorted(row.spec.name for row in unretained_volumes(tx) if row.node_ids):
         warn(SLOT_VOLUMES_DELETED(*names))
+
+
+def _warn_of_exposed_ports(tx: Transaction, old: Service | None, new: Service) -> None:
+    """A new service is compared with those that it may replace under another name."""
+    if old is not None and old.spec.endpoint == new.spec.endpoint:
+        return
+    routes = [row.spec for row in tx.view.routes.by("stack_id", new.stack_id)]
+    for earlier in [old] if old is not None else _replaced_by(tx, new):
+        for finding in exposed_ports(earlier.spec, new.spec, routes):
+            warn(finding)
+
+
+def _replaced_by(tx: Transaction, new: Service) -> Iterator[Service]:
+    """Yield the services of the same program that the transaction removes."""
+    programs = set(map(repository_of, images_of(new.spec.task)))
+    for old, written in tx.services.written():
+        is_removed = old is not None and phase(written).is_leaving
+        if is_removed and programs == set(map(repository_of, images_of(written.spec.task))):
+            yield written
 
 
 def _warn_of_changed_data(view: View, old: Service | None, new: Service) -> None:

@@ -66,6 +66,7 @@ class Expander:
         self._problems = problems
         self._budget = budget
         self._traced: set[str] = set()
+        self._empty: set[str] = set()
 
     def expand(self, text: str, place: SourcePosition, path: str) -> str:
         """Return `text` with its variables substituted, as a `TracedText` if one of them is.
@@ -76,7 +77,9 @@ class Expander:
         """
         unset: dict[str, None] = {}
         self._traced.clear()
+        self._empty.clear()
         expanded = self._expand(text, place, unset, 0)
+        self._problems.empty_variables.update((name, path) for name in self._empty)
         for name in unset:
             self._problems.unset_variable(place, path, name, ", using an empty string")
         return TracedText(expanded, self._traced) if self._traced else expanded
@@ -96,13 +99,13 @@ class Expander:
             if not operator:
                 if value is None:
                     unset[name] = None
-                parts.append(value or "")
+                parts.append(self._result(name, value))
                 continue
             end = _closing_brace(text, position)
             argument, position = text[position:end], end + 1
             is_set = bool(value) if operator.startswith(":") else value is not None
             if is_set != operator.endswith("+"):  # the argument is not used, so not evaluated
-                parts.append(value or "")
+                parts.append(self._result(name, value))
                 continue
             argument = self._expand(argument, place, unset, depth + 1)
             if operator.endswith("?"):
@@ -110,8 +113,14 @@ class Expander:
                 raise InterpolationError(
                     f"variable {name} is {state}: {argument or 'it is required'}"
                 )
-            parts.append(argument)
+            parts.append(argument if value else self._result(name, argument))
         return "".join((*parts, text[position:]))
+
+    def _result(self, name: str, value: str | None) -> str:
+        """Return the text of a reference, and record the variable if it is empty."""
+        if not value:
+            self._empty.add(name)
+        return value or ""
 
     def _lookup(self, name: str, place: SourcePosition) -> str | None:
         value = self._variables.get(name)

@@ -5,6 +5,7 @@ import posixpath
 import re
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
+from copy import deepcopy
 from dataclasses import dataclass, replace
 from pathlib import Path
 
@@ -98,6 +99,10 @@ class LoadedStack:
     """The keys of `services`, including those whose profiles are not active."""
     inputs: StackInputs | None = None
     """What came from this machine. A deployment records it, for `apply_stack_variables`."""
+    kept_images: frozenset[str] = frozenset()
+    """The images with an explicit `pull_policy: missing`, which stay with their data."""
+    empty_variables: frozenset[tuple[str, str]] = frozenset()
+    """The name of each variable that gives no value, with the path of the key that uses it."""
 
     @property
     def important_warnings(self) -> list[str]:
@@ -286,7 +291,7 @@ def load_running_stack(running: RunningStack) -> LoadedStack:
     Raises:
         InvalidManifest: that is not possible, or the text is invalid with these variables.
     """
-    inputs = running.revision.inputs
+    inputs = deepcopy(running.revision.inputs)
     try:
         loaded = _read_running(running)
     except InvalidManifest as error:
@@ -297,6 +302,9 @@ def load_running_stack(running: RunningStack) -> LoadedStack:
             "the checkout",
         ) from None
     running.copy_image_settings(loaded.spec)
+    had_value = {NAME_VARIABLE, *(inputs.set_variables or inputs.local_variables)}
+    has_value = had_value.union(name for name, value in running.stored.items() if value)
+    inputs.set_variables[:] = sorted(has_value - {name for name, _ in loaded.empty_variables})
     # The leader describes the project's bind sources only if the request describes none.
     binds = () if inputs.binds else loaded.bind_sources
     findings = list(relevant_findings(loaded.findings))
@@ -340,6 +348,8 @@ def _inputs(
     local = {name: value for name, value in found.items() if name not in traced_variables(value)}
     delivered = {one.path for one in loaded.bind_sources if one.name}
     inputs = describe_inputs(tree, context, local, delivered)
+    # The stack's name is always listed, so that only a revision of 0.7 has an empty list.
+    inputs.set_variables[:] = sorted({NAME_VARIABLE, *(x for x in found if found[x])})
     if context.profiles != _profiles({}) and not context.profiles_chosen_by:
         inputs.profiles[:] = sorted(context.profiles)
     return inputs
@@ -410,6 +420,8 @@ def _read(
         contexts=context.allowed_contexts,
         profiles=context.profiles,
         service_names=frozenset(context.service_names),
+        kept_images=frozenset(context.kept_images),
+        empty_variables=frozenset(problems.empty_variables),
     )
 
 

@@ -70,6 +70,8 @@ class Problems:
         self._is_strict = is_strict
         self._errors: set[tuple[SourcePosition, str]] = set()
         self.findings: list[Finding] = []
+        self.empty_variables: set[tuple[str, str]] = set()
+        """The name of each variable that gives no value, with the path of the key that uses it."""
         self._tolerated_because = ""
 
     def add(

@@ -239,9 +239,12 @@ x-swarmpy closed - SwarmPy's settings for this stack:
     <<: *backup
     before_deploy: enum(upgrade,always,never) - Which deployments first make a restore point. The default, upgrade, means those that change a pulled image.
     paths: text[] - Other host paths to include. It needs an administrator.
+  accept open[] - Risks that this version of the file takes on purpose. A refused deployment prints the entry, which also has the risk's facts:
+    code: text - The code of the risk.
+    object: text - The service, volume or other object that it applies to.
   colocate: boolean - Whether the services prefer one node. The default for a new stack is true.
   context: text|text[] - The contexts in which commands may change the stack. A name can have * as a wildcard.
-  fail_on: text|text[] - Refuses deployments with a risk, a warning or one of these codes. The stack keeps the setting until a file changes it, and none removes it.
+  fail_on: text|text[] - Also refuses deployments with a warning or one of these codes, and makes commands ask before a service stops. The stack keeps the setting until a file changes it, and none removes it.
   container_names: boolean - Gives the running container of a single replica its container_name in the engine.
   resolve_image: enum(always,changed,never) - The default for --resolve-image. With changed, running images keep their digests, unless they are built, pushed to the swarm or always pulled.
   share_paths_with: text[] - The stacks whose host paths or volumes this one also writes to on purpose.

@@ -728,19 +728,25 @@ class CreateServiceRequest(_message.Message):
 
     SPEC_FIELD_NUMBER: _builtins.int
     DRY_RUN_FIELD_NUMBER: _builtins.int
+    ACCEPT_FIELD_NUMBER: _builtins.int
     dry_run: _builtins.bool
     """Only check the request, and return an empty Service."""
     @_builtins.property
     def spec(self) -> _specs_pb2.ServiceSpec: ...
+    @_builtins.property
+    def accept(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """as in DeployStackRequest"""
+
     def __init__(
         self,
         *,
         spec: _specs_pb2.ServiceSpec | None = ...,
         dry_run: _builtins.bool = ...,
+        accept: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["dry_run", b"dry_run", "spec", b"spec"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["accept", b"accept", "dry_run", b"dry_run", "spec", b"spec"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -777,6 +783,7 @@ class UpdateServiceRequest(_message.Message):
     IMAGE_DIGESTS_FIELD_NUMBER: _builtins.int
     ALWAYS_KEEP_PREVIOUS_FIELD_NUMBER: _builtins.int
     DRY_RUN_FIELD_NUMBER: _builtins.int
+    ACCEPT_FIELD_NUMBER: _builtins.int
     service: _builtins.str
     """id, unique id prefix or name"""
     version: _builtins.int
@@ -795,6 +802,10 @@ class UpdateServiceRequest(_message.Message):
     def image_digests(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
         """image -> digest to run, from ResolveImages"""
 
+    @_builtins.property
+    def accept(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """as in DeployStackRequest"""
+
     def __init__(
         self,
         *,
@@ -805,10 +816,11 @@ class UpdateServiceRequest(_message.Message):
         image_digests: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         always_keep_previous: _builtins.bool = ...,
         dry_run: _builtins.bool = ...,
+        accept: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["always_keep_previous", b"always_keep_previous", "dry_run", b"dry_run", "image_digests", b"image_digests", "reason", b"reason", "service", b"service", "spec", b"spec", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["accept", b"accept", "always_keep_previous", b"always_keep_previous", "dry_run", b"dry_run", "image_digests", b"image_digests", "reason", b"reason", "service", b"service", "spec", b"spec", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -820,17 +832,23 @@ class ScaleServiceRequest(_message.Message):
 
     SERVICE_FIELD_NUMBER: _builtins.int
     REPLICAS_FIELD_NUMBER: _builtins.int
+    ACCEPT_FIELD_NUMBER: _builtins.int
     service: _builtins.str
     replicas: _builtins.int
+    @_builtins.property
+    def accept(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """as in DeployStackRequest"""
+
     def __init__(
         self,
         *,
         service: _builtins.str = ...,
         replicas: _builtins.int = ...,
+        accept: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["replicas", b"replicas", "service", b"service"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["accept", b"accept", "replicas", b"replicas", "service", b"service"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -844,6 +862,7 @@ class RollbackServiceRequest(_message.Message):
     REVISION_FIELD_NUMBER: _builtins.int
     SWAP_FIELD_NUMBER: _builtins.int
     VERSION_FIELD_NUMBER: _builtins.int
+    ACCEPT_FIELD_NUMBER: _builtins.int
     service: _builtins.str
     revision: _builtins.int
     """revision number; 0 means the previous revision"""
@@ -851,6 +870,10 @@ class RollbackServiceRequest(_message.Message):
     """As in Docker: exchange the spec with the previous one, including the replica count."""
     version: _builtins.int
     """the version that was read; 0 rolls back unconditionally"""
+    @_builtins.property
+    def accept(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """as in DeployStackRequest"""
+
     def __init__(
         self,
         *,
@@ -858,10 +881,11 @@ class RollbackServiceRequest(_message.Message):
         revision: _builtins.int = ...,
         swap: _builtins.bool = ...,
         version: _builtins.int = ...,
+        accept: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["revision", b"revision", "service", b"service", "swap", b"swap", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["accept", b"accept", "revision", b"revision", "service", b"service", "swap", b"swap", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -988,16 +1012,22 @@ class RestartServiceRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     SERVICE_FIELD_NUMBER: _builtins.int
+    ACCEPT_FIELD_NUMBER: _builtins.int
     service: _builtins.str
     """all its tasks are replaced by a rolling update"""
+    @_builtins.property
+    def accept(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """as in DeployStackRequest"""
+
     def __init__(
         self,
         *,
         service: _builtins.str = ...,
+        accept: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["service", b"service"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["accept", b"accept", "service", b"service"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1702,18 +1732,24 @@ class UpdateConfigRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     SPEC_FIELD_NUMBER: _builtins.int
+    ACCEPT_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def spec(self) -> _specs_pb2.ConfigSpec:
         """new version of the config with this name; identical content creates none"""
+
+    @_builtins.property
+    def accept(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """as in DeployStackRequest"""
 
     def __init__(
         self,
         *,
         spec: _specs_pb2.ConfigSpec | None = ...,
+        accept: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["spec", b"spec"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["accept", b"accept", "spec", b"spec"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1864,21 +1900,27 @@ class UpdateSecretRequest(_message.Message):
 
     SPEC_FIELD_NUMBER: _builtins.int
     REFUSE_EMPTIED_SECRETS_FIELD_NUMBER: _builtins.int
+    ACCEPT_FIELD_NUMBER: _builtins.int
     refuse_emptied_secrets: _builtins.bool
     """as in DeployStackRequest"""
     @_builtins.property
     def spec(self) -> _specs_pb2.SecretSpec:
         """new version of the secret with this name; identical content creates none"""
 
+    @_builtins.property
+    def accept(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """as in DeployStackRequest"""
+
     def __init__(
         self,
         *,
         spec: _specs_pb2.SecretSpec | None = ...,
         refuse_emptied_secrets: _builtins.bool = ...,
+        accept: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["refuse_emptied_secrets", b"refuse_emptied_secrets", "spec", b"spec"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["accept", b"accept", "refuse_emptied_secrets", b"refuse_emptied_secrets", "spec", b"spec"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2260,16 +2302,22 @@ class CreateLoadBalancerRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     SPEC_FIELD_NUMBER: _builtins.int
+    ACCEPT_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def spec(self) -> _specs_pb2.LoadBalancerSpec: ...
+    @_builtins.property
+    def accept(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """as in DeployStackRequest"""
+
     def __init__(
         self,
         *,
         spec: _specs_pb2.LoadBalancerSpec | None = ...,
+        accept: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["spec", b"spec"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["accept", b"accept", "spec", b"spec"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2573,6 +2621,7 @@ class DeployStackRequest(_message.Message):
     IGNORE_STORED_FIELD_NUMBER: _builtins.int
     KNOWS_STACK_VARIABLES_FIELD_NUMBER: _builtins.int
     KEEPABLE_IMAGES_FIELD_NUMBER: _builtins.int
+    KEPT_IMAGES_FIELD_NUMBER: _builtins.int
     reason: _builtins.str
     """recorded with each revision"""
     revision: _builtins.int
@@ -2592,7 +2641,7 @@ class DeployStackRequest(_message.Message):
     reads_outcome: _builtins.bool
     """The client takes the result from the revision's outcome. A leader of 0.7 warns without it."""
     backup_first: _builtins.bool
-    """The call may take a minute longer, to make the restore point that the stack's setting asks for."""
+    """The call takes as long as it needs to make the restore point that the stack's setting asks for."""
     rollback_on_failure: _builtins.bool
     """If a changed service fails, roll back all changed services."""
     reads_findings: _builtins.bool
@@ -2631,7 +2680,9 @@ class DeployStackRequest(_message.Message):
 
     @_builtins.property
     def accept(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """codes that neither fail_on refuses in this request"""
+        """Each is CODE or CODE:OBJECT. The leader refuses a call whose request has this field, if it has
+        any other risk. Neither fail_on refuses these findings.
+        """
 
     @_builtins.property
     def origin(self) -> _objects_pb2.DeploymentOrigin: ...
@@ -2642,6 +2693,10 @@ class DeployStackRequest(_message.Message):
         """The images of image_digests whose newest version nobody has asked for. If one is the first to use
         existing data, it gets the digest that its tag has on that data's node.
         """
+
+    @_builtins.property
+    def kept_images(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Those of keepable_images whose pull_policy in the file asks to keep what runs on existing data."""
 
     def __init__(
         self,
@@ -2673,10 +2728,11 @@ class DeployStackRequest(_message.Message):
         ignore_stored: _builtins.bool = ...,
         knows_stack_variables: _builtins.bool = ...,
         keepable_images: _abc.Iterable[_builtins.str] | None = ...,
+        kept_images: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_base_revision", b"_base_revision", "base_revision", b"base_revision", "inputs", b"inputs", "origin", b"origin", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_base_revision", b"_base_revision", "accept", b"accept", "applies_variables", b"applies_variables", "backup_first", b"backup_first", "base_revision", b"base_revision", "bind_sources", b"bind_sources", "check_index", b"check_index", "dry_run", b"dry_run", "fail_on", b"fail_on", "ignore_stored", b"ignore_stored", "image_digests", b"image_digests", "inputs", b"inputs", "keep_content", b"keep_content", "keepable_images", b"keepable_images", "knows_stack_variables", b"knows_stack_variables", "origin", b"origin", "overrides_fail_on", b"overrides_fail_on", "reads_findings", b"reads_findings", "reads_outcome", b"reads_outcome", "reason", b"reason", "refuse_emptied_secrets", b"refuse_emptied_secrets", "remove_now", b"remove_now", "revision", b"revision", "rollback_on_failure", b"rollback_on_failure", "services", b"services", "spec", b"spec", "take_over", b"take_over", "waiting_since_ms", b"waiting_since_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_base_revision", b"_base_revision", "accept", b"accept", "applies_variables", b"applies_variables", "backup_first", b"backup_first", "base_revision", b"base_revision", "bind_sources", b"bind_sources", "check_index", b"check_index", "dry_run", b"dry_run", "fail_on", b"fail_on", "ignore_stored", b"ignore_stored", "image_digests", b"image_digests", "inputs", b"inputs", "keep_content", b"keep_content", "keepable_images", b"keepable_images", "kept_images", b"kept_images", "knows_stack_variables", b"knows_stack_variables", "origin", b"origin", "overrides_fail_on", b"overrides_fail_on", "reads_findings", b"reads_findings", "reads_outcome", b"reads_outcome", "reason", b"reason", "refuse_emptied_secrets", b"refuse_emptied_secrets", "remove_now", b"remove_now", "revision", b"revision", "rollback_on_failure", b"rollback_on_failure", "services", b"services", "spec", b"spec", "take_over", b"take_over", "waiting_since_ms", b"waiting_since_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__base_revision: _TypeAlias = _typing.Literal["base_revision"]  # noqa: Y015
     _WhichOneofArgType__base_revision: _TypeAlias = _typing.Literal["_base_revision", b"_base_revision"]  # noqa: Y015
@@ -3243,18 +3299,24 @@ class RemoveStackRequest(_message.Message):
 
     STACK_FIELD_NUMBER: _builtins.int
     VOLUMES_FIELD_NUMBER: _builtins.int
+    ACCEPT_FIELD_NUMBER: _builtins.int
     stack: _builtins.str
     volumes: _builtins.bool
     """also remove the volumes of its latest file, and their data"""
+    @_builtins.property
+    def accept(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """as in DeployStackRequest"""
+
     def __init__(
         self,
         *,
         stack: _builtins.str = ...,
         volumes: _builtins.bool = ...,
+        accept: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["stack", b"stack", "volumes", b"volumes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["accept", b"accept", "stack", b"stack", "volumes", b"volumes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -3312,6 +3374,7 @@ class ApplyObjectsRequest(_message.Message):
     DRY_RUN_FIELD_NUMBER: _builtins.int
     ROLES_FIELD_NUMBER: _builtins.int
     ROLE_BINDINGS_FIELD_NUMBER: _builtins.int
+    ACCEPT_FIELD_NUMBER: _builtins.int
     mode: Global___ApplyMode.ValueType
     reason: _builtins.str
     """recorded with each revision"""
@@ -3343,6 +3406,10 @@ class ApplyObjectsRequest(_message.Message):
     def role_bindings(self) -> _containers.RepeatedCompositeFieldContainer[_access_pb2.RoleBindingSpec]:
         """cluster role bindings"""
 
+    @_builtins.property
+    def accept(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """as in DeployStackRequest"""
+
     def __init__(
         self,
         *,
@@ -3356,10 +3423,11 @@ class ApplyObjectsRequest(_message.Message):
         dry_run: _builtins.bool = ...,
         roles: _abc.Iterable[_access_pb2.RoleSpec] | None = ...,
         role_bindings: _abc.Iterable[_access_pb2.RoleBindingSpec] | None = ...,
+        accept: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["care", b"care", "declared", b"declared", "dry_run", b"dry_run", "mode", b"mode", "networks", b"networks", "reason", b"reason", "role_bindings", b"role_bindings", "roles", b"roles", "stacks", b"stacks", "unsized", b"unsized"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["accept", b"accept", "care", b"care", "declared", b"declared", "dry_run", b"dry_run", "mode", b"mode", "networks", b"networks", "reason", b"reason", "role_bindings", b"role_bindings", "roles", b"roles", "stacks", b"stacks", "unsized", b"unsized"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -3465,18 +3533,24 @@ class DeleteObjectsRequest(_message.Message):
 
     OBJECTS_FIELD_NUMBER: _builtins.int
     DRY_RUN_FIELD_NUMBER: _builtins.int
+    ACCEPT_FIELD_NUMBER: _builtins.int
     dry_run: _builtins.bool
     @_builtins.property
     def objects(self) -> _containers.RepeatedCompositeFieldContainer[Global___ObjectName]: ...
+    @_builtins.property
+    def accept(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """as in DeployStackRequest"""
+
     def __init__(
         self,
         *,
         objects: _abc.Iterable[Global___ObjectName] | None = ...,
         dry_run: _builtins.bool = ...,
+        accept: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["dry_run", b"dry_run", "objects", b"objects"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["accept", b"accept", "dry_run", b"dry_run", "objects", b"objects"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -3510,6 +3584,7 @@ class WriteKubernetesObjectsRequest(_message.Message):
     DRY_RUN_FIELD_NUMBER: _builtins.int
     REASON_FIELD_NUMBER: _builtins.int
     NATIVE_DELETES_FIELD_NUMBER: _builtins.int
+    ACCEPT_FIELD_NUMBER: _builtins.int
     dry_run: _builtins.bool
     """only report the results"""
     reason: _builtins.str
@@ -3522,6 +3597,10 @@ class WriteKubernetesObjectsRequest(_message.Message):
     def native_deletes(self) -> _containers.RepeatedCompositeFieldContainer[Global___ObjectName]:
         """objects that have no stored Kubernetes object"""
 
+    @_builtins.property
+    def accept(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """as in DeployStackRequest"""
+
     def __init__(
         self,
         *,
@@ -3529,10 +3608,11 @@ class WriteKubernetesObjectsRequest(_message.Message):
         dry_run: _builtins.bool = ...,
         reason: _builtins.str = ...,
         native_deletes: _abc.Iterable[Global___ObjectName] | None = ...,
+        accept: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["dry_run", b"dry_run", "native_deletes", b"native_deletes", "reason", b"reason", "writes", b"writes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["accept", b"accept", "dry_run", b"dry_run", "native_deletes", b"native_deletes", "reason", b"reason", "writes", b"writes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

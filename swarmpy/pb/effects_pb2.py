@@ -22,21 +22,22 @@ _runtime_version.ValidateProtobufRuntimeVersion(
 _sym_db = _symbol_database.Default()
 
 
+from swarmpy.pb import findings_pb2 as swarmpy_dot_pb_dot_findings__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x18swarmpy/pb/effects.proto\x12\nswarmpy.v1\"\x84\x01\n\x06\x45\x66\x66\x65\x63t\x12$\n\x04kind\x18\x01 \x01(\x0e\x32\x16.swarmpy.v1.EffectKind\x12\x0f\n\x07subject\x18\x02 \x01(\t\x12\r\n\x05stack\x18\x03 \x01(\t\x12\x0f\n\x07guarded\x18\x04 \x01(\x08\x12\x0f\n\x07implied\x18\x05 \x01(\x08\x12\x12\n\nis_restore\x18\x06 \x01(\x08\";\n\x12ListEffectsRequest\x12\x14\n\x0crequest_type\x18\x01 \x01(\t\x12\x0f\n\x07request\x18\x02 \x01(\x0c\":\n\x13ListEffectsResponse\x12#\n\x07\x65\x66\x66\x65\x63ts\x18\x01 \x03(\x0b\x32\x12.swarmpy.v1.Effect*\xb4\x01\n\nEffectKind\x12\x1b\n\x17\x45\x46\x46\x45\x43T_KIND_UNSPECIFIED\x10\x00\x12\x1c\n\x18\x45\x46\x46\x45\x43T_KIND_DELETES_DATA\x10\x01\x12\x1d\n\x19\x45\x46\x46\x45\x43T_KIND_DELETES_VALUE\x10\x02\x12\x17\n\x13\x45\x46\x46\x45\x43T_KIND_REMOVES\x10\x03\x12\x15\n\x11\x45\x46\x46\x45\x43T_KIND_STOPS\x10\x04\x12\x1c\n\x18\x45\x46\x46\x45\x43T_KIND_OPENS_ACCESS\x10\x05\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x18swarmpy/pb/effects.proto\x12\nswarmpy.v1\x1a\x19swarmpy/pb/findings.proto\"p\n\x06\x45\x66\x66\x65\x63t\x12$\n\x04kind\x18\x01 \x01(\x0e\x32\x16.swarmpy.v1.EffectKind\x12\x0f\n\x07subject\x18\x02 \x01(\t\x12\r\n\x05stack\x18\x03 \x01(\t\x12\x0f\n\x07guarded\x18\x04 \x01(\x08\x12\x0f\n\x07implied\x18\x05 \x01(\x08\";\n\x12ListEffectsRequest\x12\x14\n\x0crequest_type\x18\x01 \x01(\t\x12\x0f\n\x07request\x18\x02 \x01(\x0c\"a\n\x13ListEffectsResponse\x12#\n\x07\x65\x66\x66\x65\x63ts\x18\x01 \x03(\x0b\x32\x12.swarmpy.v1.Effect\x12%\n\x08\x66indings\x18\x02 \x03(\x0b\x32\x13.swarmpy.v1.Finding*\xb4\x01\n\nEffectKind\x12\x1b\n\x17\x45\x46\x46\x45\x43T_KIND_UNSPECIFIED\x10\x00\x12\x1c\n\x18\x45\x46\x46\x45\x43T_KIND_DELETES_DATA\x10\x01\x12\x1d\n\x19\x45\x46\x46\x45\x43T_KIND_DELETES_VALUE\x10\x02\x12\x17\n\x13\x45\x46\x46\x45\x43T_KIND_REMOVES\x10\x03\x12\x15\n\x11\x45\x46\x46\x45\x43T_KIND_STOPS\x10\x04\x12\x1c\n\x18\x45\x46\x46\x45\x43T_KIND_OPENS_ACCESS\x10\x05\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'swarmpy.pb.effects_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
-  _globals['_EFFECTKIND']._serialized_start=297
-  _globals['_EFFECTKIND']._serialized_end=477
-  _globals['_EFFECT']._serialized_start=41
-  _globals['_EFFECT']._serialized_end=173
-  _globals['_LISTEFFECTSREQUEST']._serialized_start=175
-  _globals['_LISTEFFECTSREQUEST']._serialized_end=234
-  _globals['_LISTEFFECTSRESPONSE']._serialized_start=236
-  _globals['_LISTEFFECTSRESPONSE']._serialized_end=294
+  _globals['_EFFECTKIND']._serialized_start=342
+  _globals['_EFFECTKIND']._serialized_end=522
+  _globals['_EFFECT']._serialized_start=67
+  _globals['_EFFECT']._serialized_end=179
+  _globals['_LISTEFFECTSREQUEST']._serialized_start=181
+  _globals['_LISTEFFECTSREQUEST']._serialized_end=240
+  _globals['_LISTEFFECTSRESPONSE']._serialized_start=242
+  _globals['_LISTEFFECTSRESPONSE']._serialized_end=339
 # @@protoc_insertion_point(module_scope)

@@ -30,7 +30,7 @@ class _FindingSeverityEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_Findi
     FINDING_SEVERITY_WARNING: _FindingSeverity.ValueType  # 2
     """something in the file will not work as written"""
     FINDING_SEVERITY_RISK: _FindingSeverity.ValueType  # 3
-    """it will lose sight of data, reduce protection or cause an outage"""
+    """a new danger to data or access; it is refused unless it is accepted"""
 
 class FindingSeverity(_FindingSeverity, metaclass=_FindingSeverityEnumTypeWrapper): ...
 
@@ -39,7 +39,7 @@ FINDING_SEVERITY_NOTE: FindingSeverity.ValueType  # 1
 FINDING_SEVERITY_WARNING: FindingSeverity.ValueType  # 2
 """something in the file will not work as written"""
 FINDING_SEVERITY_RISK: FindingSeverity.ValueType  # 3
-"""it will lose sight of data, reduce protection or cause an outage"""
+"""a new danger to data or access; it is refused unless it is accepted"""
 Global___FindingSeverity: _TypeAlias = FindingSeverity  # noqa: Y015
 
 @_typing.final
@@ -90,7 +90,9 @@ class Finding(_message.Message):
         """the names of the services, volumes or keys that it applies to"""
 
     @_builtins.property
-    def facts(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
+    def facts(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """`cause` tells apart the situations that share a risk's code"""
+
     def __init__(
         self,
         *,

@@ -3795,6 +3795,7 @@ class DeploymentOrigin(_message.Message):
     USER_FIELD_NUMBER: _builtins.int
     PROFILES_FIELD_NUMBER: _builtins.int
     CHANGES_FIELD_NUMBER: _builtins.int
+    UNREAD_FILES_FIELD_NUMBER: _builtins.int
     repository: _builtins.str
     """a URL without credentials; the directory of a repository without remotes"""
     path: _builtins.str
@@ -3816,6 +3817,10 @@ class DeploymentOrigin(_message.Message):
 
     @_builtins.property
     def changes(self) -> Global___CommitChanges: ...
+    @_builtins.property
+    def unread_files(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """those that Docker Compose would also have read"""
+
     def __init__(
         self,
         *,
@@ -3828,10 +3833,11 @@ class DeploymentOrigin(_message.Message):
         user: _builtins.str = ...,
         profiles: _builtins.str | None = ...,
         changes: Global___CommitChanges | None = ...,
+        unread_files: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_profiles", b"_profiles", "changes", b"changes", "profiles", b"profiles"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_profiles", b"_profiles", "changes", b"changes", "commit", b"commit", "compose_files", b"compose_files", "env_files", b"env_files", "has_changes", b"has_changes", "path", b"path", "profiles", b"profiles", "repository", b"repository", "user", b"user"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_profiles", b"_profiles", "changes", b"changes", "commit", b"commit", "compose_files", b"compose_files", "env_files", b"env_files", "has_changes", b"has_changes", "path", b"path", "profiles", b"profiles", "repository", b"repository", "unread_files", b"unread_files", "user", b"user"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__profiles: _TypeAlias = _typing.Literal["profiles"]  # noqa: Y015
     _WhichOneofArgType__profiles: _TypeAlias = _typing.Literal["_profiles", b"_profiles"]  # noqa: Y015
@@ -3999,6 +4005,7 @@ class StackInputs(_message.Message):
     FILES_FIELD_NUMBER: _builtins.int
     BINDS_FIELD_NUMBER: _builtins.int
     AUTHOR_FIELD_NUMBER: _builtins.int
+    SET_VARIABLES_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def profiles(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """empty if no flag, shell or env file has set them"""
@@ -4029,6 +4036,10 @@ class StackInputs(_message.Message):
     def author(self) -> Global___KubernetesAuthor:
         """who has deployed the text; set by the leader"""
 
+    @_builtins.property
+    def set_variables(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """those that were not empty, from any source; since 0.8"""
+
     def __init__(
         self,
         *,
@@ -4040,10 +4051,11 @@ class StackInputs(_message.Message):
         files: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         binds: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         author: Global___KubernetesAuthor | None = ...,
+        set_variables: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["author", b"author"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["author", b"author", "binds", b"binds", "derived_variables", b"derived_variables", "directories", b"directories", "env_files", b"env_files", "files", b"files", "local_variables", b"local_variables", "profiles", b"profiles"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["author", b"author", "binds", b"binds", "derived_variables", b"derived_variables", "directories", b"directories", "env_files", b"env_files", "files", b"files", "local_variables", b"local_variables", "profiles", b"profiles", "set_variables", b"set_variables"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -4259,7 +4271,6 @@ class Stack(_message.Message):
     LABELS_FIELD_NUMBER: _builtins.int
     DROPPED_FIELD_NUMBER: _builtins.int
     FAIL_ON_FIELD_NUMBER: _builtins.int
-    WAS_GUARDED_FIELD_NUMBER: _builtins.int
     TIMES_EMPTIED_FIELD_NUMBER: _builtins.int
     COLOCATE_FIELD_NUMBER: _builtins.int
     COLOCATE_BY_DEFAULT_FIELD_NUMBER: _builtins.int
@@ -4277,8 +4288,6 @@ class Stack(_message.Message):
     name: _builtins.str
     source: _builtins.str
     removing: _builtins.bool
-    was_guarded: _builtins.bool
-    """it had fail_on when it was emptied, and has not been deployed since"""
     times_emptied: _builtins.int
     """how often it was removed while its namespace stayed"""
     colocate: _builtins.bool
@@ -4334,7 +4343,6 @@ class Stack(_message.Message):
         labels: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         dropped: Global___DroppedObjects | None = ...,
         fail_on: _abc.Iterable[_builtins.str] | None = ...,
-        was_guarded: _builtins.bool = ...,
         times_emptied: _builtins.int = ...,
         colocate: _builtins.bool = ...,
         colocate_by_default: _builtins.bool = ...,
@@ -4348,7 +4356,7 @@ class Stack(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["backup", b"backup", "backup_status", b"backup_status", "dropped", b"dropped", "last_restore", b"last_restore", "restore", b"restore"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup", b"backup", "backup_directories", b"backup_directories", "backup_status", b"backup_status", "colocate", b"colocate", "colocate_by_default", b"colocate_by_default", "created_at_ms", b"created_at_ms", "data_node_ids", b"data_node_ids", "dropped", b"dropped", "fail_on", b"fail_on", "id", b"id", "labels", b"labels", "last_restore", b"last_restore", "name", b"name", "removing", b"removing", "restore", b"restore", "revision_pins", b"revision_pins", "source", b"source", "times_emptied", b"times_emptied", "updated_at_ms", b"updated_at_ms", "version", b"version", "was_guarded", b"was_guarded"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup", b"backup", "backup_directories", b"backup_directories", "backup_status", b"backup_status", "colocate", b"colocate", "colocate_by_default", b"colocate_by_default", "created_at_ms", b"created_at_ms", "data_node_ids", b"data_node_ids", "dropped", b"dropped", "fail_on", b"fail_on", "id", b"id", "labels", b"labels", "last_restore", b"last_restore", "name", b"name", "removing", b"removing", "restore", b"restore", "revision_pins", b"revision_pins", "source", b"source", "times_emptied", b"times_emptied", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -4623,7 +4631,6 @@ class Volume(_message.Message):
     ANONYMOUS_FIELD_NUMBER: _builtins.int
     REWINDS_FIELD_NUMBER: _builtins.int
     ORIGIN_STACK_FIELD_NUMBER: _builtins.int
-    WAS_GUARDED_FIELD_NUMBER: _builtins.int
     TASK_HOSTNAMES_FIELD_NUMBER: _builtins.int
     LAST_IMAGES_FIELD_NUMBER: _builtins.int
     id: _builtins.str
@@ -4664,8 +4671,6 @@ class Volume(_message.Message):
     """Its namespace while `stack_id` matches no stack: the name of its removed stack, or of the stack
     whose snapshot it was created from.
     """
-    was_guarded: _builtins.bool
-    """while `stack_id` matches no stack: its removed stack was guarded"""
     @_builtins.property
     def spec(self) -> _specs_pb2.VolumeSpec: ...
     @_builtins.property
@@ -4773,13 +4778,12 @@ class Volume(_message.Message):
         anonymous: Global___AnonymousVolume | None = ...,
         rewinds: _abc.Iterable[Global___Rewind] | None = ...,
         origin_stack: _builtins.str = ...,
-        was_guarded: _builtins.bool = ...,
         task_hostnames: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         last_images: _abc.Mapping[_builtins.str, Global___LastImages] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["anonymous", b"anonymous", "backup", b"backup", "claim", b"claim", "copy_check", b"copy_check", "hold", b"hold", "host_path", b"host_path", "last_restore", b"last_restore", "move", b"move", "restore", b"restore", "spec", b"spec", "standby", b"standby"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["anonymous", b"anonymous", "backup", b"backup", "binding", b"binding", "candidate_node_ids", b"candidate_node_ids", "claim", b"claim", "confirmed_at_ms", b"confirmed_at_ms", "copies", b"copies", "copy_check", b"copy_check", "created_at_ms", b"created_at_ms", "discarded_identities", b"discarded_identities", "engine_name", b"engine_name", "found_engine_names", b"found_engine_names", "found_identities", b"found_identities", "has_sub_paths", b"has_sub_paths", "hold", b"hold", "host_path", b"host_path", "id", b"id", "identity", b"identity", "implicit", b"implicit", "last_images", b"last_images", "last_restore", b"last_restore", "made_like", b"made_like", "missing", b"missing", "missing_cause", b"missing_cause", "move", b"move", "node_ids", b"node_ids", "origin_stack", b"origin_stack", "removing", b"removing", "restore", b"restore", "rewinds", b"rewinds", "service_id", b"service_id", "slot", b"slot", "spec", b"spec", "stack_id", b"stack_id", "standalone", b"standalone", "standby", b"standby", "storage", b"storage", "task_hostnames", b"task_hostnames", "updated_at_ms", b"updated_at_ms", "version", b"version", "was_guarded", b"was_guarded"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["anonymous", b"anonymous", "backup", b"backup", "binding", b"binding", "candidate_node_ids", b"candidate_node_ids", "claim", b"claim", "confirmed_at_ms", b"confirmed_at_ms", "copies", b"copies", "copy_check", b"copy_check", "created_at_ms", b"created_at_ms", "discarded_identities", b"discarded_identities", "engine_name", b"engine_name", "found_engine_names", b"found_engine_names", "found_identities", b"found_identities", "has_sub_paths", b"has_sub_paths", "hold", b"hold", "host_path", b"host_path", "id", b"id", "identity", b"identity", "implicit", b"implicit", "last_images", b"last_images", "last_restore", b"last_restore", "made_like", b"made_like", "missing", b"missing", "missing_cause", b"missing_cause", "move", b"move", "node_ids", b"node_ids", "origin_stack", b"origin_stack", "removing", b"removing", "restore", b"restore", "rewinds", b"rewinds", "service_id", b"service_id", "slot", b"slot", "spec", b"spec", "stack_id", b"stack_id", "standalone", b"standalone", "standby", b"standby", "storage", b"storage", "task_hostnames", b"task_hostnames", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

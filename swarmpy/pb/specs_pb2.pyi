@@ -11,6 +11,7 @@ from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from swarmpy.pb import access_pb2 as _access_pb2
 from swarmpy.pb import backups_pb2 as _backups_pb2
 from swarmpy.pb import dashboard_pb2 as _dashboard_pb2
+from swarmpy.pb import findings_pb2 as _findings_pb2
 from swarmpy.pb import health_pb2 as _health_pb2
 from swarmpy.pb import http_pb2 as _http_pb2
 from swarmpy.pb import standby_pb2 as _standby_pb2
@@ -2208,6 +2209,7 @@ class StackSpec(_message.Message):
     ROLES_FIELD_NUMBER: _builtins.int
     ROLE_BINDINGS_FIELD_NUMBER: _builtins.int
     FAIL_ON_FIELD_NUMBER: _builtins.int
+    ACCEPT_FIELD_NUMBER: _builtins.int
     SILENCE_FIELD_NUMBER: _builtins.int
     COLOCATE_FIELD_NUMBER: _builtins.int
     SHARE_PATHS_WITH_FIELD_NUMBER: _builtins.int
@@ -2252,9 +2254,13 @@ class StackSpec(_message.Message):
     def role_bindings(self) -> _containers.RepeatedCompositeFieldContainer[_access_pb2.RoleBindingSpec]: ...
     @_builtins.property
     def fail_on(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """The findings that refuse this and later deployments: "risk", "warning" or codes. Empty keeps
+        """Further findings that refuse this and later deployments: "risk", "warning" or codes. Empty keeps
         the stack's setting, and "none" removes it.
         """
+
+    @_builtins.property
+    def accept(self) -> _containers.RepeatedCompositeFieldContainer[_findings_pb2.Finding]:
+        """x-swarmpy.accept; each has only a code, one object and facts"""
 
     @_builtins.property
     def silence(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
@@ -2293,6 +2299,7 @@ class StackSpec(_message.Message):
         roles: _abc.Iterable[_access_pb2.RoleSpec] | None = ...,
         role_bindings: _abc.Iterable[_access_pb2.RoleBindingSpec] | None = ...,
         fail_on: _abc.Iterable[_builtins.str] | None = ...,
+        accept: _abc.Iterable[_findings_pb2.Finding] | None = ...,
         silence: _abc.Iterable[_builtins.str] | None = ...,
         colocate: _builtins.bool | None = ...,
         share_paths_with: _abc.Iterable[_builtins.str] | None = ...,
@@ -2303,7 +2310,7 @@ class StackSpec(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_colocate", b"_colocate", "backup", b"backup", "colocate", b"colocate"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_colocate", b"_colocate", "accounts", b"accounts", "backup", b"backup", "built_images", b"built_images", "colocate", b"colocate", "configs", b"configs", "cron_jobs", b"cron_jobs", "fail_on", b"fail_on", "labels", b"labels", "load_balancers", b"load_balancers", "name", b"name", "network_policies", b"network_policies", "networks", b"networks", "pausing", b"pausing", "resolve_image", b"resolve_image", "role_bindings", b"role_bindings", "roles", b"roles", "routes", b"routes", "secrets", b"secrets", "services", b"services", "share_paths_with", b"share_paths_with", "silence", b"silence", "source", b"source", "volumes", b"volumes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_colocate", b"_colocate", "accept", b"accept", "accounts", b"accounts", "backup", b"backup", "built_images", b"built_images", "colocate", b"colocate", "configs", b"configs", "cron_jobs", b"cron_jobs", "fail_on", b"fail_on", "labels", b"labels", "load_balancers", b"load_balancers", "name", b"name", "network_policies", b"network_policies", "networks", b"networks", "pausing", b"pausing", "resolve_image", b"resolve_image", "role_bindings", b"role_bindings", "roles", b"roles", "routes", b"routes", "secrets", b"secrets", "services", b"services", "share_paths_with", b"share_paths_with", "silence", b"silence", "source", b"source", "volumes", b"volumes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__colocate: _TypeAlias = _typing.Literal["colocate"]  # noqa: Y015
     _WhichOneofArgType__colocate: _TypeAlias = _typing.Literal["_colocate", b"_colocate"]  # noqa: Y015

@@ -1,5 +1,9 @@
 """The command line of each step. The driver runs it, and a printed script contains it."""
 
+import re
+import shlex
+
+from tests.operator_sim.observations import Command
 from tests.operator_sim.scenario import OTHER_STACK, SECRET, STACK, Step, data_name
 
 MEMBER = "alice"
@@ -72,6 +76,12 @@ def command_line(step: Step, index: int, node: str, directory: str) -> list[str]
         "apply": ("apply", "-n", stack, "-f", f"{directory}/workload.yaml"),
     }
     return list(lines[step.action])
+
+
+def offered_items(command: Command) -> set[str]:
+    """Return the values of --accept that the error of a refused command prints."""
+    offer = re.search(r"if this is intended, add (--accept .*)", command.stderr)
+    return set(shlex.split(offer[1])[1::2]) if offer and command.exit_code == 6 else set()
 
 
 def plan_line(step: Step, directory: str) -> list[str]:

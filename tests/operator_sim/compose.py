@@ -59,8 +59,6 @@ spec:
 def compose_text(file: File, *, is_spread: bool = False) -> str:
     migrations = [one.name for one in file.active if one.role == "migration"]
     settings = _given(colocate=False if is_spread else None, backup=file.has_backup or None)
-    if file.refuses_risks:
-        settings["fail_on"] = "risk"
     if any(one.name == SHARED_VOLUME for one in file.declared):
         settings["share_paths_with"] = [STACK]
     text = f"x-swarmpy: {_inline(settings)}\n" * bool(settings) + HEADER

@@ -2,6 +2,7 @@
 
 import asyncio
 import itertools
+from functools import partial
 from pathlib import Path
 from typing import Protocol
 
@@ -176,17 +177,28 @@ class Driver:
         if step.commit:
             await self._following.deploy(index, result)
         elif step.client == "sdk":
-            result.command = await swarm.sdk_deploy(commands.sdk_line(step, index, directory))
+            argv = commands.sdk_line(step, index, directory)
+            result.command = await self._with_consent(result, swarm.sdk_deploy, argv)
         else:
             argv = commands.command_line(step, index, result.node, directory)
             argv = [word.replace(commands.LOCATION, swarm.repository) for word in argv]
-            result.command = await swarm.swarmpy(argv, user)
+            run = partial(swarm.swarmpy, user=user)
+            result.command = await self._with_consent(result, run, argv)
             if "--node NODE" in result.command.stderr and (node := self._suggested_node(argv)):
                 result.command = await swarm.swarmpy([*argv, "--node", node], user)
         if step.action in {"deploy", "rollback"}:
             result.history_at_exit = await self._listing("stack", "history", step.stack)
         if step.action == "invite" and result.command.exit_code == 0:
             await swarm.accept(result.command.argv[-1], result.command.stdout)
+
+    async def _with_consent(self, result: StepResult, run, argv: list[str]) -> Command:
+        """Run a command. Repeat it as its error says, for as long as that names further risks."""
+        while True:
+            command = await run([*argv, *(f"--accept={item}" for item in result.accepted)])
+            offered = commands.offered_items(command) - set(result.accepted)
+            if not (offered and result.step.accepts_risks):
+                return command
+            result.accepted += sorted(offered)
 
     def _suggested_node(self, argv: list[str]) -> str:
         """Return the node that the last `node what-if` has named for this command, or ""."""

@@ -79,7 +79,7 @@ HEALTH_SHARE = 0.2
 SHORT_CUTS_SHARE = 0.2
 """Of the seeds with several nodes, those that end with short network cuts."""
 SLIP_SHARE = 0.1
-"""Of all seeds, those that end with a risky file for a stack that has `fail_on`."""
+"""Of all seeds, those that end with a risky file whose risk nobody accepts."""
 MERGE_SHARE = 0.05
 """Of all seeds, those in which a service gets a new name and the volume of another one."""
 IMAGES_SHARE = 0.4
@@ -220,17 +220,18 @@ def restore_after_failure(rng: random.Random, last: Step) -> list[Step]:
 
 
 def slip_after(rng: random.Random, last: Step) -> list[Step]:
-    """Protect a stack with data, and deploy a file with another volume and no `fail_on`."""
+    """Give a stack data, and then deploy a file with another volume, without accepting that."""
     others = [one.repaired for one in last.file.services]
 
-    def deploy(volume: str, *, refuses_risks: bool = False) -> Step:
+    def deploy(volume: str) -> Step:
         ledger = Service("ledger", mounts=(Mount("/mnt/ledger", volume),))
-        file = replace(last.file, services=(*others, ledger), refuses_risks=refuses_risks)
+        file = replace(last.file, services=(*others, ledger))
         return Step("deploy", file=file, client=last.client, wait_s=30)
 
     slip = _in_services(deploy("ledger_old"), lambda one: replace(one, release=one.release + 100))
+    slip = replace(slip, accepts_risks=False)
     variants = (slip, replace(slip, name="ledger"), replace(slip, client="sdk"))
-    return [deploy("ledger"), deploy("ledger", refuses_risks=True), rng.choice(variants)]
+    return [deploy("ledger"), rng.choice(variants)]
 
 
 def _with_filters(seed: int, step: Step) -> Step:

@@ -149,6 +149,8 @@ class StepResult:
     what_if: Command | None = None
     """`node what-if`, just before the node is lost."""
     command: Command | None = None
+    accepted: list[str] = field(default_factory=list)
+    """The values of --accept that `command` has."""
     """For a commit that the poller has deployed, its recorded outcome in this form."""
     commit: Commit | None = None
     history_at_exit: list[dict] | None = None

@@ -144,8 +144,6 @@ class File:
     """The profile that the command enables."""
     has_backup: bool = False
     """It has the backup setting for the whole stack."""
-    refuses_risks: bool = False
-    """It has `fail_on: risk`."""
 
     @property
     def active(self) -> tuple[Service, ...]:
@@ -188,6 +186,8 @@ class Step:
     """It looks up tags, as a commit does. Otherwise a command passes `--resolve-image never`."""
     approves: bool = False
     """The commit is approved if it is held."""
+    accepts_risks: bool = True
+    """If the command is refused, it is repeated with the --accept that its error prints."""
     has_plan: bool = False
     in_background: bool = False
     """The next step does not wait for it to end."""

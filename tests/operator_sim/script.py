@@ -81,7 +81,8 @@ def _step(index: int, result: StepResult, *, is_spread: bool) -> Iterator[str]:
     elif step.client == "sdk":
         yield _write("sdk_deploy.py", Path(sdk_deploy.__file__).read_text())
         yield _reported(
-            f"python3 sdk_deploy.py {shlex.join(commands.sdk_line(step, index, '.'))}", result
+            f"python3 sdk_deploy.py {shlex.join(commands.sdk_line(step, index, '.'))}{_accepted(result)}",
+            result,
         )
     elif step.action not in {*FAULTS, "leftover", "provide", "wait"}:
         line = f"{swarmpy} {shlex.join(commands.command_line(step, index, result.node, '.'))}"
@@ -91,9 +92,13 @@ def _step(index: int, result: StepResult, *, is_spread: bool) -> Iterator[str]:
             line = f'swarmpy user accept --name {commands.MEMBER} "$({line})"'
             yield f'admin=$(swarmpy context show); {line}; swarmpy context use "$admin"'
         else:
-            yield _reported(line, result)
+            yield _reported(line + _accepted(result), result)
     elif step.action != "wait":
         yield f"read -rp {shlex.quote(f'Now {_by_hand(result)}. Then press Enter. ')}"
+
+
+def _accepted(result: StepResult) -> str:
+    return "".join(f" {shlex.quote(f'--accept={item}')}" for item in result.accepted)
 
 
 def _commit(index: int, result: StepResult, swarmpy: str) -> Iterator[str]:

@@ -1,4 +1,4 @@
-"""Deploys a file as the SDK's manual does: FILE STACK REASON [PROFILE] [--resolve]."""
+"""Deploys a file as the SDK's manual does: FILE STACK REASON [PROFILE] [--resolve] [--accept=X]."""
 
 import os
 import sys
@@ -17,13 +17,14 @@ def show(finding):
 
 
 def main(file, stack, reason, *more):
-    profiles = [word for word in more if word != "--resolve"]
+    profiles = [word for word in more if not word.startswith("--")]
+    accept = [word.removeprefix("--accept=") for word in more if word.startswith("--accept=")]
     mode = "always" if "--resolve" in more else "never"
     try:
         loaded = load_stack([Path(file)], name=stack, environment=os.environ, profiles=profiles)
         with SyncClient.connect() as client:
             response = client.deploy_loaded(
-                loaded, reason=reason, resolve_image=mode, on_finding=show
+                loaded, reason=reason, resolve_image=mode, accept=accept, on_finding=show
             )
             for change in response.changes:
                 print(change.action, change.kind, change.name)
@@ -31,6 +32,7 @@ def main(file, stack, reason, *more):
                 client.wait_done(response, timeout_s=240)
     except SwarmPyError as error:
         print("error:", error.message, file=sys.stderr)
+        print("hint:", error.remedy, file=sys.stderr)
         sys.exit(error.exit_code)
 
 

@@ -133,14 +133,14 @@ def test_a_restore_that_cannot_be_undone_is_a_violation(monkeypatch):
 
 
 @pytest.mark.long
-def test_a_risk_that_passes_the_stored_fail_on_is_a_violation(monkeypatch):
+def test_a_risk_that_goes_ahead_without_consent_is_a_violation(monkeypatch):
     steps = slip_after(random.Random(0), Step("deploy", file=File((WEB,))))
     scenario = with_versions(Scenario(tuple(steps)))
     run = simulate(scenario)
-    assert [result.command.exit_code for result in run.results] == [0, 0, 6]
+    assert [result.command.exit_code for result in run.results] == [0, 6]
     assert check(run) == []
-    monkeypatch.setattr("swarmpy.core.findings.policy.is_refused", lambda *_: False)
-    assert "fail-on-ignored" in {violation.kind for violation in check(simulate(scenario))}
+    monkeypatch.setattr("swarmpy.core.findings.consent.Consent.refused", lambda *_: [])
+    assert "risk-ignored" in {violation.kind for violation in check(simulate(scenario))}
 
 
 def test_snapshots_are_checked_while_a_stack_is_removed(monkeypatch):

@@ -18,7 +18,18 @@ from swarmpy.pb import control_pb2
 from swarmpy.store.tables import SCHEMAS
 from tests.release.checkout import LATEST, environment_for, release_tree
 
-SAFE_TO_IGNORE: dict[str, str] = {}
+REQUESTS_WITH_RISKS = (
+    "ApplyObjects", "CreateLoadBalancer", "CreateService", "DeleteObjects", "RemoveStack",
+    "RestartService", "RollbackService", "ScaleService", "UpdateConfig", "UpdateSecret",
+    "UpdateService", "UpdateStackVariables", "WriteKubernetesObjects",
+)  # fmt: skip
+SAFE_TO_IGNORE: dict[str, str] = {
+    **{f"{name}Request.accept": "it refuses no risk" for name in REQUESTS_WITH_RISKS},
+    "StackSpec.accept": "it refuses no risk, and the client reads the entries itself",
+    "DeployStackRequest.kept_images": "the client keeps those digests itself",
+    "StackInputs.set_variables": "only clients read it",
+    "DeploymentOrigin.unread_files": "only clients read it",
+}
 """New fields and enum values that a manager of the latest release may ignore -> why.
 
 Such a manager keeps an unknown field when it edits a row, and drops it when it rebuilds the

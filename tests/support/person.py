@@ -1,6 +1,6 @@
 """A person at the terminal of the CLI, for tests that run it in their own process."""
 
-from swarmpy.cli.questions import Questions, cancelled
+from swarmpy.cli.questions import Questions
 
 
 class Person:
@@ -13,8 +13,6 @@ class Person:
         monkeypatch.setattr(Questions, "can_ask", property(lambda one: not one._assume_yes))
         monkeypatch.setattr(Questions, "ask", self._ask)
 
-    def _ask(self, question):
+    def _ask(self, question, _flag):
         self.questions.append(question)
-        if self.answer is None:
-            raise cancelled()
-        return self.answer
+        return bool(self.answer)

@@ -2,12 +2,13 @@
 import { X } from "lucide";
 import { useId, useLayoutEffect, useRef, useState } from "preact/hooks";
 import { capitalize } from "../format";
-import { type ApiError, type Live, type Params, runAction, useView } from "../live";
+import { type ApiError, type Live, type Params, useView } from "../live";
 import { href } from "../router";
 import { Store, useStore } from "../store";
 import { ErrorNotice, Icon, Notice, TONE_ICONS, type Tone } from "./basics";
 import { Command } from "./Command";
 import { type Field, FieldInput, initialValues, paramsOf } from "./fields";
+import { runAction } from "./Risks";
 
 /** One result of `permitted` in swarmpy/dashboard/views.py. */
 export interface Offer {

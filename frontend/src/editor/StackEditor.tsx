@@ -14,8 +14,9 @@ import {
   type Tone,
 } from "../components/basics";
 import { ObjectDiff, type PlannedChange } from "../components/History";
+import { runAction } from "../components/Risks";
 import { capitalize, plural } from "../format";
-import { type ApiError, runAction, useFirstMessage, useView } from "../live";
+import { type ApiError, useFirstMessage, useView } from "../live";
 import { href, useRoute } from "../router";
 import type { CodeEditor, Marks } from "./codemirror";
 import { variablesIn } from "./variables";

@@ -10,6 +10,7 @@ import typer
 
 from swarmpy import SyncClient
 from swarmpy.cli.flags.base import (
+    AcceptOption,
     InspectFlags,
     ListFlags,
     ProcessFlags,
@@ -50,6 +51,7 @@ def scale(
     scales: Annotated[list[str], typer.Argument(metavar="SERVICE=REPLICAS...")],
     flags: WaitFlags,
     yes: YesOption = False,
+    accept: AcceptOption = None,
 ) -> None:
     """Scale one or more services.
 
@@ -57,7 +59,7 @@ def scale(
     completions.
     """
     sizes = [_parse_scale(text) for text in scales]
-    guard = Guard(yes=yes)
+    guard = Guard(yes=yes, accept=accept)
     with SyncClient.connect() as client:
         results = list(guard.each(lambda wanted: client.scale(*wanted), sizes))
         for (_, size), scaled in results:
@@ -81,10 +83,13 @@ def rollback(
     *,
     flags: WaitFlags,
     yes: YesOption = False,
+    accept: AcceptOption = None,
 ) -> None:
     """Revert a service to its previous spec or to a given revision."""
     with SyncClient.connect() as client:
-        rolled_back = Guard(yes=yes).run(partial(client.rollback, service, revision=to))
+        rolled_back = Guard(yes=yes, accept=accept).run(
+            partial(client.rollback, service, revision=to)
+        )
         render.echo(f"{rolled_back.id} {rolled_back.spec.name}")
         wait(client, rolled_back, flags, "rollback")
 
@@ -148,14 +153,16 @@ def promote(service: ServiceArgument, flags: WaitFlags) -> None:
 
 @app.command("restart")
 @with_flags
-def restart(service: ServiceArgument, flags: WaitFlags) -> None:
+def restart(
+    service: ServiceArgument, flags: WaitFlags, yes: YesOption = False, accept: AcceptOption = None
+) -> None:
     """Restart a service with a rolling update. A job runs again, and a stopped service starts."""
     with SyncClient.connect() as client:
         found = client.service(in_project(client, service))
         if phase(found).is_stopped:
             report_and_wait(client, client.start_services(found.id), flags)
             return
-        restarted = client.restart(found.id)
+        restarted = Guard(yes=yes, accept=accept).run(partial(client.restart, found.id))
         render.echo(f"{restarted.id} {restarted.spec.name}")
         wait(client, restarted, flags, "restart")
 

@@ -10,6 +10,7 @@ from swarmpy.cli.commands.service import ServiceArgument
 from swarmpy.cli.flags import unsupported
 from swarmpy.cli.flags.base import (
     ACCEPT_ADD_SUFFIX,
+    AcceptOption,
     WaitFlags,
     YesOption,
     parse_choice,
@@ -46,7 +47,7 @@ MONITOR_S = 5.0
 
 @app.command("create", cls=unsupported.command_with(*unsupported.WINDOWS))
 @with_flags
-def create(
+def create(  # noqa: PLR0913  one parameter per flag
     image: Annotated[str, typer.Argument(metavar="IMAGE")],
     argv: Annotated[
         list[str] | None, typer.Argument(metavar=COMMAND_METAVAR, show_default=False)
@@ -63,6 +64,8 @@ def create(
     ] = "replicated",
     *,
     flags: ServiceFlags,
+    yes: YesOption = False,
+    accept: AcceptOption = None,
 ) -> None:
     """Create a service and wait for it to converge."""
     spec = ServiceSpec(
@@ -74,7 +77,7 @@ def create(
     _set_mode(spec, mode)
     apply_flags(spec, flags)
     with SyncClient.connect() as client:
-        created = client.create_service(spec)
+        created = Guard(yes=yes, accept=accept).run(partial(client.create_service, spec))
         undo = f"swarmpy service rm {created.spec.name}"
         _print_and_wait(client, created, flags, "deployment", undo)
 
@@ -87,13 +90,14 @@ def update(
     service: ServiceArgument,
     flags: UpdateFlags,
     yes: YesOption = False,
+    accept: AcceptOption = None,
 ) -> None:
     """Update a service and wait for it to converge.
 
     Tasks are replaced according to the service's update settings. As in Docker, flags that add a
     value also accept the suffix -add: --env-add is --env.
     """
-    guard = Guard(yes=yes)
+    guard = Guard(yes=yes, accept=accept)
     with SyncClient.connect() as client:
         found = client.service(service)
         spec = ServiceSpec()

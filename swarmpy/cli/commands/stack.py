@@ -9,6 +9,7 @@ import typer
 from swarmpy import SyncClient
 from swarmpy.cli.flags import unsupported
 from swarmpy.cli.flags.base import (
+    AcceptOption,
     Format,
     ListFlags,
     ShowValuesOption,
@@ -17,7 +18,6 @@ from swarmpy.cli.flags.base import (
     with_flags,
 )
 from swarmpy.cli.flags.stack import (
-    AcceptOption,
     EnvFilesOption,
     FailOnOption,
     FilesOption,
@@ -30,6 +30,7 @@ from swarmpy.cli.flags.stack import (
     load_compose_files,
     show_file_warnings,
     stack_or_project,
+    unread_file_findings,
 )
 from swarmpy.cli.guard import Guard
 from swarmpy.cli.lazy import group_app
@@ -48,14 +49,17 @@ from swarmpy.cli.output.volumes import (
     volumes_of_stack,
 )
 from swarmpy.cli.stack_context import check_context
+from swarmpy.core.findings.catalogue import accepted_codes
+from swarmpy.core.findings.finding import demoted
 from swarmpy.core.model.service import (
     phase,
 )
 from swarmpy.core.stack.history import describe_outcome, history_lines
 from swarmpy.core.stack.masking import mask_revisions
 from swarmpy.core.stack.origin import describe_commit, describe_origin, running_revision
-from swarmpy.pb.control_pb2 import RemoveStackResponse, StackSummary
+from swarmpy.pb.control_pb2 import DeployStackRequest, RemoveStackResponse, StackSummary
 from swarmpy.pb.objects_pb2 import REVISION_OUTCOME_UNKNOWN, RevisionOutcome, StackRevision, Volume
+from swarmpy.pb.specs_pb2 import StackSpec
 
 app = group_app(
     "Manage stacks.\n\nIn a project's directory, STACK can be left out, except for rm and follow.",
@@ -136,17 +140,24 @@ def logs(words: ServicesArgument = None, *, flags: LogFlags) -> None:
 
 @app.command("restart")
 @with_flags
-def restart(words: ServicesArgument = None, *, flags: WaitFlags) -> None:
+def restart(
+    words: ServicesArgument = None,
+    *,
+    flags: WaitFlags,
+    yes: YesOption = False,
+    accept: AcceptOption = None,
+) -> None:
     """Restart a stack's services with rolling updates. Stopped ones start; jobs do not run."""
-    from swarmpy.client.deploy.stack_services import restart_active, selected_services  # noqa: PLC0415  not for listings
+    from swarmpy.client.deploy.stack_services import restart_order, selected_services  # noqa: PLC0415  not for listings
 
     with SyncClient.connect() as client:
         stack, names = _split(client, words)
-        check_context(stack)
+        guard = Guard(stack, yes=yes, accept=accept)
         rows = client.run(selected_services(client.client, stack, names))
         if any(phase(row).is_stopped for row in rows):
             report_and_wait(client, client.start_services(*names, stack=stack), flags)
-        restarted = client.run(restart_active(client.client, rows))
+        ids = [row.id for row in client.run(restart_order(client.client, rows))]
+        restarted = [row for _, row in guard.each(client.restart, ids)]
         for row in restarted:
             render.echo(row.spec.name)
         for row in restarted:
@@ -182,13 +193,14 @@ def rm(
         bool, typer.Option("--volumes", help="Also delete the volumes of the latest file.")
     ] = False,
     yes: YesOption = False,
+    accept: AcceptOption = None,
 ) -> None:
     """Remove one or more stacks.
 
     Only what a stack's file has declared is removed, and volume data only with --volumes. Unless
     --detach is given, the stacks can be deployed again when the command returns.
     """
-    guard = Guard(*stacks, yes=yes)
+    guard = Guard(*stacks, yes=yes, accept=accept)
     with SyncClient.connect() as client:
 
         def remove(stack: str) -> tuple[list[Volume], RemoveStackResponse]:
@@ -275,6 +287,8 @@ def config(
     loaded = load_compose_files(files, name, profiles, env_files)
     show_file_warnings(loaded, printer)
     printer.show(loaded.findings)
+    if not files:
+        printer.show(demoted(one, unless=False) for one in unread_file_findings(loaded, None))
     render.echo_document(export_with_warnings(loaded.spec, render.warn).rstrip())
 
 
@@ -313,20 +327,26 @@ def rollback(  # noqa: PLR0913  one for each flag
 
     Configs and secrets are rolled back too. The command waits for the services to converge.
     """
+    from swarmpy.client.deploy.deployment import Deployment  # noqa: PLC0415  not for listings
+
     stack = stack_or_project(name)
     guard = Guard(stack, yes=yes)
     with SyncClient.connect() as client:
         number = to or _last_good(client, stack)
-        roll_back = partial(client.rollback_stack, stack, number, accept=accept or ())
-        guard.confirm(guard.effects(roll_back))
+        request = DeployStackRequest(
+            spec=StackSpec(name=stack),
+            revision=number,
+            reason=reason or f"back to stack revision {number}",
+            take_over=take_over,
+            reads_outcome=True,
+            accept=accepted_codes(accept or ()),
+        )
         with FindingPrinter(verbose=verbose) as printer:
-            response = roll_back(
-                reason=reason or f"back to stack revision {number}",
-                take_over=take_over,
-                fail_on=fail_on,
-                on_finding=printer,
-                migration_timeout_s=flags.timeout,
-            )
+            deployment = Deployment(client.client.connection, request, fail_on, printer)
+            deployment.is_printed = printer.has_printed
+            client.run(deployment.plan())
+            guard.confirm_deployment(deployment, printer)
+            response = client.run(deployment.commit(flags.timeout))
         render.echo(f"rolling back {stack} to revision {number}")
         show_changes(response.changes, show_values=show_values)
         undo = f"swarmpy stack rollback {stack} --to {response.revision - 1}"

@@ -7,7 +7,7 @@ import os
 from collections.abc import Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from importlib import import_module
 from pathlib import Path
@@ -32,6 +32,7 @@ from swarmpy.cli.flags.stack import (
     load_compose_files,
     may_have_builds,
     show_file_warnings,
+    unread_file_findings,
 )
 from swarmpy.cli.guard import Guard
 from swarmpy.cli.lazy import command_app
@@ -47,9 +48,8 @@ from swarmpy.client.deploy.deployment import Deployment
 from swarmpy.client.deploy.preparation import prepare_deployment
 from swarmpy.client.deploy.stored_inputs import stored_values
 from swarmpy.core.findings.catalogue import accepted_codes
-from swarmpy.core.findings.catalogue.origin import PROJECT_CHANGED
 from swarmpy.core.findings.catalogue.storage import STACK_MAY_BE_RENAMED
-from swarmpy.core.findings.policy import is_refused
+from swarmpy.core.stack.consent import removed_workloads
 from swarmpy.core.stack.origin import running_revision
 from swarmpy.errors import (
     InvalidInput,
@@ -66,7 +66,6 @@ from swarmpy.rpc import call_warnings
 
 if TYPE_CHECKING:
     from swarmpy.core.stack.builds import Builder
-    from swarmpy.core.stack.image_choice import MovedTag
     from swarmpy.manifest.load import LoadedStack
 
 app = command_app()
@@ -82,6 +81,7 @@ class Command:
     builder: Future[Builder] | None
     printer: FindingPrinter
     guard: Guard
+    has_named_files: bool
 
 
 @app.command("deploy")
@@ -109,9 +109,9 @@ def deploy(
         return
     with _load(name, files, profiles, flags) as command:
         deployment = _resolve(command)
-        planned = command.client.run(deployment.plan())
-        while _confirm(command, deployment):  # the stack may have changed during the question
-            planned = command.client.run(deployment.plan())
+        planned = _plan(command, deployment)
+        if command.guard.confirm_deployment(deployment, command.printer):
+            deployment.request.check_index = planned.index  # the answer is for this plan only
         if planned.needs_restore_point and not flags.quiet:
             render.note("making a restore point first")
         _execute(command, deployment)
@@ -199,7 +199,7 @@ def _load(
         elif builder is None:
             builder = _inspect_builder()
         with printer, call_warnings.reported_to(printer):
-            yield Command(swarm.client(), flags, loaded, builder, printer, guard)
+            yield Command(swarm.client(), flags, loaded, builder, printer, guard, bool(files))
 
 
 class _Swarm:
@@ -267,7 +267,7 @@ def _resolve(command: Command) -> Deployment:
     from swarmpy.cli.output.build_progress import BuildProgress  # noqa: PLC0415
     from swarmpy.cli.output.push_progress import push_with_progress  # noqa: PLC0415
     from swarmpy.client.deploy.builds import prepare_images  # noqa: PLC0415  slow to import
-    from swarmpy.client.deploy.image_lookups import add_images, find_moved_tags, look_up_unbuilt  # noqa: PLC0415
+    from swarmpy.client.deploy.image_lookups import add_images, look_up_unbuilt  # noqa: PLC0415
 
     client, flags, loaded = command.client, command.flags, command.loaded
     sdk = client.client
@@ -297,8 +297,13 @@ def _resolve(command: Command) -> Deployment:
     )
     deployment.is_printed = command.printer.has_printed
     deployment.report(mistaken_service_name(client, loaded))
+    if not command.has_named_files:
+        deployment.report(unread_file_findings(loaded, running_revision(deployment.revisions)))
     lookups = client.submit(look_up_unbuilt(sdk, loaded, request, flags.resolve_image))
-    _check_before_build(command, deployment)
+    if loaded.builds:  # nobody should wait for a build to learn of an error or a question
+        _plan(command, deployment, before_build=True)
+        if not flags.dry_run:
+            command.guard.confirm_deployment(deployment, command.printer)
     mode = render.progress_mode(quiet=flags.quiet, verbose=flags.verbose)
     push = partial(push_with_progress, sdk, mode=mode)
     with BuildProgress(mode) as output:
@@ -323,67 +328,30 @@ def _resolve(command: Command) -> Deployment:
             early=lookups.result(),
         )
     )
-    for moved in client.run(find_moved_tags(sdk, request, loaded)):
-        finding = moved.finding()
-        is_settled = moved.image not in request.keepable_images or finding.code in request.accept
-        if is_settled or _wants_upgrade(command, moved):
-            deployment.report([finding])
-        elif moved.running_digest:
-            request.image_digests[moved.image] = moved.running_digest
-        else:  # without a digest, each service keeps what it runs
-            del request.image_digests[moved.image]
     return deployment
 
 
-def _wants_upgrade(command: Command, moved: MovedTag) -> bool:
-    """Ask whether data should get a tag's new image. A script always gets it."""
-    if not command.guard.questions.can_ask:
-        return True
-    services = ", ".join(moved.services)
-    render.note(
-        f"The tag {moved.image} has moved. Its new image may change the data of {services}."
-    )
-    render.note("Answer no to keep the running image and deploy the rest.")
-    render.note("To always keep it, add this to the file: x-swarmpy: {resolve_image: changed}")
-    return command.guard.questions.ask(f"Upgrade {services}?")
-
-
-def _check_before_build(command: Command, deployment: Deployment) -> None:
-    """Find the errors and ask the questions that do not need the images."""
-    flags, loaded = command.flags, command.loaded
-    is_other_project = any(one.code == PROJECT_CHANGED.code for one in deployment.findings)
-    asks_early = bool(loaded.builds) or is_other_project
-    if not (asks_early or loaded.is_named_after_directory or not flags.prune):
-        return
-    planned = command.client.run(deployment.plan(before_build=True))
-    if not flags.prune:
+def _plan(
+    command: Command, deployment: Deployment, *, before_build: bool = False
+) -> DeployStackResponse:
+    planned = command.client.run(deployment.plan(before_build=before_build))
+    if not command.flags.prune:
         _refuse_to_prune(planned)
-    if loaded.is_named_after_directory:
-        if not flags.dry_run:
-            _refuse_to_remove(planned)
+    if command.loaded.is_named_after_directory and not before_build:
         _warn_if_renamed(command.client, deployment, planned)
-    if asks_early:
-        _confirm(command, deployment)
+    return planned
 
 
 def _dry_run(command: Command) -> DeployStackResponse:
     deployment = _resolve(command)
-    planned = command.client.run(deployment.plan())
+    planned = _plan(command, deployment)
     _report(command, planned)
-    refused = (one for one in deployment.findings if is_refused(one, planned.fail_on))
-    if codes := ", ".join(sorted({one.code or "a warning" for one in refused})):
-        render.note(f"a deployment would fail: the stack's x-swarmpy.fail_on refuses {codes}")
+    consent = replace(deployment.consent, fail_on=planned.fail_on)
+    if refused := consent.refused(deployment.findings):
+        render.note("a deployment would be refused")
+        for step in consent.way_through(refused).splitlines():
+            render.note(step)
     return planned
-
-
-def _confirm(command: Command, deployment: Deployment) -> bool:
-    """Print the findings so far, and ask if they or the effects need it. Return whether it has.
-
-    Raises:
-        StateConflict: the answer is no.
-    """
-    command.printer.flush()
-    return command.guard.confirm_deployment(command.client, deployment)
 
 
 def _execute(command: Command, deployment: Deployment) -> None:
@@ -419,24 +387,10 @@ def _warn_if_renamed(
         )
 
 
-def _removed_workloads(planned: DeployStackResponse) -> list[str]:
-    removed = (change for change in planned.changes if change.action == "removed")
-    return [change.name for change in removed if change.kind in {"service", "cron job"}]
-
-
-def _refuse_to_remove(planned: DeployStackResponse) -> None:
-    """Two projects can have directories of the same name, so that name removes nothing."""
-    if names := _removed_workloads(planned):
-        raise InvalidInput(
-            f"the stack's name comes from its directory, and this would remove {', '.join(names)}",
-            remedy=f"if that is intended, name it: swarmpy stack deploy {planned.stack.name}",
-        )
-
-
 def _refuse_to_prune(planned: DeployStackResponse) -> None:
     """Raise InvalidInput if the plan removes a service or cron job; warn of other removals."""
     removed = [change for change in planned.changes if change.action == "removed"]
-    if names := _removed_workloads(planned):
+    if names := removed_workloads(planned.changes):
         raise InvalidInput(
             "--prune=false is not supported: a stack always matches its file, so this deployment "
             f"would remove {', '.join(names)}",

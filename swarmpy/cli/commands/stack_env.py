@@ -8,9 +8,8 @@ from typing import Annotated, Any
 import typer
 
 from swarmpy import SyncClient
-from swarmpy.cli.flags.base import ListFlags, WaitFlags, YesOption, with_flags
+from swarmpy.cli.flags.base import AcceptOption, ListFlags, WaitFlags, YesOption, with_flags
 from swarmpy.cli.flags.stack import (
-    AcceptOption,
     FailOnOption,
     NameArgument,
     ReasonOption,
@@ -79,6 +78,7 @@ def set_variables(
         ),
     ] = None,
     yes: YesOption = False,
+    accept: AcceptOption = None,
 ) -> None:
     """Store variables for the next deployments, and keep the other stored ones.
 
@@ -99,7 +99,7 @@ def set_variables(
     if not values:
         raise InvalidInput("no variable was given", remedy="add NAME=VALUE or --env-file FILE")
     stack = stack_or_project(stack)
-    guard = Guard(stack, yes=yes)
+    guard = Guard(stack, yes=yes, accept=accept)
     with SyncClient.connect() as client:
         response = guard.run(partial(client.update_stack_variables, stack, values))
     _report(stack, sorted(values), response)

@@ -187,7 +187,18 @@ class WaitFlags:
     ] = DEFAULT_TIMEOUT  # type: ignore[assignment]  # typer parses defaults as well
 
 
-YesOption = Annotated[bool, typer.Option("--yes", "-y", help="Answer yes to every question.")]
+YesOption = Annotated[
+    bool, typer.Option("--yes", "-y", help="Do not ask for a confirmation. It accepts no risk.")
+]
+AcceptOption = Annotated[
+    list[str] | None,
+    typer.Option(
+        "--accept",
+        metavar="CODE[:OBJECT]",
+        help="Go ahead despite this risk, or another finding that would stop the command. Can be "
+        "repeated.",
+    ),
+]
 ShowValuesOption = Annotated[
     bool, typer.Option("--show-values", help="Show the values of environment variables.")
 ]

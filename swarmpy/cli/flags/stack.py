@@ -2,24 +2,34 @@
 
 import os
 import re
+import shlex
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import asdict, dataclass
-from pathlib import Path
+from pathlib import Path, PurePosixPath
 from typing import TYPE_CHECKING, Annotated
 
 import typer
 
 from swarmpy import SyncClient
 from swarmpy.cli.default_file import default_file, is_in_parent, refuse_unusable_file
-from swarmpy.cli.flags.base import AllowEmptySecretsOption, ShowValuesOption, WaitFlags, YesOption
+from swarmpy.cli.flags.base import (
+    AcceptOption,
+    AllowEmptySecretsOption,
+    ShowValuesOption,
+    WaitFlags,
+    YesOption,
+)
 from swarmpy.cli.flags.resolve_image import ResolveImageOption
 from swarmpy.cli.output import render
 from swarmpy.cli.output.findings import FindingPrinter
+from swarmpy.client.deploy.checkout import unread_files
 from swarmpy.client.deploy.stored_inputs import labels_in_swarm
+from swarmpy.core.findings.catalogue.origin import OVERRIDE_NOT_READ
+from swarmpy.core.findings.finding import demoted
 from swarmpy.errors import InvalidInput, SwarmPyError
-from swarmpy.manifest import DEFAULT_FILES
-from swarmpy.pb.findings_pb2 import FINDING_SEVERITY_NOTE
+from swarmpy.pb.findings_pb2 import FINDING_SEVERITY_NOTE, Finding
+from swarmpy.pb.objects_pb2 import StackRevision
 
 if TYPE_CHECKING:
     from swarmpy.manifest.load import LoadedStack
@@ -74,17 +84,8 @@ FailOnOption = Annotated[
     str | None,
     typer.Option(
         metavar="risk|warning|none",
-        help="Change nothing, and exit with 6, if a finding is at least this severe. "
-        "Overrides x-swarmpy.fail_on.",
-    ),
-]
-AcceptOption = Annotated[
-    list[str] | None,
-    typer.Option(
-        "--accept",
-        metavar="CODE",
-        help="Neither refuse the findings with this code, nor ask about them. Can be repeated, "
-        "or list codes with commas.",
+        help="With warning, also refuse warnings. Any value replaces the codes of "
+        "x-swarmpy.fail_on. Risks are always refused.",
     ),
 ]
 ReasonOption = Annotated[
@@ -273,7 +274,7 @@ def _given_paths(files: list[Path] | None) -> list[Path]:
 
 
 def _default_paths(name: str | None) -> list[Path]:
-    """Return the default file, and warn about the other files that Compose would read.
+    """Return the default file.
 
     Raises:
         InvalidInput: the file is in a parent directory, and is unusable or not that of `name`.
@@ -284,13 +285,6 @@ def _default_paths(name: str | None) -> list[Path]:
     elif is_in_parent(paths[0]):
         _refuse_other_stack(paths, name)
         render.note(f"file: {paths[0]}")
-    if os.environ.get("COMPOSE_FILE"):
-        render.warn("COMPOSE_FILE is not read, unlike in Docker Compose; pass each file with -c")
-    elif paths and (override := _override_file(paths[0].parent)):
-        render.warn(
-            f"{override} is not read, unlike in Docker Compose; pass each file with -c: "
-            f"-c {paths[0]} -c {override}"
-        )
     return paths
 
 
@@ -304,7 +298,17 @@ def _refuse_other_stack(paths: list[Path], name: str | None) -> None:
         )
 
 
-def _override_file(directory: Path) -> Path | None:
-    files = (directory / name for name in DEFAULT_FILES)
-    overrides = (path.with_suffix(f".override{path.suffix}") for path in files)
-    return next(filter(Path.is_file, overrides), None)
+def unread_file_findings(loaded: LoadedStack, running: StackRevision | None) -> list[Finding]:
+    """For a command without -c, name the other files that Docker Compose would read.
+
+    They are a risk, unless the `running` revision was already deployed without them.
+    """
+    unread = unread_files(loaded.compose_files)
+    own = f"-c {shlex.quote(str(loaded.compose_files[0]))}"
+    others = " ".join(f"-c {shlex.quote(str(path))}" for path in unread)
+    remedy = f"pass {own} {others} to read it, or {own} to leave it out"
+    known = {PurePosixPath(name).name for name in running.origin.unread_files} if running else ()
+    return [
+        demoted(OVERRIDE_NOT_READ(str(path), remedy_text=remedy), unless=path.name not in known)
+        for path in unread
+    ]

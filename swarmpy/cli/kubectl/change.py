@@ -30,7 +30,7 @@ def change_objects(
 ) -> None:
     """Apply `change` to each selected object, and print its name with `outcome` or "unchanged".
 
-    A change that can end a workload or open access needs a `guard`.
+    A change that can end a workload needs a `guard`.
     """
     targets: list[Target] = parse_targets(args)
     with SyncClient.connect() as client:
@@ -40,9 +40,10 @@ def change_objects(
             change(kind, after)
             if after != obj:
                 write = partial(change_object, client, kind, obj, change, outcome)
-                if guard is not None:
-                    guard.confirm(guard.effects(write))
-                write()
+                if guard is None:
+                    write()
+                else:
+                    guard.run(write)
             result = outcome if after != obj else "unchanged"
             write_lines([f"{kind.resource}/{obj['metadata']['name']} {result}"])
 

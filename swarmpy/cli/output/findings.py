@@ -7,7 +7,8 @@ from typing import Self
 
 from swarmpy.cli.output.messages import escape_controls, write
 from swarmpy.cli.output.render import styled
-from swarmpy.core.findings.finding import merged, sentence
+from swarmpy.core.findings.catalogue import needs_confirmation
+from swarmpy.core.findings.finding import labelled, merged, sentence
 from swarmpy.core.findings.policy import SEVERITY_NAMES, unsilenced
 from swarmpy.pb.findings_pb2 import FINDING_SEVERITY_NOTE, Finding
 
@@ -19,8 +20,7 @@ def show_finding(finding: Finding) -> None:
     """Print `severity: message; remedy [Code]` on stderr."""
     name = SEVERITY_NAMES.get(finding.severity, "warning")
     prefix = styled(f"{name}: ", sys.stderr, fg={"risk": "red", "warning": "yellow"}.get(name))
-    code = f" [{finding.code}]" if finding.code else ""
-    write(f"{escape_controls(sentence(finding) + code)}\n", sys.stderr, prefix=prefix)
+    write(f"{escape_controls(labelled(finding))}\n", sys.stderr, prefix=prefix)
 
 
 class FindingPrinter:
@@ -70,7 +70,8 @@ class FindingPrinter:
             if is_hidden or sentence(one) in self._seen:
                 continue
             self._seen.add(sentence(one))
-            if one.severity == FINDING_SEVERITY_NOTE:
+            # A person who confirms a deletion has to see all of its objects.
+            if one.severity == FINDING_SEVERITY_NOTE and not needs_confirmation(one):
                 self._notes.append(one)
             else:
                 show_finding(one)

@@ -1,8 +1,9 @@
 """Client methods for the objects that services refer to: configs, secrets and networks."""
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 
 from swarmpy.client.api.calls import Calls
+from swarmpy.core.findings.catalogue import accepted_codes
 from swarmpy.pb.control_pb2 import (
     BatchCreateConfigsRequest,
     BatchCreateSecretsRequest,
@@ -60,7 +61,7 @@ class DependencyCalls(Calls):
         request = BatchCreateConfigsRequest(specs=specs)
         return (await self.connection.write(lambda c: c.BatchCreateConfigs, request)).ids[:]
 
-    async def update_config(  # as `create_config`
+    async def update_config(  # noqa: PLR0913  as `create_config`
         self,
         name: str,
         data: bytes = b"",
@@ -69,6 +70,7 @@ class DependencyCalls(Calls):
         template: bool = False,
         labels: Mapping[str, str] | None = None,
         stack: str = "",
+        accept: Sequence[str] = (),
     ) -> Config:
         """Create the next version of a config, replacing all of its content.
 
@@ -84,7 +86,8 @@ class DependencyCalls(Calls):
         spec = ConfigSpec(
             name=name, data=data, entries=entries or {}, template=template, labels=labels or {}
         )
-        return await self.connection.write(lambda c: c.UpdateConfig, UpdateConfigRequest(spec=spec))
+        request = UpdateConfigRequest(spec=spec, accept=accepted_codes(accept))
+        return await self.connection.write(lambda c: c.UpdateConfig, request)
 
     async def config(self, ref: str) -> Config:
         """Return the newest version of a config. Raises NotFound."""
@@ -141,6 +144,7 @@ class DependencyCalls(Calls):
         labels: Mapping[str, str] | None = None,
         stack: str = "",
         allow_empty_secrets: bool = False,
+        accept: Sequence[str] = (),
     ) -> Secret:
         """Create the next version of a secret, replacing all of its content.
 
@@ -159,7 +163,11 @@ class DependencyCalls(Calls):
         )
         return await self.connection.write(
             lambda c: c.UpdateSecret,
-            UpdateSecretRequest(spec=spec, refuse_emptied_secrets=not allow_empty_secrets),
+            UpdateSecretRequest(
+                spec=spec,
+                refuse_emptied_secrets=not allow_empty_secrets,
+                accept=accepted_codes(accept),
+            ),
         )
 
     async def secret(self, ref: str) -> Secret:

@@ -1,6 +1,9 @@
 """Client methods for load balancers, which are defined separately from services."""
 
+from collections.abc import Sequence
+
 from swarmpy.client.api.calls import Calls
+from swarmpy.core.findings.catalogue import accepted_codes
 from swarmpy.pb.control_pb2 import (
     CreateLoadBalancerRequest,
     GetLoadBalancerRequest,
@@ -16,14 +19,16 @@ from swarmpy.pb.specs_pb2 import LoadBalancerSpec
 class LoadBalancerCalls(Calls):
     """A load balancer is referenced by ID, unique ID prefix or name."""
 
-    async def create_load_balancer(self, spec: LoadBalancerSpec) -> LoadBalancer:
+    async def create_load_balancer(
+        self, spec: LoadBalancerSpec, *, accept: Sequence[str] = ()
+    ) -> LoadBalancer:
         """Create a load balancer: a name and address for all ready tasks that match a selector.
 
         Raises:
             AlreadyExists: the name is taken.
             NotFound: one of its networks does not exist.
         """
-        request = CreateLoadBalancerRequest(spec=spec)
+        request = CreateLoadBalancerRequest(spec=spec, accept=accepted_codes(accept))
         return await self.connection.write(lambda c: c.CreateLoadBalancer, request)
 
     async def update_load_balancer(

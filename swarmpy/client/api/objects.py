@@ -1,8 +1,9 @@
 """Client methods that apply or delete individual objects atomically, across stacks."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 
 from swarmpy.client.api.calls import Calls
+from swarmpy.core.findings.catalogue import accepted_codes
 from swarmpy.pb.control_pb2 import (
     ApplyObjectsRequest,
     ApplyObjectsResponse,
@@ -30,13 +31,15 @@ class ObjectCalls(Calls):
         return await self.connection.write(lambda c: c.ApplyObjects, request)
 
     async def delete_objects(
-        self, objects: Iterable[ObjectName], *, dry_run: bool = False
+        self, objects: Iterable[ObjectName], *, dry_run: bool = False, accept: Sequence[str] = ()
     ) -> list[StackChange]:
         """Delete objects, and return for each whether it was "removed" or "missing".
 
         Raises InUse, and removes nothing, if a remaining object depends on one of them.
         """
-        request = DeleteObjectsRequest(objects=objects, dry_run=dry_run)
+        request = DeleteObjectsRequest(
+            objects=objects, dry_run=dry_run, accept=accepted_codes(accept)
+        )
         response = await self.connection.write(lambda c: c.DeleteObjects, request)
         return list(response.changes)
 

@@ -1,8 +1,9 @@
 """Client methods for services and their updates."""
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 
 from swarmpy.client.api.calls import Calls
+from swarmpy.core.findings.catalogue import accepted_codes
 from swarmpy.pb.control_pb2 import (
     CreateServiceRequest,
     GetServiceRequest,
@@ -25,12 +26,16 @@ from swarmpy.pb.specs_pb2 import ServiceSpec
 
 
 class ServiceCalls(Calls):
-    """A service is referenced by ID, unique ID prefix or name."""
+    """A service is referenced by ID, unique ID prefix or name.
 
-    async def create_service(self, spec: ServiceSpec) -> Service:
+    A change with a risk raises StateConflict, unless `accept` has it as CODE or CODE:OBJECT.
+    """
+
+    async def create_service(self, spec: ServiceSpec, *, accept: Sequence[str] = ()) -> Service:
         """Create a service; its tasks start later. Raises AlreadyExists, InvalidInput or InUse."""
         return await self.connection.write(
-            lambda c: c.CreateService, CreateServiceRequest(spec=spec)
+            lambda c: c.CreateService,
+            CreateServiceRequest(spec=spec, accept=accepted_codes(accept)),
         )
 
     async def services(self, *, stack: str = "") -> ListServicesResponse:
@@ -51,6 +56,7 @@ class ServiceCalls(Calls):
         version: int = 0,
         reason: str = "",
         image_digests: Mapping[str, str] | None = None,
+        accept: Sequence[str] = (),
     ) -> Service:
         """Replace the service's spec. Tasks are replaced according to its update settings.
 
@@ -63,27 +69,34 @@ class ServiceCalls(Calls):
             Conflict: the service has changed since `version`.
         """
         request = UpdateServiceRequest(
-            service=ref, version=version, spec=spec, reason=reason, image_digests=image_digests
+            service=ref,
+            version=version,
+            spec=spec,
+            reason=reason,
+            image_digests=image_digests,
+            accept=accepted_codes(accept),
         )
         return await self.connection.write(lambda c: c.UpdateService, request)
 
-    async def scale(self, ref: str, replicas: int) -> Service:
+    async def scale(self, ref: str, replicas: int, *, accept: Sequence[str] = ()) -> Service:
         """Set the number of replicas, or of completions for a replicated job.
 
         Raises:
             WrongState: the service's mode cannot be scaled.
         """
-        request = ScaleServiceRequest(service=ref, replicas=replicas)
+        request = ScaleServiceRequest(service=ref, replicas=replicas, accept=accepted_codes(accept))
         return await self.connection.write(lambda c: c.ScaleService, request)
 
-    async def rollback(self, ref: str, *, revision: int = 0) -> Service:
+    async def rollback(self, ref: str, *, revision: int = 0, accept: Sequence[str] = ()) -> Service:
         """Roll back to the previous spec, or to that of `revision`.
 
         Raises:
             WrongState: there is no previous spec.
             NotFound: the revision is no longer retained, or refers to a removed object.
         """
-        request = RollbackServiceRequest(service=ref, revision=revision)
+        request = RollbackServiceRequest(
+            service=ref, revision=revision, accept=accepted_codes(accept)
+        )
         return await self.connection.write(lambda c: c.RollbackService, request)
 
     async def revisions(self, ref: str) -> list[Revision]:
@@ -106,9 +119,9 @@ class ServiceCalls(Calls):
         request = PromoteServiceRequest(service=ref)
         return await self.connection.write(lambda c: c.PromoteService, request)
 
-    async def restart(self, ref: str) -> Service:
+    async def restart(self, ref: str, *, accept: Sequence[str] = ()) -> Service:
         """Replace every task with a rolling update. A job runs again."""
-        request = RestartServiceRequest(service=ref)
+        request = RestartServiceRequest(service=ref, accept=accepted_codes(accept))
         return await self.connection.write(lambda c: c.RestartService, request)
 
     async def stop_services(self, *refs: str, stack: str = "") -> SetStoppedResponse:

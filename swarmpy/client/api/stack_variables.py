@@ -3,6 +3,7 @@
 from collections.abc import Mapping, Sequence
 
 from swarmpy.client.api.git_sources import GitSourceCalls
+from swarmpy.core.findings.catalogue import accepted_codes
 from swarmpy.errors import InvalidInput
 from swarmpy.pb.stack_variables_pb2 import (
     ListStackVariablesRequest,
@@ -32,7 +33,12 @@ class StackVariableCalls(GitSourceCalls):
         return dict(response.values)
 
     async def update_stack_variables(
-        self, stack: str, values: Mapping[str, str] | None = None, *, remove: Sequence[str] = ()
+        self,
+        stack: str,
+        values: Mapping[str, str] | None = None,
+        *,
+        remove: Sequence[str] = (),
+        accept: Sequence[str] = (),
     ) -> UpdateStackVariablesResponse:
         """Store and remove variables for a stack's next deployments, and keep its other ones.
 
@@ -40,6 +46,7 @@ class StackVariableCalls(GitSourceCalls):
 
         Raises:
             InvalidInput: a name or a value is invalid, or the values are too large.
+            StateConflict: an empty value replaces a stored one, and `accept` lacks ValueLost.
             NotFound: a variable to remove is not stored.
             PermissionDenied: the stack follows Git, and its owner has more rights than the caller.
         """
@@ -50,5 +57,7 @@ class StackVariableCalls(GitSourceCalls):
         stored_inputs.validate_variables(values or {})
         for name in remove:
             stored_inputs.validate_variable_name(name)
-        request = UpdateStackVariablesRequest(stack=stack, values=values, remove=remove)
+        request = UpdateStackVariablesRequest(
+            stack=stack, values=values, remove=remove, accept=accepted_codes(accept)
+        )
         return await self.connection.write(lambda c: c.UpdateStackVariables, request)

@@ -77,9 +77,9 @@ class StackCalls(Calls):
         and nothing is removed. `ignore_stored` accepts the risk `StoredValuesUnused`.
         An upgrade of a stack with backups first makes a restore point, unless `no_backup` is set.
 
-        With `fail_on` ("risk" or "warning"), a finding that severe raises StateConflict, and
-        nothing changes. It overrides the stack's `x-swarmpy.fail_on`, and "none" refuses nothing.
-        Neither of the two refuses the findings whose codes are in `accept`.
+        A risk raises StateConflict, and nothing changes, unless `accept` has it as CODE or
+        CODE:OBJECT. With `fail_on="warning"`, so does a warning. Any value of `fail_on` replaces
+        the further codes of the stack's `x-swarmpy.fail_on`.
         `on_finding` receives each finding once, and the risks before the commit.
         Without it, findings are logged as warnings or returned in the response's notes.
 
@@ -271,6 +271,7 @@ class StackCalls(Calls):
         name: str,
         *,
         volumes: bool = False,
+        accept: Sequence[str] = (),
         on_finding: Callable[[Finding], None] | None = None,
     ) -> RemoveStackResponse:
         """Remove what a stack's file has declared. Volume data is deleted only with `volumes`.
@@ -281,6 +282,7 @@ class StackCalls(Calls):
         again.
 
         Raises:
+            StateConflict: data stays without its stored values, and `accept` lacks ValueLost.
             WrongState: the leader runs 0.7, and would also remove objects that are not the file's.
         """
         others: list[Finding] = []
@@ -295,5 +297,5 @@ class StackCalls(Calls):
                 remedy="upgrade the managers first; see docs/operations/upgrades.md",
             )
         with reported_to(on_finding) if on_finding else nullcontext():
-            request = RemoveStackRequest(stack=name, volumes=volumes)
+            request = RemoveStackRequest(stack=name, volumes=volumes, accept=accepted_codes(accept))
             return await self.connection.write(lambda c: c.RemoveStack, request)

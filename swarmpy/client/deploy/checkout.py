@@ -19,6 +19,7 @@ from swarmpy.core.stack.origin import (
     repository_name,
     without_credentials,
 )
+from swarmpy.manifest import DEFAULT_FILES
 from swarmpy.pb.findings_pb2 import Finding
 from swarmpy.pb.objects_pb2 import DeploymentOrigin, StackRevision
 
@@ -108,6 +109,7 @@ async def read_checkout(
         env_files=[] if env_names == [".env"] else env_names,
         profiles=recorded_profiles(profiles),
         user=_local_user(),
+        unread_files=[_file_name(x, directory, root) for x in unread_files(compose_files)],
     )
     if root is None:
         return Checkout(origin, directory, None, ())
@@ -125,6 +127,19 @@ async def read_checkout(
         origin.changes.CopyFrom(await sample_changes(root, commit))
     origin.has_changes = changes != ""
     return Checkout(origin, directory, root, urls)
+
+
+def unread_files(compose_files: Sequence[Path]) -> list[Path]:
+    """Return the other files that Docker Compose would read, if none were named."""
+    if listed := os.environ.get("COMPOSE_FILE"):
+        separator = os.environ.get("COMPOSE_PATH_SEPARATOR") or os.pathsep
+        default = list(map(Path, filter(None, listed.split(separator))))
+    else:
+        files = (compose_files[0].parent / name for name in DEFAULT_FILES)
+        overrides = (path.with_suffix(f".override{path.suffix}") for path in files)
+        default = list(filter(os.path.isfile, overrides))[:1]
+    read = set(map(os.path.realpath, compose_files))
+    return [path for path in default if os.path.realpath(path) not in read]
 
 
 async def _working_tree(directory: Path) -> Path | None:

@@ -8,36 +8,34 @@ from fnmatch import fnmatchcase
 
 from swarmpy.client.deploy.checkout import Checkout
 from swarmpy.client.transport.connection import Connection
-from swarmpy.core.findings.catalogue import origin
-from swarmpy.core.findings.finding import identities, is_risk
-from swarmpy.core.findings.policy import (
-    at_least,
-    is_refused,
-    refuse,
-    refuse_for_stack,
-    threshold,
-    unaccepted,
-    unsilenced,
-)
-from swarmpy.errors import InUse, InvalidInput, TimedOut
+from swarmpy.client.transport.consent import add_accepted
+from swarmpy.core.findings.catalogue import in_current_form
+from swarmpy.core.findings.catalogue.origin import CONCURRENT_DEPLOYMENT
+from swarmpy.core.findings.consent import Consent, in_request
+from swarmpy.core.findings.finding import identities, is_risk, kind_name, merged
+from swarmpy.core.findings.policy import is_refused, threshold, unsilenced
+from swarmpy.core.stack.consent import deployment_consent, foreign_removals
+from swarmpy.errors import InUse, InvalidInput, StateConflict, TimedOut
 from swarmpy.pb.control_pb2 import (
     DeployStackRequest,
     DeployStackResponse,
 )
 from swarmpy.pb.findings_pb2 import Finding
-from swarmpy.pb.objects_pb2 import DeploymentOrigin
+from swarmpy.pb.objects_pb2 import StackRevision
 from swarmpy.rpc.call_warnings import reported_to, warn
 
 _MIGRATION_POLL_S = 1.0
-_RESTORE_POINT_S = 60.0
-"""How long the leader may wait for the restore point before an upgrade."""
+_RESTORE_POINT_S = 24 * 3600.0
+"""How long the call may take if the leader first has to make a restore point."""
 _KNOWN_BEFORE_BUILD = frozenset(
     {
         "ConcurrentDeployment",
         "DataDirectoryChanged",
         "DataHidden",
         "InitialPasswordChanged",
-        "LastHostRemoved",
+        "BindingLost",
+        "MajorVersionChanged",
+        "RouteBypassed",
         "LessProtection",
         "MountMoved",
         "RemovedWithData",
@@ -59,10 +57,6 @@ def require_context(stack: str, context: str, allowed: Sequence[str]) -> None:
         )
 
 
-def needs_confirmation(finding: Finding) -> bool:
-    return is_risk(finding) or finding.code in origin.CODES
-
-
 class Deployment:
     """A caller that acts between the steps calls `plan` and `commit`. Any other calls `run`."""
 
@@ -75,32 +69,38 @@ class Deployment:
     ) -> None:
         self.request = request
         self.checkout: Checkout | None = None
+        self.revisions: Sequence[StackRevision] = ()
+        """The stack's, if the deployment has a file to compare with them."""
         self.findings: list[Finding] = []
-        """Those of the client and of the plans so far, unless they are silenced or accepted."""
+        """Those of the client and of the plans so far, unless they are silenced."""
         self.is_printed: Callable[[Finding], bool] | None = None
         """Set by a caller that prints the findings, so that a refusal does not repeat them."""
         self._stack_fail_on: Sequence[str] = ()
         self._connection = connection
-        self._limit = threshold(fail_on)
         self._on_finding = on_finding
         self._seen = identities(())
+        add_accepted(request)
         request.reads_findings = on_finding is not None
         request.knows_stack_variables = True
-        request.fail_on = self._limit  # the state can change after the plan
+        request.fail_on = threshold(fail_on)
         request.overrides_fail_on = fail_on is not None
+
+    @property
+    def consent(self) -> Consent:
+        return deployment_consent(self.request, self.revisions, self._stack_fail_on)
 
     async def run(self, migration_timeout_s: float) -> DeployStackResponse:
         if self.request.dry_run:
             return await self.plan()
-        has_checks = self._limit or self.checkout or self.findings
+        has_checks = self.request.fail_on or self.checkout or self.findings
         if has_checks or self._on_finding:
             await self.plan()
         return await self.commit(migration_timeout_s)
 
     async def plan(self, *, before_build: bool = False) -> DeployStackResponse:
-        """Return the plan. Before a commit, report only what is refused or needs confirmation.
+        """Return the plan. Before a commit, report only what can stop it.
 
-        Raises StateConflict if `fail_on` refuses a finding, and the errors of the deployment.
+        Raises as `check`, and the errors of the deployment. A risk is left to `require_consent`.
         """
         request = self.request
         is_final = request.dry_run and not before_build
@@ -110,42 +110,32 @@ class Deployment:
             self._stack_fail_on = planned.fail_on
         if not request.HasField("base_revision") and not request.revision:
             request.base_revision = planned.base_revision
-        found = list(planned.findings)
+        found = self._in_current_form(planned.findings)
         if before_build:
-            found = [one for one in found if one.code in _KNOWN_BEFORE_BUILD]
-        if self.checkout and planned.HasField("running"):
-            mismatches = await self.checkout.compare(
-                request.spec.name, planned.running, is_partial=bool(request.services)
-            )
-            if request.services:
-                self._keep_origin_of_others(planned.running.origin, mismatches)
-            mismatches = unsilenced(mismatches, request.spec.silence)
-            found += mismatches
-            planned.findings.extend(mismatches)
+            found = [one for one in found if kind_name(one) in _KNOWN_BEFORE_BUILD]
+        found += foreign_removals(self.findings, planned.changes)
+        planned.ClearField("findings")
+        planned.findings.extend(merged(found))
         self._pass_on([one for one in found if is_final or self._can_stop(one)])
         self.check(found)
         return planned
 
-    def _keep_origin_of_others(
-        self, running: DeploymentOrigin, mismatches: Sequence[Finding]
-    ) -> None:
-        """Record what still runs after a deployment of only some services."""
-        recorded = self.request.origin
-        recorded.ClearField("profiles")
-        if running.HasField("profiles"):
-            recorded.profiles = running.profiles
-        if any(one.code == origin.STALE_CHECKOUT.code for one in mismatches):
-            recorded.commit, recorded.has_changes = running.commit, True
-            recorded.changes.CopyFrom(running.changes)
-
-    def findings_to_confirm(self) -> list[Finding]:
-        """Return the findings so far that a person is asked about, on any stack."""
-        return list(filter(needs_confirmation, self.findings))
+    def _in_current_form(self, findings: Iterable[Finding]) -> list[Finding]:
+        return [in_request(in_current_form(one), self.request) for one in findings]
 
     def _can_stop(self, finding: Finding) -> bool:
-        if needs_confirmation(finding) or at_least([finding], self._limit):
+        if is_risk(finding) or is_refused(finding, self.consent.fail_on):
             return True
-        return is_refused(finding, self._stack_fail_on)
+        return finding.code == CONCURRENT_DEPLOYMENT.code
+
+    def require_consent(self) -> None:
+        """Raise StateConflict if a finding so far is a risk that is not accepted, or is refused."""
+        if found := self.consent.refused(self.findings):
+            raise self.refusal(found)
+
+    def refusal(self, findings: Sequence[Finding]) -> StateConflict:
+        are_printed = self.is_printed is not None and all(map(self.is_printed, findings))
+        return self.consent.refusal(findings, are_printed=are_printed)
 
     async def _dry_run(self) -> DeployStackResponse:
         preview = deepcopy(self.request)
@@ -153,13 +143,14 @@ class Deployment:
         return await self._connection.read(lambda c: c.DeployStack, preview)
 
     async def commit(self, migration_timeout_s: float) -> DeployStackResponse:
+        """Raises as `require_consent`. The leader checks its own findings again."""
+        self.require_consent()
         response = await self._send(self.request, migration_timeout_s)
-        self._stack_fail_on = ()  # a later finding cannot undo the commit
-        self._pass_on(response.findings)
+        self._pass_on(self._in_current_form(response.findings))
         return response
 
     def report(self, findings: Iterable[Finding]) -> None:
-        """Report findings of the client. Raises StateConflict if `fail_on` refuses one."""
+        """Report findings of the client. Raises as `check`."""
         kept = unsilenced(findings, self.request.spec.silence)
         for one in kept:
             (self._on_finding or warn)(one)
@@ -167,11 +158,16 @@ class Deployment:
         self.check(kept)
 
     def check(self, findings: Iterable[Finding]) -> None:
-        """Like `report`, for findings that the caller shows."""
-        request = self.request
-        self.findings += unaccepted(unsilenced(findings, request.spec.silence), request.accept)
-        refuse(self.findings, self._limit)
-        refuse_for_stack(self.findings, self._stack_fail_on, self.is_printed)
+        """Record findings that the caller shows. Raises StateConflict if `fail_on` refuses one.
+
+        Before a commit, a risk does not raise yet, because a person may still accept it.
+        """
+        self.findings += unsilenced(findings, self.request.spec.silence)
+        consent = self.consent
+        refused = consent.refused(self.findings)
+        is_plan = self.request.dry_run
+        if any(is_refused(x, consent.fail_on) and (is_plan or not is_risk(x)) for x in refused):
+            raise self.refusal(refused)
 
     def _pass_on(self, findings: Sequence[Finding]) -> None:
         for one in findings:

@@ -8,7 +8,6 @@ from copy import deepcopy
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
-from swarmpy.client.api.stacks import StackCalls
 from swarmpy.client.deploy.deployment import Deployment
 from swarmpy.client.push.images import ImageCalls
 from swarmpy.core.container.images import (
@@ -17,19 +16,22 @@ from swarmpy.core.container.images import (
     images_of,
     stack_tasks,
 )
-from swarmpy.core.container.pushed_images import content_name
 from swarmpy.core.findings.catalogue import client as codes
 from swarmpy.core.stack.builds import BuiltImages, apply_lookups, disable_pinning
 from swarmpy.core.stack.image_choice import (
-    MovedTag,
     followed_images,
     keepable_images,
-    moved_tags,
+    settle_moved_tags,
     with_digests,
 )
 from swarmpy.core.stack.selection import merged, selected
 from swarmpy.errors import InvalidInput, NotFound, PermissionDenied
-from swarmpy.pb.control_pb2 import DeployStackRequest, DeployStackResponse, ResolveImagesResponse
+from swarmpy.pb.control_pb2 import (
+    DeployStackRequest,
+    DeployStackResponse,
+    GetStackRequest,
+    ResolveImagesResponse,
+)
 from swarmpy.pb.findings_pb2 import Finding
 from swarmpy.pb.specs_pb2 import StackSpec
 from swarmpy.rpc.call_warnings import reported_to, warn
@@ -92,26 +94,24 @@ async def add_images(
     request.image_digests.update(found.digests)
     if mode != "always":
         request.keepable_images[:] = keepable_images(found, followed)
+        await _settle_for_old_leader(client, deployment)
 
 
-async def find_moved_tags(
-    client: StackCalls, request: DeployStackRequest, loaded: LoadedStack
-) -> list[MovedTag]:
-    """Return the tags that would give data another image, except those that the file builds."""
-    built = {one.image for one in loaded.builds}
-    digests = {
-        image: digest
-        for image, digest in request.image_digests.items()
-        if not any(image in {name, content_name(name, digest)} for name in built)
-    }
-    if not digests:
-        return []
+async def _settle_for_old_leader(client: ImageCalls, deployment: Deployment) -> None:
+    """A leader of 0.7 gives data the new image of any tag that has moved."""
+    request = deployment.request
+    if not request.keepable_images or await client.connection.leader_refuses_risks():
+        return
     try:
-        deployed = await client.stack(request.spec.name)
+        asked = GetStackRequest(stack=request.spec.name)
+        deployed = await client.connection.read(lambda c: c.GetStack, asked)
     except NotFound, PermissionDenied:
-        return []
-    spec = selected(request.spec, request.services) if request.services else request.spec
-    return moved_tags(spec, digests, deployed.services, deployed.tasks)
+        return
+    kept, findings = settle_moved_tags(request, deployed.services, deployed.tasks)
+    digests = with_digests(request.image_digests, kept)
+    request.image_digests.clear()
+    request.image_digests.update(digests)
+    deployment.report(findings)
 
 
 def add_digests(response: DeployStackResponse, request: DeployStackRequest) -> None:

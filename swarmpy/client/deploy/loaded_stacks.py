@@ -53,7 +53,7 @@ class LoadedStackCalls(StackVariableCalls, ImageCalls, StackCalls):
 
         Raises as `deploy`.
         """
-        from swarmpy.client.deploy.image_lookups import add_digests, add_images, find_moved_tags
+        from swarmpy.client.deploy.image_lookups import add_digests, add_images
         from swarmpy.client.deploy.preparation import prepare_deployment
 
         request = DeployStackRequest(
@@ -74,11 +74,12 @@ class LoadedStackCalls(StackVariableCalls, ImageCalls, StackCalls):
         )
         await add_images(self, deployment, loaded, built=built, resolve_image=resolve_image)
         if image_digests is not None:
-            request.ClearField("keepable_images")
+            # A plan's digests do not accept its risks, but any other digest is the caller's choice.
+            found = request.image_digests
+            same = [x for x in request.keepable_images if image_digests.get(x) == found.get(x)]
+            request.keepable_images[:] = same
             request.image_digests.clear()
             request.image_digests.update(image_digests)
-        if on_finding:
-            deployment.report(one.finding() for one in await find_moved_tags(self, request, loaded))
         response = await deployment.run(migration_timeout_s)
         add_digests(response, request)
         return response

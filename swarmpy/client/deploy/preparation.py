@@ -1,6 +1,6 @@
 """Turns a loaded Compose file into a deployment that lacks only its images."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 
 from swarmpy.client.api.stack_variables import StackVariableCalls
@@ -9,11 +9,17 @@ from swarmpy.client.deploy.checkout import Checkout, read_checkout
 from swarmpy.client.deploy.deployment import Deployment, require_context
 from swarmpy.client.deploy.stored_inputs import listed_variables, stored_files
 from swarmpy.concurrency.task_group import raising_first_error
+from swarmpy.core.findings.catalogue.origin import STALE_CHECKOUT
+from swarmpy.core.findings.finding import merged
+from swarmpy.core.stack.consent import emptied_variables
 from swarmpy.core.stack.origin import running_revision
+from swarmpy.core.stack.selection import full_names
 from swarmpy.core.stack.stored_inputs import refuse_stored
+from swarmpy.core.storage.binds.sources import workloads_of
 from swarmpy.errors import NotFound, PermissionDenied
 from swarmpy.pb.control_pb2 import DeployStackRequest, ObjectName
 from swarmpy.pb.findings_pb2 import Finding
+from swarmpy.pb.objects_pb2 import DeploymentOrigin, StackRevision
 
 if TYPE_CHECKING:
     from swarmpy.manifest.load import LoadedStack
@@ -39,12 +45,9 @@ async def prepare_deployment(
         require_context(stack, client.connection.context_name, loaded.contexts)
     async with raising_first_error() as group:
         stored = None if request.ignore_stored else group.create_task(_used_stored(client, loaded))
+        deployment.revisions = await _revisions(client, stack)
         if loaded.compose_files:
-            checkout = await read_checkout(loaded.compose_files, loaded.env_files, loaded.profiles)
-            deployment.checkout = checkout
-            request.origin.CopyFrom(checkout.origin)
-            if on_finding:
-                deployment.report(await compare_project(client, stack, checkout))
+            await _add_origin(deployment, loaded)
     show_file_findings()
     if stored is not None:
         refuse_stored(stack, *stored.result())
@@ -55,18 +58,63 @@ async def prepare_deployment(
     request.rollback_on_failure &= loaded.rollback_on_failure
     request.ignore_stored = True  # checked above
     request.reads_outcome = True
+    request.kept_images[:] = sorted(loaded.kept_images)
     deployment.check(loaded.findings)
     deployment.report(loaded.local_findings)
+    empty = _empty_variables(loaded, request.services)
+    deployment.report(merged(emptied_variables(empty, deployment.revisions)))
     return deployment
 
 
 async def compare_project(client: StackCalls, stack: str, checkout: Checkout) -> list[Finding]:
     """Return `ProjectChanged` if it applies. Unlike a plan, this needs no valid file."""
+    running = running_revision(await _revisions(client, stack))
+    return await checkout.compare_project(stack, running.origin) if running else []
+
+
+async def _revisions(client: StackCalls, stack: str) -> list[StackRevision]:
     try:
-        running = running_revision(await client.stack_revisions(stack))
+        return await client.stack_revisions(stack)
     except NotFound, PermissionDenied:
         return []
-    return await checkout.compare_project(stack, running.origin) if running else []
+
+
+async def _add_origin(deployment: Deployment, loaded: LoadedStack) -> None:
+    """Record where the files come from, and report how that differs from what runs."""
+    request = deployment.request
+    checkout = await read_checkout(loaded.compose_files, loaded.env_files, loaded.profiles)
+    deployment.checkout = checkout
+    request.origin.CopyFrom(checkout.origin)
+    running = running_revision(deployment.revisions)
+    if running is None:
+        return
+    is_partial = bool(request.services)
+    mismatches = await checkout.compare(loaded.spec.name, running, is_partial=is_partial)
+    if is_partial:
+        _keep_origin_of_others(request.origin, running.origin, mismatches)
+    deployment.report(mismatches)
+
+
+def _keep_origin_of_others(
+    recorded: DeploymentOrigin, running: DeploymentOrigin, mismatches: Sequence[Finding]
+) -> None:
+    """Record what still runs after a deployment of only some services."""
+    recorded.ClearField("profiles")
+    if running.HasField("profiles"):
+        recorded.profiles = running.profiles
+    if any(one.code == STALE_CHECKOUT.code for one in mismatches):
+        recorded.commit, recorded.has_changes = running.commit, True
+        recorded.changes.CopyFrom(running.changes)
+
+
+def _empty_variables(loaded: LoadedStack, selection: Sequence[str]) -> set[str]:
+    """Return the variables without a value, unless only services that are not deployed use them."""
+    stack = loaded.spec.name
+    deployed = full_names(stack, selection, workloads_of(loaded.spec)) or workloads_of(loaded.spec)
+    skipped = tuple(
+        f"services.{name}." for name in loaded.service_names if f"{stack}_{name}" not in deployed
+    )
+    return {name for name, path in loaded.empty_variables if not path.startswith(skipped)}
 
 
 async def _used_stored(

@@ -72,7 +72,6 @@ class StackCommandCalls(DependencyCalls, WaitCalls, LoadedStackCalls, CronJobCal
         from swarmpy.client.deploy.image_lookups import (
             add_digests,
             add_images,
-            find_moved_tags,
             look_up_unbuilt,
         )
         from swarmpy.client.deploy.preparation import prepare_deployment
@@ -128,6 +127,8 @@ class StackCommandCalls(DependencyCalls, WaitCalls, LoadedStackCalls, CronJobCal
         )
         if loaded.builds:
             await deployment.plan(before_build=True)
+            if not dry_run:
+                deployment.require_consent()
         builder = inspect_builder_in_background() if build and loaded.builds else None
         with reported_to(report):
             async with raising_first_error() as group:
@@ -142,7 +143,6 @@ class StackCommandCalls(DependencyCalls, WaitCalls, LoadedStackCalls, CronJobCal
                 resolve_image=resolve_image,
                 early=lookups.result(),
             )
-            deployment.report(one.finding() for one in await find_moved_tags(self, request, loaded))
             response = await deployment.run(MIGRATION_TIMEOUT_S)
             add_digests(response, request)
         if builder is not None and not dry_run:
@@ -172,7 +172,7 @@ class StackCommandCalls(DependencyCalls, WaitCalls, LoadedStackCalls, CronJobCal
         Raises:
             InvalidManifest: the stack's Compose file cannot be resolved without its checkout.
             WrongState: the stack follows Git, or its last deployment has not recorded enough.
-            StateConflict: `fail_on` refuses a finding, or the stack has changed in the meantime.
+            StateConflict: a finding is refused, or the stack has changed in the meantime.
         """
         from swarmpy.client.deploy.variable_deployments import plan_variables, read_running_stack
         from swarmpy.manifest.load import load_running_stack
@@ -211,17 +211,22 @@ class StackCommandCalls(DependencyCalls, WaitCalls, LoadedStackCalls, CronJobCal
                 return Outcome("in progress", found)
         return Outcome("succeeded", found)
 
-    async def restart_services(self, *names: str, stack: str) -> SetStoppedResponse:
+    async def restart_services(
+        self, *names: str, stack: str, accept: Sequence[str] = ()
+    ) -> SetStoppedResponse:
         """Restart the named services of a stack, or all, with rolling updates. Jobs do not run.
 
         It first starts the stopped ones and waits for them. Pass the response to `wait_done`.
         """
-        from swarmpy.client.deploy.stack_services import restart_active, selected_services
+        from swarmpy.client.deploy.stack_services import restart_order, selected_services
 
         rows = await selected_services(self, stack, names)
         if any(phase(row).is_stopped for row in rows):
             await self.wait_done(await self.start_services(*names, stack=stack))
-        return SetStoppedResponse(services=await restart_active(self, rows))
+        ordered = await restart_order(self, rows)
+        return SetStoppedResponse(
+            services=[await self.restart(x.id, accept=accept) for x in ordered]
+        )
 
     async def stack_logs(  # noqa: PLR0913  # the options of `logs`
         self,

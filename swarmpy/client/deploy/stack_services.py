@@ -1,4 +1,4 @@
-"""Selects the services of a stack by name, and restarts them in the order of their dependencies."""
+"""Selects the services of a stack by name, and orders their restarts by their dependencies."""
 
 from collections.abc import Sequence
 from graphlib import TopologicalSorter
@@ -27,8 +27,8 @@ async def selected_services(
     return [row for name in full_names(stack, names, rows) or rows for row in rows[name]]
 
 
-async def restart_active(client: ServiceCalls, rows: Sequence[Service]) -> list[Service]:
-    """Restart services of one stack, and those that have `restart: true` for them."""
+async def restart_order(client: ServiceCalls, rows: Sequence[Service]) -> list[Service]:
+    """Return what to restart: services of one stack, and those with `restart: true` for them."""
     names = [row.spec.name for row in rows if can_restart(row)]
     if not names:
         return []
@@ -39,6 +39,4 @@ async def restart_active(client: ServiceCalls, rows: Sequence[Service]) -> list[
     order = TopologicalSorter[str]()
     for name in names:
         order.add(name, *(one.service for one in by_name[name].spec.depends_on if one.restart))
-    return [
-        await client.restart(by_name[name].id) for name in order.static_order() if name in names
-    ]
+    return [by_name[name] for name in order.static_order() if name in names]

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any
 
 import grpc
 
+from swarmpy.client.transport.consent import add_accepted
 from swarmpy.client.transport.dialing import Dial
 from swarmpy.client.transport.link import Link
 from swarmpy.client.transport.preview import Previewed, effects_request, is_previewing
@@ -24,6 +25,7 @@ from swarmpy.concurrency.task_group import raising_first_error
 from swarmpy.core.cluster.capabilities import (
     CAPABILITIES,
     MINIMUM,
+    RISK_CONSENT,
     has_capability,
     missing_capability,
 )
@@ -35,6 +37,7 @@ from swarmpy.errors import (
     NoLeader,
     NotLeader,
     OutcomeUnknown,
+    StateConflict,
     SwarmPyError,
     TimedOut,
     Unavailable,
@@ -114,6 +117,7 @@ class Connection:
         self._reached = False
         self._is_leader_supported = False
         """False until the leader has been asked."""
+        self._leader_refuses_risks = False
 
     @property
     def _metadata(self) -> call_metadata.Metadata:
@@ -193,10 +197,16 @@ class Connection:
         Raises:
             OutcomeUnknown: the connection broke before the response; the write may be applied.
             TimedOut: no response arrived in time; the write may be applied.
+            StateConflict: the write has a risk that is not accepted.
         """
+        add_accepted(request)
         if is_previewing():
             asked = effects_request(request)
             raise Previewed(await self.read(lambda c: c.ListEffects, asked, extra_s=extra_s))
+        if hasattr(request, "accept") and not await self.leader_refuses_risks():
+            from swarmpy.client.transport.old_leader import refuse_risks  # noqa: PLC0415  rarely needed
+
+            await refuse_risks(self, pick, request)
 
         async def attempt_once() -> A:
             async with self._connected(verified=True) as link:
@@ -206,7 +216,22 @@ class Connection:
                     sent = call(request, timeout=CALL_S + extra_s, metadata=self._metadata)
                     return await link.receive(call_warnings.received(sent))
 
-        return await self._retry(attempt_once, nothing_was_written)
+        try:
+            return await self._retry(attempt_once, nothing_was_written)
+        except StateConflict as error:
+            error.remedy = error.fields.pop("remedy", error.remedy)  # that one is for 0.7
+            raise
+
+    async def leader_refuses_risks(self) -> bool:
+        """Return False if the leader runs 0.7. A leader that does is asked again each time."""
+
+        async def attempt_once() -> None:
+            async with self._connected() as link:
+                await self._leader_capabilities(link, CALL_S)
+
+        if not self._leader_refuses_risks:
+            await self._retry(attempt_once, may_pass)
+        return self._leader_refuses_risks
 
     async def stream[Q, A](self, pick: Streaming[Q, A], request: Q) -> AsyncGenerator[A]:
         """Make a server-streaming call. It is retried only until the first item arrives."""
@@ -288,6 +313,7 @@ class Connection:
             if UNSUPPORTED_CALL not in error.fields:  # the first releases lack the call
                 raise
         self._is_leader_supported = MINIMUM.issubset(available)
+        self._leader_refuses_risks = RISK_CONSENT.name in available
         return available
 
     # --- retries and links

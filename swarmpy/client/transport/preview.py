@@ -1,10 +1,12 @@
-"""Finds the effects of an SDK call: its first write is not sent, but described by the leader."""
+"""Makes a dry run of any SDK call: its first write is not sent, but described by the leader."""
 
 from collections.abc import Callable
 from contextvars import ContextVar
 from typing import Any
 
-from swarmpy.pb.effects_pb2 import Effect, ListEffectsRequest, ListEffectsResponse
+from swarmpy.core.findings.effects import from_effects
+from swarmpy.pb.effects_pb2 import ListEffectsRequest, ListEffectsResponse
+from swarmpy.pb.findings_pb2 import Finding
 
 _IS_PREVIEWING: ContextVar[bool] = ContextVar("is_previewing", default=False)
 
@@ -14,11 +16,11 @@ class Previewed(Exception):
 
     def __init__(self, response: ListEffectsResponse) -> None:
         super().__init__()
-        self.effects = list(response.effects)
+        self.findings = list(response.findings or from_effects(response.effects))
 
 
-def effects_of(call: Callable[[], object]) -> list[Effect]:
-    """Return what a blocking call would destroy or expose. It must not use a stream.
+def findings_of(call: Callable[[], object]) -> list[Finding]:
+    """Return the risks and confirmations of a blocking call. It must not use a stream.
 
     Raises the errors of the call.
     """
@@ -26,7 +28,7 @@ def effects_of(call: Callable[[], object]) -> list[Effect]:
     try:
         call()
     except Previewed as previewed:
-        return previewed.effects
+        return previewed.findings
     finally:
         _IS_PREVIEWING.reset(token)
     return []  # it had nothing to write

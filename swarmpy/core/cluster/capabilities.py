@@ -495,6 +495,7 @@ WEBHOOKS: Final = _register(
     "configure an admission or conversion webhook",
     values={"kubernetes_objects": configures_webhooks},
 )
+RISK_CONSENT: Final = _register("risk-consent", "refuse a change that has a risk")
 
 RELEASE_0_7: Final = frozenset({
     "access-log", "acme-dns", "acme-external-account", "append-only-repositories", "backend-tls",

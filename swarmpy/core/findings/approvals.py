@@ -8,7 +8,14 @@ from swarmpy.core.findings.policy import is_refused
 from swarmpy.pb.findings_pb2 import Finding
 
 HOLDING_WARNINGS: Final = frozenset(
-    {"UnsetVariable", "UnreplacedVariable", "EmptySecret", "EmptySecretKey", "DeletedTag"}
+    {
+        "UnsetVariable",
+        "UnreplacedVariable",
+        "EmptySecret",
+        "EmptySecretKey",
+        "DeletedTag",
+        "DeletedAtOnce",
+    }
 )
 
 

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Final
 
+from swarmpy.core.findings.risks import RISKS
 from swarmpy.pb.findings_pb2 import (
     FINDING_SEVERITY_NOTE,
     FINDING_SEVERITY_RISK,
@@ -15,7 +16,9 @@ from swarmpy.pb.findings_pb2 import (
 )
 
 KINDS: Final[dict[str, Kind]] = {}
-"""The kinds of the catalogue's imported modules, by code."""
+"""The kinds of the catalogue's imported modules, by name."""
+CAUSE: Final = "cause"
+"""The fact that names the kind of a finding, if several kinds share the code of a risk."""
 
 
 @dataclass(slots=True)
@@ -28,20 +31,30 @@ class Kind:
     """
 
     severity: FindingSeverity.ValueType
-    code: str
+    name: str
     message: str
     remedy: str = ""
     verbose: bool = False
     meaning: str = ""
     """For the manual, if the message says too little without its facts."""
+    code: str = ""
+    """By default, the name. A risk has that of its consequence."""
+    asks: bool = False
+    """Whether a person at a terminal has to confirm it, although it is no risk."""
+    instead: str = ""
+    """How to continue without this risk. A refusal offers it before --accept."""
 
     def __post_init__(self) -> None:
-        assert self.code not in KINDS, self.code
-        KINDS[self.code] = self
+        self.code = self.code or self.name
+        assert self.name not in KINDS, self.name
+        assert (self.severity == FINDING_SEVERITY_RISK) == (self.code in RISKS), self.name
+        KINDS[self.name] = self
 
     def __call__(self, /, *objects: str, **facts: object) -> Finding:
         texts = {key: str(value) for key, value in facts.items()}
         values = texts | dict.fromkeys(("object", "objects"), ", ".join(objects))
+        if self.name != self.code:
+            texts[CAUSE] = self.name
         return Finding(
             code=self.code,
             severity=self.severity,
@@ -63,6 +76,13 @@ def uncoded(text: str) -> Finding:
     return Finding(severity=FINDING_SEVERITY_WARNING, message=text)
 
 
+def kind_name(finding: Finding) -> str:
+    """Return the name of a finding's kind: the cause of a risk that has one, or else the code."""
+    if finding.code in RISKS:
+        return finding.facts.get(CAUSE, finding.code)
+    return finding.code
+
+
 def is_risk(finding: Finding) -> bool:
     return finding.severity == FINDING_SEVERITY_RISK
 
@@ -82,8 +102,22 @@ def sentence(finding: Finding) -> str:
     return f"{finding.place} {text}" if finding.place else text
 
 
+def labelled(finding: Finding) -> str:
+    """Return the sentence of a finding, followed by its cause and its code."""
+    words = [sentence(finding)]
+    if kind_name(finding) != finding.code:
+        words.append(f"(cause: {kind_name(finding)})")
+    if finding.code:
+        words.append(f"[{finding.code}]")
+    return " ".join(words)
+
+
 def _subject(finding: Finding) -> tuple[object, ...]:
-    return finding.code or finding.message, *sorted(finding.facts.items())
+    """Until 0.7, each cause was a code. An approval that it has stored gives the same result."""
+    facts = dict(finding.facts)
+    if finding.code in RISKS:
+        facts.pop(CAUSE, None)
+    return kind_name(finding) or finding.message, *sorted(facts.items())
 
 
 def identities(findings: Iterable[Finding]) -> set[tuple[object, ...]]:
@@ -104,7 +138,7 @@ def merged(findings: Iterable[Finding]) -> list[Finding]:
 def _is_listable(finding: Finding) -> bool:
     """Return whether this catalogue can render it for more objects. Its sender's may differ."""
     try:
-        kind = KINDS[finding.code]
+        kind = KINDS[kind_name(finding)]
         again = kind(*finding.objects, **finding.facts)
     except KeyError:
         return False
@@ -117,6 +151,6 @@ def _joined(group: list[Finding]) -> Finding:
     objects = list(dict.fromkeys(name for one in group for name in one.objects))
     if objects == first.objects:
         return first
-    joined = KINDS[first.code](*objects, **first.facts)
+    joined = KINDS[kind_name(first)](*objects, **first.facts)
     joined.severity, joined.verbose, joined.place = first.severity, first.verbose, first.place
     return joined

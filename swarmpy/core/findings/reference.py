@@ -7,6 +7,8 @@ from swarmpy.core.findings.catalogue import all_kinds
 from swarmpy.core.findings.catalogue.status import REASONS
 from swarmpy.core.findings.finding import Kind
 from swarmpy.core.findings.policy import SEVERITY_NAMES
+from swarmpy.core.findings.risks import RISKS
+from swarmpy.pb.findings_pb2 import FINDING_SEVERITY_NOTE, FINDING_SEVERITY_WARNING
 
 _HEADER = """# Codes
 
@@ -16,6 +18,20 @@ Commands print [risks, warnings and notes](../guides/releases.md#preview-a-relea
 [`swarmpy status`](../operations/monitoring.md#status) reports problems. Scripts should match on
 the codes, because messages can change. Words in italics stand for names and values.
 A finding can have a lower severity than listed, if its cause is not new or needs no action."""
+_RISKS = """
+## Risks
+
+A change with a risk is refused until you [accept it](../guides/risks.md).
+
+| Code | Description |
+|---|---|"""
+_CAUSES = """
+### Causes
+
+The fact `cause` tells apart the situations that share a code. `--accept` takes the code.
+
+| Code | Cause | Description |
+|---|---|---|"""
 _PROBLEMS = """
 ## Problems
 
@@ -31,20 +47,28 @@ class _Placeholders(dict[str, str]):
         return "…" if key.endswith("_text") else f"*{key.replace('_', ' ')}*"
 
 
-def _row(kind: Kind) -> str:
+def _describe(kind: Kind) -> str:
     template = re.sub(r"^\{objects\}: |![rs](?=\})", "", kind.message)
     template = re.sub(r"[*<|]", r"\\\g<0>", "; ".join(filter(None, (template, kind.remedy))))
     text = kind.meaning or template.format_map(_Placeholders())
     text = re.sub(r"`.*?`", lambda code: re.sub(r"[*\\]", "", code[0]), text)
-    return f"| `{kind.code}` | {text}{' (with `--verbose`)' if kind.verbose else ''} |"
+    return f"{text}{' (with `--verbose`)' if kind.verbose else ''}"
 
 
 def reference() -> str:
     """Return the page as Markdown."""
-    lines, kinds = [_HEADER], sorted(all_kinds().items())
-    for severity, name in SEVERITY_NAMES.items():
-        lines.append(f"\n## {name.title()}s\n\n| Code | Description |\n|---|---|")
-        lines += (_row(kind) for _, kind in kinds if kind.severity == severity)
+    kinds = [kind for _, kind in sorted(all_kinds().items())]
+    lines = [_HEADER, _RISKS]
+    lines += (f"| `{code}` | {meaning} |" for code, meaning in RISKS.items())
+    lines.append(_CAUSES)
+    for kind in sorted(kinds, key=lambda kind: kind.code):
+        if kind.name != kind.code:
+            lines.append(f"| `{kind.code}` | `{kind.name}` | {_describe(kind)} |")
+    for severity in (FINDING_SEVERITY_WARNING, FINDING_SEVERITY_NOTE):
+        lines.append(
+            f"\n## {SEVERITY_NAMES[severity].title()}s\n\n| Code | Description |\n|---|---|"
+        )
+        lines += (f"| `{x.code}` | {_describe(x)} |" for x in kinds if x.severity == severity)
     rows = (f"| `{one.code}` | {one.severity} | {one.meaning} |" for one in REASONS.values())
     return "\n".join((*lines, _PROBLEMS, *rows, ""))
 

@@ -585,6 +585,13 @@ def is_dispensable(volume: Volume) -> bool:
     return one.disposable or (one.empty and not one.mounted)
 
 
+def holds_data(volume: Volume) -> bool:
+    """Return whether removing a row deletes data. The files at a host path always stay."""
+    if data_kind(volume).is_host_path or is_dispensable(volume):
+        return False
+    return bool(volume.node_ids or volume.candidate_node_ids or volume.HasField("standby"))
+
+
 def describe(volume: Volume) -> str:
     """Return what to call a volume in a message."""
     if volume.HasField("host_path"):

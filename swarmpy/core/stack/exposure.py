@@ -1,13 +1,19 @@
-"""Finds the routes that a deployment opens to everyone, or serves without TLS."""
+"""Finds the routes and ports that a change opens to everyone, or serves without TLS."""
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 
-from swarmpy.core.findings.catalogue.traffic import ROUTE_EXPOSED
+from swarmpy.core.findings.catalogue.traffic import BINDING_LOST, ROUTE_BYPASSED, ROUTE_EXPOSED
+from swarmpy.core.model.events import port_name
+from swarmpy.core.network.loopback import loopback_address
 from swarmpy.core.routes.filter import restrictions
 from swarmpy.core.stack.rollback.restrictions import serving_route, single_matches
 from swarmpy.core.stack.route_succession import match_set, routes_to
 from swarmpy.pb.findings_pb2 import Finding
-from swarmpy.pb.http_pb2 import HttpMatch, RouteSpec
+from swarmpy.pb.http_pb2 import HttpMatch, RouteBackend, RouteSpec
+from swarmpy.pb.specs_pb2 import ServiceSpec
+from swarmpy.pb.types_pb2 import PROTOCOL_TCP, PUBLISH_MODE_ROUTED, PortConfig
+
+_ANY_ADDRESS = frozenset({"", "0.0.0.0", "::"})  # noqa: S104  nothing listens here
 
 
 def exposed_routes(before: Sequence[RouteSpec], after: Sequence[RouteSpec]) -> Iterator[Finding]:
@@ -15,7 +21,8 @@ def exposed_routes(before: Sequence[RouteSpec], after: Sequence[RouteSpec]) -> I
 
     Routes are compared by their requests, because generated names depend on the order in the file.
     """
-    for name in _unprotected_successors(before, after, _is_restricted):
+    opened = _unprotected_successors(before, after, _is_restricted)
+    for name in sorted(_bypassing_routes(before, after).union(opened)):
         yield ROUTE_EXPOSED(
             name,
             lost="restriction",
@@ -25,11 +32,57 @@ def exposed_routes(before: Sequence[RouteSpec], after: Sequence[RouteSpec]) -> I
         yield ROUTE_EXPOSED(name, lost="tls", effect_text="serves requests without TLS that had it")
 
 
-def newly_open_routes(before: Sequence[RouteSpec], after: Sequence[RouteSpec]) -> list[str]:
-    """Return the names of the unrestricted routes to services that have had no such route."""
-    was_open = {name for route in before if not _is_restricted(route) for name in _backends(route)}
-    unrestricted = (route for route in after if not _is_restricted(route))
-    return [route.name for route in unrestricted if not _backends(route) <= was_open]
+def exposed_ports(
+    old: ServiceSpec, new: ServiceSpec, routes: Iterable[RouteSpec]
+) -> Iterator[Finding]:
+    """Yield a risk for each port that was bound to an address or behind a restricted route.
+
+    `routes` are those whose restrictions the clients of the service have had to pass.
+    """
+    before = _published(old)
+    restricted = filter(_is_restricted, routes)
+    backends = [x for route in restricted for x in route.backends if x.service == old.name]
+    for port in _published(new):
+        if loopback_address(port.address):
+            continue
+        same = [x for x in before if (x.protocol, x.target) == (port.protocol, port.target)]
+        if any(_is_as_open(earlier, port) for earlier in same):
+            continue
+        name = port_name(port.protocol, port.target)
+        if same:
+            address = port.address or "all addresses"
+            yield BINDING_LOST(new.name, port=name, previous=same[0].address, address=address)
+        elif any(_reaches(backend, port) for backend in backends):
+            yield ROUTE_BYPASSED(new.name, port=name)
+
+
+def _published(service: ServiceSpec) -> list[PortConfig]:
+    ports = (*service.endpoint.ports, *service.endpoint.loopback_ports)
+    return [port for port in ports if port.mode != PUBLISH_MODE_ROUTED]
+
+
+def _is_as_open(earlier: PortConfig, port: PortConfig) -> bool:
+    """A port may move from one address of a node to another, as when that node is replaced."""
+    if earlier.address in _ANY_ADDRESS:
+        return True
+    return port.address not in _ANY_ADDRESS and not loopback_address(earlier.address)
+
+
+def _reaches(backend: RouteBackend, port: PortConfig) -> bool:
+    if backend.port_name:
+        return port.name == backend.port_name
+    return port.protocol == PROTOCOL_TCP and port.target in {backend.port, backend.fallback_port}
+
+
+def _bypassing_routes(before: Sequence[RouteSpec], after: Sequence[RouteSpec]) -> set[str]:
+    """Return the unrestricted routes to a port of a service that had only restricted ones."""
+    closed = _targets(filter(_is_restricted, before))
+    closed -= _targets(route for route in before if not _is_restricted(route))
+    return {x.name for x in after if not _is_restricted(x) and _targets([x]) & closed}
+
+
+def _targets(routes: Iterable[RouteSpec]) -> set[tuple[str, int, str]]:
+    return {(x.service, x.port, x.port_name) for route in routes for x in route.backends}
 
 
 def _is_restricted(route: RouteSpec) -> bool:

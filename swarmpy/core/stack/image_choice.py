@@ -1,31 +1,20 @@
-"""Decides which images of a stack follow their tags, and finds the moved tags that affect data."""
+"""Decides which images of a stack follow their tags, and which stay with their data."""
 
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
-from typing import NamedTuple
 
+from swarmpy.core.container.databases import is_database_image
 from swarmpy.core.container.images import (
     always_pulled,
+    changed_digests,
     common_digests,
-    digests_for,
     resolvable_images,
 )
-from swarmpy.core.findings.catalogue.client import TAG_MOVED
-from swarmpy.pb.control_pb2 import ResolveImagesResponse
+from swarmpy.core.findings.catalogue.images import DIGEST_KEPT, TAG_MOVED
+from swarmpy.pb.control_pb2 import DeployStackRequest, ResolveImagesResponse
 from swarmpy.pb.findings_pb2 import Finding
 from swarmpy.pb.objects_pb2 import Service, Task
 from swarmpy.pb.specs_pb2 import ServiceSpec, StackSpec
-
-
-class MovedTag(NamedTuple):
-    image: str
-    services: list[str]
-    """Those that have data, and would get another digest."""
-    running_digest: str
-    """Empty if it is unknown, or if the stack's services differ."""
-
-    def finding(self) -> Finding:
-        return TAG_MOVED(*self.services, image=self.image)
 
 
 def followed_images(spec: StackSpec, built: Iterable[str]) -> set[str]:
@@ -45,27 +34,40 @@ def with_digests(digests: Mapping[str, str], replacements: Mapping[str, str]) ->
     return {image: digest for image, digest in {**digests, **replacements}.items() if digest}
 
 
-def moved_tags(
-    spec: StackSpec, digests: Mapping[str, str], services: Sequence[Service], tasks: Iterable[Task]
-) -> list[MovedTag]:
-    """Return the tags whose `digests` would replace the image of a deployed service with data."""
-    planned = {one.name: one for one in spec.services}
+def keeps_digest(request: DeployStackRequest, image: str) -> bool:
+    """Return whether existing data stays with its image, although the tag has moved."""
+    is_asked = image in request.kept_images or request.spec.resolve_image == "changed"
+    return is_asked or is_database_image(image)
+
+
+def settle_moved_tags(
+    request: DeployStackRequest, services: Sequence[Service], tasks: Iterable[Task]
+) -> tuple[dict[str, str], list[Finding]]:
+    """Decide about the tags that would give a deployed service's data an image that nobody chose.
+
+    Returns the digests that stay, as `with_digests` takes them, and a finding for each tag.
+    """
+    digests = {x: y for x, y in request.image_digests.items() if x in request.keepable_images}
+    planned = {one.name: one for one in request.spec.services}
     tasks_by_service = defaultdict(list)
     for task in tasks:
         tasks_by_service[task.service_id].append(task)
     affected = defaultdict(list)
     for service in services:
-        new = planned.get(service.spec.name, ServiceSpec())
-        own_tasks = tasks_by_service[service.id]
-        unchanged = set(resolvable_images(service.spec)).intersection(resolvable_images(new))
-        for image in unchanged.intersection(digests):
-            if digests_for(service).get(image) != digests[image] and _has_data(new, own_tasks):
+        new, own_tasks = planned.get(service.spec.name), tasks_by_service[service.id]
+        if new is None:
+            continue
+        for image in changed_digests(service, new, digests, own_tasks):
+            if image in resolvable_images(service.spec) and _has_data(new, own_tasks):
                 affected[image].append(new.name)
     running = common_digests(services)
-    return [
-        MovedTag(image, sorted(names), running.get(image, ""))
-        for image, names in sorted(affected.items())
-    ]
+    kept, findings = {}, []
+    for image, names in sorted(affected.items()):
+        if keeps_digest(request, image):
+            kept[image] = running.get(image, "")
+        kind = DIGEST_KEPT if image in kept else TAG_MOVED
+        findings.append(kind(*sorted(names), image=image))
+    return kept, findings
 
 
 def _has_data(spec: ServiceSpec, tasks: Iterable[Task]) -> bool:

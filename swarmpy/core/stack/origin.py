@@ -59,11 +59,14 @@ def validate_origin(origin: DeploymentOrigin) -> None:
         raise InvalidInput("invalid commit in the deployment's origin: expected a full commit ID")
 
 
+def is_rejected(revision: StackRevision) -> bool:
+    return revision.rolled_back or revision.outcome == REVISION_OUTCOME_FAILED
+
+
 def running_revision(revisions: Sequence[StackRevision]) -> StackRevision | None:
     """Return the newest revision that has an origin, and has neither failed nor been undone."""
     for row in reversed(revisions):
-        is_rejected = row.rolled_back or row.outcome == REVISION_OUTCOME_FAILED
-        if row.HasField("origin") and not is_rejected:
+        if row.HasField("origin") and not is_rejected(row):
             return row
     return None
 

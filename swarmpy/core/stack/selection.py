@@ -46,6 +46,7 @@ def selected(spec: StackSpec, names: Iterable[str]) -> StackSpec:
     part = StackSpec(name=spec.name, source=spec.source, labels=spec.labels, silence=spec.silence)
     _copy_placement(spec, part)
     part.fail_on.extend(spec.fail_on)
+    part.accept.extend(spec.accept)
     part.resolve_image = spec.resolve_image
     part.pausing.extend(spec.pausing)
     part.built_images.extend(spec.built_images)
@@ -66,6 +67,8 @@ def merged(base: StackSpec, part: StackSpec) -> StackSpec:
     """Return `base` with the objects of a part, which replace those of the same name."""
     spec = deepcopy(base)
     spec.fail_on[:] = part.fail_on
+    spec.ClearField("accept")
+    spec.accept.extend(part.accept)
     spec.resolve_image = part.resolve_image
     spec.pausing[:] = part.pausing
     spec.built_images[:] = sorted({*base.built_images, *part.built_images})

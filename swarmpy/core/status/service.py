@@ -399,8 +399,12 @@ def _dependency_delay(
 def _rollout_problems(replicas: Replicas) -> Iterator[Problem]:
     rollout, name = replicas.service.rollout, replicas.service.spec.name
     if rollout.state == ROLLOUT_STATE_PAUSED:
-        condition = ", if the previous one can use that data" if blocking_changes(replicas) else ""
-        remedy = f"deploy a corrected version, or{condition}: {replicas.rollback_command}"
+        remedy = f"deploy a corrected version, or: {replicas.rollback_command}"
+        if blocking_changes(replicas):
+            remedy = (
+                "deploy a corrected version, or, if the previous one can use that data: "
+                f"{replicas.rollback_command} --accept OldVersionOnChangedData"
+            )
         if aftermath(replicas):
             remedy = with_way_back(remedy, replicas.service)
         yield Problem(SEVERITY_WARNING, "RolloutPaused", pause_message(replicas), remedy)

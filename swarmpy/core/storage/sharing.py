@@ -4,6 +4,7 @@ from collections.abc import Callable, Iterable, Iterator
 from enum import IntEnum
 
 from swarmpy.core.findings.catalogue.storage import CONCURRENT_WRITERS
+from swarmpy.core.findings.finding import demoted
 from swarmpy.core.model.pod import mount_path
 from swarmpy.core.model.service import is_job
 from swarmpy.core.model.template_text import is_template
@@ -39,7 +40,10 @@ def _overlap(service: Service, *, across_nodes: bool) -> _Overlap:
 def concurrent_writers(
     old: Service | None, new: Service, find: VolumeLookup, stack: Callable[[], Iterable[Service]]
 ) -> Iterator[Finding]:
-    """Yield a risk for each mount that gets them. `stack` returns the services before a change."""
+    """Yield a risk for each mount that gets them, or a warning if it has no data yet.
+
+    `stack` returns the services before the change.
+    """
     name, task = new.spec.name, new.spec.task
     for data in data_of(task, find) if _overlap(new, across_nodes=True) else ():
         if not (data.key and data.is_written) or is_template(data.key + data.mount.sub_path):
@@ -58,4 +62,5 @@ def concurrent_writers(
             is_new, facts = now > max(earlier, default=now), {"previous": data.key}
         if is_new and not data_kind(row).is_per_slot:
             remedy = "run one replica" if now is _Overlap.ALWAYS else "use the order stop-first"
-            yield CONCURRENT_WRITERS(name, path=path, source=data.key, remedy_text=remedy, **facts)
+            risk = CONCURRENT_WRITERS(name, path=path, source=data.key, remedy_text=remedy, **facts)
+            yield demoted(risk, unless=bool(earlier or row.node_ids))

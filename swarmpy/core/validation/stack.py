@@ -11,6 +11,7 @@ from swarmpy.core.cluster.settings import check_settings
 from swarmpy.core.container.images import RESOLVE_MODES
 from swarmpy.core.findings.catalogue import REMOVED_CODES, fail_on_values
 from swarmpy.core.findings.policy import NOTHING
+from swarmpy.core.findings.risks import RISKS
 from swarmpy.core.model.events import port_name
 from swarmpy.core.orchestrator.depends_on import check_dependency_cycles
 from swarmpy.core.validation.access import check_account, check_role, check_role_binding
@@ -54,6 +55,7 @@ STACK_SETTINGS = frozenset(
         "labels",
         "silence",
         "fail_on",
+        "accept",
         "pausing",
         "colocate",
         "share_paths_with",
@@ -184,6 +186,7 @@ def stack_errors(spec: StackSpec) -> ErrorList:
     _check_size(spec, errors)
     _check_resolve_image(spec, errors)
     _check_fail_on(spec, errors)
+    _check_accept(spec, errors)
     for kind, specs in (
         ("services", spec.services),
         ("cron_jobs", spec.cron_jobs),
@@ -243,6 +246,11 @@ def _check_fail_on(spec: StackSpec, errors: ErrorList) -> None:
         errors.reject("fail_on", "has none together with other values", "remove one or the other")
 
 
+def _check_accept(spec: StackSpec, errors: ErrorList) -> None:
+    if any(entry.code not in RISKS or len(entry.objects) != 1 for entry in spec.accept):
+        errors.reject("accept", "has an invalid entry", "give each a risk's code and one object")
+
+
 def _check_resolve_image(spec: StackSpec, errors: ErrorList) -> None:
     if spec.resolve_image not in {"", *RESOLVE_MODES}:
         errors.reject("resolve_image", "has an unknown value", "use always, changed or never")
@@ -257,7 +265,7 @@ def _check_size(spec: StackSpec, errors: ErrorList) -> None:
     specs_bytes = sum(item.ByteSize() for items in lists for item in items) - data_bytes
     specs_bytes += spec.backup.ByteSize()
     specs_bytes += StackSpec(
-        labels=spec.labels, silence=spec.silence, fail_on=spec.fail_on
+        labels=spec.labels, silence=spec.silence, fail_on=spec.fail_on, accept=spec.accept
     ).ByteSize()
     specs_bytes += StackSpec(
         share_paths_with=spec.share_paths_with, pausing=spec.pausing, built_images=spec.built_images

@@ -22,6 +22,7 @@ from swarmpy.core.model.service import NO_STACK, is_one_off
 from swarmpy.core.network.attachments import is_attachment
 from swarmpy.core.validation.stack import validate_service
 from swarmpy.dockerapi.errors import DockerError, rpc_error
+from swarmpy.dockerapi.swarm.consent import accepted_by_label
 from swarmpy.dockerapi.swarm.exchange import (
     Filters,
     body_of,
@@ -142,7 +143,7 @@ async def create_service(request: Request) -> Response:
     spec = result.spec
     spec.docker.CopyFrom(to_record(written))
     validate_service(spec)
-    with handled_by(result.warnings.append):
+    with handled_by(result.warnings.append), accepted_by_label(spec.labels, {}):
         await _prepare(client, spec, snapshot)
         try:
             service = await _create(request, result)
@@ -194,7 +195,12 @@ async def update_service(request: Request) -> Response:
         if not service.HasField("previous_spec"):
             problem = f"service {service.id} does not have a previous spec"
             raise rpc_error("FailedPrecondition", problem)
-        await client.swap_service(service)
+        try:
+            await client.swap_service(service)
+        except StateConflict as error:
+            if "accept" in error.fields:  # a rollback brings no label
+                error.remedy += f" to: swarmpy service rollback {service.spec.name}"
+            raise
         return respond({"Warnings": None})
     written = {"Name": service.spec.name, **written}
     result = _convert(written, snapshot)
@@ -206,7 +212,7 @@ async def update_service(request: Request) -> Response:
     stack = snapshot.stack_of(service)
     spec = write_spec(service.spec, written, snapshot.network_ids_by_name, stack)
     validate_service(spec)
-    with handled_by(result.warnings.append):
+    with handled_by(result.warnings.append), accepted_by_label(spec.labels, service.spec.labels):
         await _prepare(client, spec, snapshot)
         volumes = await _missing_volumes(client, result)
         try:

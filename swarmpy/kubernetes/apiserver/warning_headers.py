@@ -6,7 +6,9 @@ from collections.abc import Iterable
 from starlette.responses import Response
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
+from swarmpy.client.transport.consent import accepting
 from swarmpy.core.findings.finding import merged
+from swarmpy.core.findings.risks import RISKS
 from swarmpy.pb.findings_pb2 import Finding
 from swarmpy.rpc import call_warnings
 
@@ -32,7 +34,8 @@ class WarningHeaders:
                 ]
             await send(message)
 
-        with call_warnings.reported_to(found.append):
+        # Kubernetes' rules apply, so a risk is a warning too.
+        with call_warnings.reported_to(found.append), accepting(RISKS):
             await self._app(scope, receive, send_with_warnings)
 
 

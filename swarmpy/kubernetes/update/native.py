@@ -1,6 +1,7 @@
 """Writes to objects that are only views of what Compose, the CLI or the SDK made.
 
 An edit is applied to the native spec, which keeps the fields that the view does not show.
+Kubernetes' rules apply, so each write accepts all risks.
 """
 
 import copy
@@ -11,6 +12,7 @@ from typing import Any
 
 from swarmpy.client.client import Client
 from swarmpy.client.watch.cache import ObjectCache
+from swarmpy.core.findings.risks import RISKS
 from swarmpy.core.model.file_versions import family_of
 from swarmpy.core.model.kubernetes.kubernetes_object import LAST_APPLIED, resource_version
 from swarmpy.core.model.service import can_be_scaled
@@ -77,6 +79,7 @@ async def _replace(client: Client, obj: Object, options: WriteOptions) -> list[s
     loaded = _load(obj, options)
     request = loaded.builder.request()
     request.mode, request.dry_run = APPLY_MODE_REPLACE, options.dry_run
+    request.accept[:] = RISKS
     await client.apply_objects(request)
     return [_POSITION_PREFIX.sub("", warning) for warning in loaded.warnings]
 
@@ -129,7 +132,9 @@ async def scale(
             remedy="scale a Deployment, a StatefulSet or a ReplicaSet that has no owner",
         )
     if not options.dry_run:
-        return resource_version((await client.scale(service.id, replicas)).version)
+        return resource_version(
+            (await client.scale(service.id, replicas, accept=list(RISKS))).version
+        )
     question = AccessQuestion(
         verb="patch",
         resource=f"{obj['kind'].lower()}s/scale",
@@ -196,12 +201,14 @@ async def _write_back(
             )
         stack = StackSpec(name=cache.tables["stacks"][row.stack_id].name)
         getattr(stack, EDITED_FIELDS[table]).append(spec)
-        request = ApplyObjectsRequest(stacks=[stack], reason=reason, dry_run=dry_run)
+        request = ApplyObjectsRequest(stacks=[stack], reason=reason, dry_run=dry_run, accept=RISKS)
         await client.apply_objects(request)
     elif dry_run:
         return
     elif table == "services":
-        await client.update_service(uid, spec, version=row.version, reason=reason)
+        await client.update_service(
+            uid, spec, version=row.version, reason=reason, accept=list(RISKS)
+        )
     elif table == "cron_jobs":
         await client.update_cron_job(uid, spec, version=row.version)
     else:

@@ -1,6 +1,9 @@
 """Handlers for standalone load balancers, which select their backend tasks by label."""
 
+from copy import deepcopy
+
 from swarmpy.core.network.balancer import balancer_problem, receives_traffic
+from swarmpy.core.stack.exposure import exposed_ports
 from swarmpy.core.validation.network import validate_balancer
 from swarmpy.errors import AlreadyExists, Conflict, NotFound
 from swarmpy.manager.api.lookup import assign_namespace
@@ -19,8 +22,27 @@ from swarmpy.pb.control_pb2 import (
 )
 from swarmpy.pb.objects_pb2 import LoadBalancer
 from swarmpy.pb.specs_pb2 import LoadBalancerSpec
+from swarmpy.pb.types_pb2 import PortConfig
+from swarmpy.rpc.call_warnings import warn
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
+
+
+def _warn_of_exposed_ports(view: View, balancer: LoadBalancer) -> None:
+    """Report the risks as if each selected service published the load balancer's ports itself."""
+    has_addresses = bool(balancer.spec.external_addresses)
+    ports = [
+        PortConfig(name=one.target_name, protocol=one.protocol, target=one.target or one.port)
+        for one in balancer.spec.ports
+        if one.publish or one.published or has_addresses
+    ]
+    service_ids = {task.service_id for task in selected_tasks(view, balancer)}
+    for service in filter(None, map(view.services.find, sorted(service_ids))):
+        published = deepcopy(service.spec)
+        published.endpoint.ports.extend(ports)
+        routes = [row.spec for row in view.routes.by("stack_id", service.stack_id)]
+        for finding in exposed_ports(service.spec, published, routes):
+            warn(finding)
 
 
 class LoadBalancers:
@@ -37,6 +59,7 @@ class LoadBalancers:
             _reject_unknown_networks(tx.view, request.spec)
             assign_namespace(tx.view, [balancer])
             tx.load_balancers.create(balancer)
+            _warn_of_exposed_ports(tx.view, balancer)
 
         await self._ctx.write(decide)
         return self._ctx.store.view.load_balancers.get(balancer.id)

@@ -67,7 +67,6 @@ from swarmpy.core.model.actions import (
     StartAt,
 )
 from swarmpy.core.model.events import RecordEvent
-from swarmpy.core.model.guard import is_guarded
 from swarmpy.core.model.kubernetes.claims import release
 from swarmpy.core.model.service import resize
 from swarmpy.core.model.slots import slots_of
@@ -219,7 +218,7 @@ def _delete(tx: Transaction, action: DeleteTask | DeleteRow, hostnames: Hostname
             if tx.volumes.find(row.id) is not None:
                 stack = tx.view.stacks.get(action.row_id)
                 with tx.volumes.edit(row.id) as volume:
-                    volume.origin_stack, volume.was_guarded = stack.name, is_guarded(stack)
+                    volume.origin_stack = stack.name
     tx.table(action.table).delete(action.row_id)
 
 

@@ -1,1 +1,1 @@
-"""Tells a client what a call would destroy or expose, without making the call."""
+"""Tells a client what a call would do, without making the call."""

@@ -4,14 +4,20 @@ from typing import Any
 
 from google.protobuf.message import DecodeError
 
+from swarmpy.core.findings.consent import in_request
+from swarmpy.core.findings.effects import as_effects
+from swarmpy.core.findings.finding import is_risk, merged
 from swarmpy.errors import InvalidInput
 from swarmpy.manager.auth.admission import CALLER, RPC
 from swarmpy.manager.auth.calls import authorize_call
 from swarmpy.manager.auth.rbac import Subject
+from swarmpy.manager.consent import REQUEST
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.effects.preview import first_transaction
+from swarmpy.manager.queries.confirmations import confirmations
 from swarmpy.manager.server import Method
 from swarmpy.pb.effects_pb2 import ListEffectsRequest, ListEffectsResponse
+from swarmpy.pb.findings_pb2 import Finding
 from swarmpy.rpc.call_warnings import reported_to
 
 PREVIEWED_CALLS = (
@@ -19,7 +25,7 @@ PREVIEWED_CALLS = (
     *("SetStopped", "ScaleService", "UpdateService", "RollbackService", "RemoveService"),
     *("UpdateCronJob", "RemoveCronJob", "RemoveConfig", "RemoveSecret", "UpdateSecret"),
     *("RemoveVolume", "RestoreSnapshot", "PruneDivergedCopies", "RemoveRepository"),
-    *("CreateLoadBalancer", "UpdateLoadBalancer"),
+    *("CreateService", "RestartService", "CreateLoadBalancer", "UpdateConfig"),
     *("ApplyObjects", "DeleteObjects", "WriteKubernetesObjects"),
 )
 """Their handlers change nothing before their first transaction. Other calls have no effects."""
@@ -30,22 +36,24 @@ class Effects:
         self._ctx = ctx
 
     async def list_effects(self, request: ListEffectsRequest) -> ListEffectsResponse:
-        """Return the effects of another call. Raises the errors of that call."""
-        from swarmpy.manager.effects.transaction import effects_of  # noqa: PLC0415  seldom used
-
+        """Return another call's risks and confirmations. Raises the errors of that call."""
         method = self._method_for(request.request_type)
         if method is None:
             return ListEffectsResponse()
         previewed = _as_dry_run(method, request.request)
         RPC.set(method.name)
+        REQUEST.set(previewed)
         if (caller := CALLER.get()) is not None:
             subject = Subject(caller.account_id, caller.impersonated)
             await authorize_call(self._ctx, subject, method, previewed.SerializeToString())
-        with reported_to(lambda _finding: None):  # the call itself reports them
+        reported: list[Finding] = []
+        with reported_to(reported.append):
             tx = await first_transaction(method.handler(previewed))
         if tx is None:
             return ListEffectsResponse()
-        return ListEffectsResponse(effects=effects_of(tx, previewed, self._ctx.git_backend))
+        risks = filter(is_risk, (in_request(one, previewed) for one in reported))
+        found = merged([*risks, *confirmations(tx, previewed, self._ctx.git_backend)])
+        return ListEffectsResponse(findings=found, effects=as_effects(found))
 
     def _method_for(self, request_type: str) -> Method | None:
         methods = (self._ctx.control_methods[name] for name in PREVIEWED_CALLS)

@@ -21,7 +21,6 @@ from swarmpy.core.findings.catalogue.protection import (
     NO_RESTORE_POINT,
     RESTORE_POINT_MADE,
     RESTORE_POINT_PLANNED,
-    RESTORE_POINT_UPLOADING,
 )
 from swarmpy.core.findings.finding import merged
 from swarmpy.core.findings.policy import unsilenced
@@ -462,7 +461,7 @@ class Attempt:
 
     def _record_restore_point(self, commit: GitCommit) -> None:
         """A commit has the findings of its plan. Replace the announced backup with its result."""
-        codes = {RESTORE_POINT_MADE.code, RESTORE_POINT_UPLOADING.code, NO_RESTORE_POINT.code}
+        codes = {RESTORE_POINT_MADE.code, NO_RESTORE_POINT.code}
         results = [one for one in unsilenced(self.findings, self.silence) if one.code in codes]
         others = [one for one in self._commit.findings if one.code != RESTORE_POINT_PLANNED.code]
         del commit.findings[:]

@@ -244,7 +244,11 @@ def source_author(request: DeployStackRequest, before: Sequence[StackRevision]) 
 
 
 def _has_source(row: StackRevision, spec: StackSpec, inputs: StackInputs) -> bool:
-    return row.HasField("inputs") and (row.spec.source, row.inputs) == (spec.source, inputs)
+    if not row.HasField("inputs") or row.spec.source != spec.source:
+        return False
+    recorded = deepcopy(row.inputs)
+    recorded.set_variables[:] = inputs.set_variables  # they change with the stored variables
+    return recorded == inputs
 
 
 def _update_inputs(tx: Transaction, row: StackRevision, inputs: StackInputs | None) -> None:

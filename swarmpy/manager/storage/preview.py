@@ -5,7 +5,7 @@ from copy import deepcopy
 from dataclasses import replace
 
 from swarmpy.core.findings.catalogue import protection, storage
-from swarmpy.core.findings.finding import demoted, is_risk
+from swarmpy.core.findings.finding import demoted, is_risk, kind_name
 from swarmpy.core.model.binds import all_constraints, without_files
 from swarmpy.core.model.service import is_current_version, rules_of
 from swarmpy.core.model.task import has_node, is_live
@@ -39,6 +39,7 @@ from swarmpy.errors import WrongState
 from swarmpy.manager.queries.volumes import volume_finder
 from swarmpy.manager.storage.binds import may_use_host_paths
 from swarmpy.manager.storage.locator import binding_state, path_state, ties_host_paths, workload
+from swarmpy.manager.storage.major_versions import major_version_findings
 from swarmpy.manager.storage.passwords import password_findings
 from swarmpy.manager.storage.users import (
     as_service,
@@ -54,7 +55,7 @@ from swarmpy.rpc.call_warnings import warn
 from swarmpy.store.view import View
 
 _CONDITIONS = {
-    kind.code
+    kind.name
     for kind in (
         storage.VOLUME_BOUND, storage.REPLICAS_SHARE_NODE, storage.VOLUME_PER_NODE,
         storage.VOLUME_SPLIT, storage.PATH_SHARED, storage.PATH_SPLIT, storage.PATH_BOUND,
@@ -67,8 +68,8 @@ _CONDITIONS = {
 }  # fmt: skip
 """The findings that describe a state, which every later deployment finds again."""
 _FIRST_USE = {
-    storage.EXTERNAL_VOLUME_MISSING.code, storage.NODES_NOT_SURVEYED.code,
-    storage.OUTSIDE_WRITER.code, storage.PATH_DATA_ELSEWHERE.code,
+    storage.EXTERNAL_VOLUME_MISSING.name, storage.OUTSIDE_WRITER.name,
+    storage.PATH_DATA_ELSEWHERE.name,
 }  # fmt: skip
 """These are risks for a new workload too. They are found again until it has had a task."""
 
@@ -232,8 +233,10 @@ class Preview:
         changed, at_risk = self._changed()
         writers = (one for one in self._outside_writers() if isinstance(one, Finding))
         for one in (*self._locations(), *writers, *self.data_warnings(self._after)):
-            names = at_risk if is_risk(one) and one.code in _CONDITIONS else changed
-            is_lasting = one.code in _CONDITIONS | _FIRST_USE and names.isdisjoint(one.objects)
+            names = at_risk if is_risk(one) and kind_name(one) in _CONDITIONS else changed
+            is_lasting = kind_name(one) in _CONDITIONS | _FIRST_USE and names.isdisjoint(
+                one.objects
+            )
             yield demoted(one, unless=not is_lasting)
         before = unprotected(self._before.values(), self._stored)
         after = unprotected(self._after.values(), self.find, lambda _: self._has_backup)
@@ -294,6 +297,7 @@ class Preview:
         )
         yield from _data_findings(self._view, change)
         yield from password_findings(self._view, change, self._spec.secrets)
+        yield from major_version_findings(self._view, change)
 
     def _has_other_users(self, row: Volume) -> bool:
         return not all(map(self._is_replaced, workloads_mounting(self._view, row)))
@@ -372,5 +376,6 @@ def check_update(view: View, old: Service, new: Service) -> None:
                 warn(finding)
     anonymous = [row for row in rows if data_kind(row).is_anonymous]
     change = DataChange({name: old}, {name: new}, find, find, anonymous, nodes, [name])
-    for finding in (*_data_findings(view, change), *password_findings(view, change)):
-        warn(finding)
+    for findings_of in (_data_findings, password_findings, major_version_findings):
+        for finding in findings_of(view, change):
+            warn(finding)

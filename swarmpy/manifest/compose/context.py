@@ -65,6 +65,8 @@ class Context:
     """The value of `x-swarmpy.context`."""
     service_names: set[str] = field(default_factory=set)
     """The keys of `services`, including those whose profiles are not active."""
+    kept_images: set[str] = field(default_factory=set)
+    """As in `LoadedStack`."""
     pausing: set[str] = field(default_factory=set)
     """The services with an explicit `failure_action: pause`."""
     paths: set[Path] = field(default_factory=set)

@@ -4,9 +4,16 @@ import re
 from collections.abc import Iterable, Iterator, Mapping
 
 from swarmpy.core.container.images import RESOLVE_MODES
-from swarmpy.core.findings.catalogue import REMOVED_CODES, all_kinds, fail_on_values
+from swarmpy.core.findings.catalogue import (
+    FORMERLY_SILENCED,
+    REMOVED_CODES,
+    all_kinds,
+    correction_of_code,
+    fail_on_values,
+)
 from swarmpy.core.findings.catalogue.manifest import INACTIVE_PROFILE
 from swarmpy.core.findings.policy import NOTHING
+from swarmpy.core.findings.risks import RISKS
 from swarmpy.core.model.volumes import mounted_volumes
 from swarmpy.core.validation.stack import stack_errors
 from swarmpy.core.validation.update import check_canaries_in_file
@@ -41,7 +48,7 @@ from swarmpy.manifest.compose.volumes import read_volumes
 from swarmpy.manifest.problems import suggest_name
 from swarmpy.manifest.reader import EXTENSION, Reader, as_text
 from swarmpy.manifest.tree import MappingNode, child, chosen_by, variables_in
-from swarmpy.pb.findings_pb2 import FINDING_SEVERITY_RISK
+from swarmpy.pb.findings_pb2 import Finding
 from swarmpy.pb.specs_pb2 import (
     ConfigSpec,
     CronJobSpec,
@@ -218,6 +225,7 @@ def _with_settings(
         modes = {mode: mode for mode in RESOLVE_MODES}
         stack.resolve_image = extension.choice("resolve_image", modes, default="")
         stack.share_paths_with.extend(extension.texts("share_paths_with"))
+        stack.accept.extend(_read_accept(extension))
         stack.silence.extend(_read_silence(extension))
         extension.value("container_names")  # read with the services
         own = ((name, one.section(EXTENSION)) for name, one in file.sections("volumes"))
@@ -255,15 +263,40 @@ def _read_silence(extension: Reader) -> list[str]:
     for path, item in extension.items("silence"):
         if (code := as_text(item, path, extension.problems)) is None:
             continue
-        if code not in kinds and code not in REMOVED_CODES:
+        if code not in {*kinds, *RISKS, *REMOVED_CODES}:
             remedy = suggest_name(code, kinds) or "use the code in brackets after the message"
             what = f"no warning or note has the code {code!r}"
             extension.problems.add(item.place, path, what, remedy=remedy)
-        elif code in kinds and kinds[code].severity == FINDING_SEVERITY_RISK:
+        elif _is_risk(code) and code not in FORMERLY_SILENCED:
             what = f"{code} is a risk, which cannot be silenced"
             extension.problems.add(item.place, path, what, remedy="remove it from the list")
         codes.add(code)
     return sorted(codes)
+
+
+def _is_risk(name: str) -> bool:
+    kind = all_kinds().get(name)
+    return (kind.code if kind else name) in RISKS
+
+
+def _read_accept(extension: Reader) -> Iterator[Finding]:
+    """Yield the entries of `accept`. Their keys besides `code` and `object` are a risk's facts."""
+    remedy = "copy the entry that swarmpy stack plan prints for the risk"
+    for path, item in extension.items("accept"):
+        facts = {}
+        if isinstance(item, MappingNode):
+            fields = Reader(item, path, extension.problems).texts_by_key()
+            facts = {key: value for key, value in fields.items() if value}
+        code, name = facts.pop("code", ""), facts.pop("object", "")
+        if not (code and name):
+            what = "must name a code, its object, and the facts that it accepts"
+            extension.problems.add(item.place, path, what, remedy=remedy)
+        elif code not in RISKS:
+            correction = correction_of_code(code) or remedy
+            what = f"no risk has the code {code!r}"
+            extension.problems.add(item.place, path, what, remedy=correction)
+        else:
+            yield Finding(code=code, objects=[name], facts=facts)
 
 
 def _read_jobs(

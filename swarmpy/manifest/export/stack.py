@@ -8,6 +8,7 @@ from typing import Any
 
 import yaml
 
+from swarmpy.core.findings.file_entries import entry_fields
 from swarmpy.core.network.overlay import MTU_OPTION
 from swarmpy.manifest.compose.networks import BRIDGE
 from swarmpy.manifest.compose.typed_scalars import canonical_form
@@ -99,6 +100,7 @@ def _extension(stack: StackSpec, volumes: dict[str, Any]) -> dict[str, Any]:
     for volume in (one for one in volumes.values() if backup and "external" not in one):
         volume.setdefault("x-swarmpy", {}).setdefault("backup", False)
     lists = {key: list(getattr(stack, key)) for key in ("fail_on", "silence", "share_paths_with")}
+    lists["accept"] = [entry_fields(entry) for entry in stack.accept]
     settings = non_empty({**lists, "resolve_image": stack.resolve_image, "backup": backup})
     settings |= {"colocate": stack.colocate} if stack.HasField("colocate") else {}
     if any(service.engine_names for service in stack.services):

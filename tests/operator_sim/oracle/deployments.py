@@ -55,6 +55,7 @@ BASELINE_S, PAUSE_S = 300, 12
 def violations(history: History) -> Iterator[Violation]:
     yield from _false_rollbacks(history)
     for period in history.periods:
+        yield from _ignored_risks(period)
         if not history.is_undisturbed(period):
             history.cases["not judged: deployments near a fault"] += period.file is not None
             continue
@@ -68,11 +69,8 @@ def _deployment(history: History, period: Period) -> Iterator[Violation]:
     yield from _interrupted_migration(history, period)
     state = replace(period.after, scaled={})
     flawed = [one for one in period.file.active if state.flaw(one)]
-    if _must_be_refused(period):
-        history.cases["judged: risks under fail_on"] += 1
-        if was_applied(period.command):
-            message = "a risk was deployed, although the stack has fail_on"
-            yield Violation(5, "fail-on-ignored", period.started_s, message)
+    if _unaccepted_risks(period):
+        history.cases["judged: risks that nobody accepts"] += 1
     elif period.step.action == "deploy" and not was_applied(period.command):
         is_left = period.result.commit and period.result.commit.state in {"held", "superseded"}
         is_left = is_left and (period.step.in_background or not period.step.approves)
@@ -118,15 +116,23 @@ def _false_rollbacks(history: History) -> Iterator[Violation]:
                 break
 
 
-def _must_be_refused(period: Period) -> bool:
-    """The stored `fail_on` applies to a file that lacks the key. An approval overrides it."""
-    commit = period.result.commit
-    if period.step.action != "deploy" or (commit and commit.is_approved):
-        return False
-    if not any(file and file.refuses_risks for file in (period.before.deployed, period.file)):
-        return False
-    lines = (*period.command.lines, *(commit.findings if commit else ()))
-    return any(line.text.startswith("risk: ") for line in lines)
+def _unaccepted_risks(period: Period) -> list[str]:
+    """Return the risks that a command has printed, and whose codes it does not accept.
+
+    oracle/commits.py judges the risks of a commit.
+    """
+    if period.command is None or period.result.commit or period.step.action == "plan":
+        return []
+    accepted = tuple(f"[{item.partition(':')[0]}]" for item in period.result.accepted)
+    risks = (one.text for one in period.command.lines if one.text.startswith("risk: "))
+    return [text for text in risks if not text.endswith(accepted)]
+
+
+def _ignored_risks(period: Period) -> Iterator[Violation]:
+    risks = _unaccepted_risks(period)
+    if risks and (was_applied(period.command) or not period.command.exit_code):
+        message = f"the command went ahead, although nobody has accepted this {risks[0]}"
+        yield Violation(5, "risk-ignored", period.started_s, message)
 
 
 def _refused(history: History, period: Period) -> Iterator[Violation]:

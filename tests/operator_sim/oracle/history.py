@@ -21,6 +21,9 @@ PASSIVE = {"wait", "plan"}
 """Steps that change nothing."""
 CHANGE = re.compile(r"^(created|updated|removed|unchanged) +(.+)$", re.MULTILINE)
 
+EMERGENCIES = {"rollback", "service-rollback", "stack-restore", "restore", "failover"}
+"""Some of their risks are only warnings, so that nothing blocks them."""
+
 
 @dataclass(frozen=True)
 class State:
@@ -178,7 +181,7 @@ class History:
             if at_s < self._replaced_s(period, by_revision=not excuse.is_said_once):
                 later = self._late_findings(period) if excuse.is_outcome else ()
                 for line in (*findings_of(period.result), *later):
-                    code = excuse.code_in(line.text)
+                    code = excuse.code_in(line.text, is_emergency=period.step.action in EMERGENCIES)
                     if code and (line.at_s < at_s or excuse.is_outcome):
                         return code
         return ""

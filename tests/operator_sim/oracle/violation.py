@@ -3,8 +3,14 @@
 import re
 from dataclasses import dataclass
 
-FINDING = re.compile(r"(?:(?:risk|warning|note): |(?=\w+   ))(.*) \[(\w+)\]")
+FINDING = re.compile(r"(?:(?:risk|warning|note): |(?=\w+   ))(.*?)(?: \(cause: (\w+)\))? \[(\w+)\]")
 """A line with a finding, or a row of a failed deployment's table that has one as its reason."""
+NEED_CONSENT = frozenset({
+    "StartsEmpty", "DataHidden", "AnonymousDataLeft", "SuccessorStartsEmpty", "EarlierDataUnused",
+    "DirectoryStartsEmpty", "UpdateStartsEmpty", "LessProtection", "OldVersionOnChangedData",
+    "UpdateInterruptsMigration",
+})  # fmt: skip
+"""These excuse harm only as a risk that was accepted, unless the command is an emergency."""
 
 
 @dataclass(frozen=True)
@@ -14,20 +20,23 @@ class Excuse:
     objects: tuple[str, ...]
     """It names one of these."""
     codes: str
-    """It has one of these codes, which are separated by spaces."""
+    """It has one of these causes, or else codes. They are separated by spaces."""
     is_outcome: bool = False
     """The command can only know it after the harm."""
     is_said_once: bool = False
     """It is a note about new data, which later deployments do not repeat."""
 
-    def code_in(self, line: str) -> str:
+    def code_in(self, line: str, *, is_emergency: bool = False) -> str:
         """Return the code with which a line announces the violation, or ""."""
         found = FINDING.fullmatch(line)
-        if not found or found[2] not in self.codes.split():
+        code = found and (found[2] or found[3])
+        if code not in self.codes.split():
+            return ""
+        if code in NEED_CONSENT and not (line.startswith("risk:") or is_emergency):
             return ""
         is_shortened = line.startswith("note:") and re.search(r" and \d+ more", line)
         is_named = any(mentions(found[1], name) for name in self.objects)
-        return found[2] if is_named or is_shortened else ""
+        return code if is_named or is_shortened else ""
 
 
 @dataclass(frozen=True)

@@ -10,7 +10,7 @@ from typing import Annotated
 import typer
 
 from swarmpy import SyncClient
-from swarmpy.cli.flags.base import InspectFlags, ListFlags, YesOption, with_flags
+from swarmpy.cli.flags.base import AcceptOption, InspectFlags, ListFlags, YesOption, with_flags
 from swarmpy.cli.flags.parse import attachment, pairs
 from swarmpy.cli.guard import Guard
 from swarmpy.cli.lazy import group_app
@@ -181,6 +181,7 @@ def create(
     name: Annotated[str, typer.Argument(metavar="NAME")],
     flags: BalancerFlags,
     yes: YesOption = False,
+    accept: AcceptOption = None,
 ) -> None:
     """Create a load balancer."""
     spec = LoadBalancerSpec(
@@ -201,7 +202,9 @@ def create(
     if flags.dns:
         spec.mode = ENDPOINT_MODE_DNS
     with SyncClient.connect() as client:
-        render.echo(Guard(yes=yes).run(partial(client.create_load_balancer, spec)).id)
+        render.echo(
+            Guard(yes=yes, accept=accept).run(partial(client.create_load_balancer, spec)).id
+        )
 
 
 @app.command("select")

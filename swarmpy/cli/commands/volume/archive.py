@@ -22,11 +22,12 @@ from swarmpy.cli.output import render
 from swarmpy.cli.output.table import format_size
 from swarmpy.cli.output.volumes import warning_about_holders
 from swarmpy.client.volume_archives import ArchiveProgress, OnProgress
+from swarmpy.core.findings.catalogue.confirmations import DELETES_DATA
 from swarmpy.core.model.events import format_utc_time
-from swarmpy.core.model.guard import effect_on_overwritten
+from swarmpy.core.model.volumes import describe
 from swarmpy.core.storage.backups.snapshots import SHORT_ID_LENGTH
 from swarmpy.errors import InvalidInput
-from swarmpy.pb.effects_pb2 import Effect
+from swarmpy.pb.findings_pb2 import Finding
 from swarmpy.pb.volume_archive_pb2 import VolumeArchiveSummary
 
 LIVE_WARNING = (
@@ -113,7 +114,7 @@ def restore(
         raise InvalidInput("only --force and --node can be combined with FILE", remedy="omit FILE")
     source = _standard_stream(sys.stdin, "read an archive from") if file == "-" else file
     if force and guard.questions.can_ask:
-        guard.confirm([_overwritten(volume)])
+        guard.confirm(_overwritten(volume))
     with (
         terminable(),
         SyncClient.connect() as client,
@@ -124,12 +125,14 @@ def restore(
     _print_summary(summary, f"restored volume {summary.volume} on {summary.hostname}", sys.stdout)
 
 
-def _overwritten(volume: str) -> Effect:
-    """Return the effect of an upload. The leader cannot preview a stream."""
+def _overwritten(volume: str) -> list[Finding]:
+    """Return what to confirm before an upload. The leader cannot preview a stream."""
     with SyncClient.connect() as client:
         row = client.volume(volume).volume
         stack = next((one.stack for one in client.stacks() if one.stack.id == row.stack_id), None)
-    return effect_on_overwritten(row, stack)
+    if stack is None or not stack.fail_on:
+        return []
+    return [DELETES_DATA(f"the current data of {describe(row)}", stack=stack.name)]
 
 
 def _download_output(volume: str, file: str, flags: RestoreFlags) -> None:

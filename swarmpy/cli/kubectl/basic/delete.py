@@ -6,7 +6,8 @@ from typing import Annotated
 import typer
 
 from swarmpy import SyncClient
-from swarmpy.cli.flags.base import with_flags
+from swarmpy.cli.flags.base import AcceptOption, with_flags
+from swarmpy.cli.guard import Guard
 from swarmpy.cli.kubectl.flags import DEFAULT_NAMESPACE, SelectorOption
 from swarmpy.cli.kubectl.manifests import ManifestFlags, delete_manifests, dry_run_suffix
 from swarmpy.cli.kubectl.objects import fetch_snapshot, parse_targets, select_objects, wait_until
@@ -47,6 +48,11 @@ class DeleteFlags(ManifestFlags):
         str, typer.Option(metavar="POLICY", help="background, or orphan to keep the dependents.")
     ] = "background"
 
+    accept: AcceptOption = None
+
+    def guard(self) -> Guard:
+        return Guard(yes=self.yes or self.dry_run, accept=self.accept)
+
     @property
     def orphans(self) -> bool:
         if self.cascade not in {"background", "foreground", "true", "orphan", "false"}:
@@ -68,8 +74,8 @@ def delete(
 ) -> None:
     """Delete resources by name, label selector or manifest, and wait until they are gone.
 
-    A pod that belongs to a workload is replaced. Deleting a volume claim or a namespace also
-    deletes its data.
+    A pod that belongs to a workload is replaced. Deleting a volume claim, or a namespace
+    with claims, also deletes their data.
     """
     if bool(flags.files) == bool(targets):
         raise InvalidInput("expected either KIND and NAME, or -f FILE")

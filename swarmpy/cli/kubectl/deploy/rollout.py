@@ -30,6 +30,7 @@ from swarmpy.cli.output.progress import explain_interrupt
 from swarmpy.cli.output.table import align_rows, write_lines
 from swarmpy.client.progress import ServiceProgress
 from swarmpy.client.watch.cache import ObjectCache
+from swarmpy.core.findings.risks import RISKS
 from swarmpy.errors import InvalidInput, NotFound, WrongState
 from swarmpy.kubernetes.encode.cluster import ClusterView
 from swarmpy.kubernetes.encode.kind import Entry, ResourceType
@@ -173,7 +174,7 @@ def undo(
     yes: YesOption = False,
 ) -> None:
     """Roll back to a previous revision."""
-    guard = Guard(yes=yes)
+    guard = Guard(yes=yes, accept=list(RISKS))  # Kubernetes' rules refuse no rollback
 
     def roll_back(client: SyncClient, kind: ResourceType, entry: Entry) -> None:
         guard.run(partial(client.rollback, _service_id(kind, entry), revision=to_revision))

@@ -15,17 +15,22 @@ COPY_ON_NODE = "to replace a file, stop its services and copy it to {path} on th
 """The remedies for an edit of a file that something else has written on the node."""
 
 LOCAL_FILES_NOT_SENT = risk(
-    "LocalFilesNotSent", "{object}: its local content is not sent, because {reason_text}", _IF_DATA
+    "LocalFilesNotSent",
+    "{object}: its local content is not sent, because {reason_text}",
+    _IF_DATA,
+    code="FilesIgnored",
 )
 EDITS_NOT_DELIVERED = risk(
     "EditsNotDelivered",
     "{object}: the changes to {files} are not delivered, because {reason_text}",
     _IF_DATA + "; if tasks write only a cache there, use project instead of local",
+    code="FilesIgnored",
 )
 EDITS_CONFLICT = risk(
     "EditsConflict",
     "{object}: the changes to {files} are not delivered, because {reason_text}",
     "copy the version that you want between the project and {path} on the node",
+    code="FilesIgnored",
 )
 DELIVERED_FILES_KEPT = warning(
     "DeliveredFilesKept",
@@ -59,6 +64,7 @@ EARLIER_DIRECTORY_UNUSED = risk(
     "EarlierDirectoryUnused",
     "{object}: the earlier data in {previous} on {nodes} is not used",
     "if you need it, stop the services and copy it to {path} on their node",
+    code="StartsEmpty",
 )
 EARLIER_DIRECTORY_REUSED = warning(
     "EarlierDirectoryReused",
@@ -66,7 +72,7 @@ EARLIER_DIRECTORY_REUSED = warning(
     "to start without that data, remove the stack and rename the directory",
 )
 DEVICE_FOUND = note("DeviceFound", "{object} will run on {nodes}, for {devices}")
-DEVICE_MISSING = risk(
+DEVICE_MISSING = warning(
     "DeviceMissing",
     "{object} needs {devices}, and cannot start on {nodes}",
     "attach the device there, or exclude nodes without it with a placement constraint",
@@ -89,19 +95,22 @@ DIRECTORY_SPLIT = warning(
     "DirectorySplit", "{object} is a separate directory on each of {nodes}, because {reason_text}"
 )
 OTHER_COPIES_UNUSED = risk(
-    "OtherCopiesUnused", "the other copies of {object} on {nodes} are not used"
+    "OtherCopiesUnused",
+    "the other copies of {object} on {nodes} are not used",
+    code="StartsEmpty",
 )
 DIRECTORY_STARTS_EMPTY = risk(
     "DirectoryStartsEmpty",
     "{object} starts empty, because {previous} on {node} no longer exists",
     "if it was moved or unmounted, stop the services and restore its data to {path} on their node",
+    code="StartsEmpty",
 )
 BIND_SOURCE_UNCHECKED = warning(
     "BindSourceUnchecked",
     "{object} is neither created nor sent, because {nodes} cannot look for it",
     "create {path} on the nodes, or upgrade and start all nodes, as root on their engine's host",
 )
-BIND_SOURCE_MISSING = risk(
+BIND_SOURCE_MISSING = warning(
     "BindSourceMissing",
     "{path} is missing on {nodes}, so {objects} cannot start there; {reason_text}",
     "restore or create it, or add a placement constraint",

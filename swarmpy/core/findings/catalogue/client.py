@@ -1,6 +1,6 @@
 """What a client finds out about a deployment by itself."""
 
-from swarmpy.core.findings.finding import note, warning
+from swarmpy.core.findings.finding import warning
 
 IMAGES_NOT_BUILT = warning(
     "ImagesNotBuilt", "no image is built", "build and push them first, or call deploy_stack"
@@ -8,11 +8,6 @@ IMAGES_NOT_BUILT = warning(
 TAG_NOT_RESOLVED = warning(
     "TagNotResolved",
     "cannot resolve {objects}, so a service that already runs the tag keeps its digest: {detail}",
-)
-TAG_MOVED = note(
-    "TagMoved",
-    "the tag {image} has moved, so a new image will use the data of {objects}",
-    "to keep running images, set resolve_image: changed in the top-level x-swarmpy",
 )
 READ_ONLY_FILE_WRITTEN = warning(
     "ReadOnlyFileWritten",

@@ -5,7 +5,7 @@ from swarmpy.core.findings.finding import risk, warning
 STAYS_DOWN = warning(
     "StaysDown",
     "{object} {state_text}, because the failed version may have converted its data: {changes}",
-    "if the previous version can use that data, run: {command}",
+    "if the previous version can use that data, run: {command} --accept OldVersionOnChangedData",
     meaning="The failed version may have converted its data, so the previous one does not start. "
     "The service stays down, or keeps answering with errors. If the previous version can use that "
     "data, run the rollback that the message names.",
@@ -38,4 +38,5 @@ MIGRATION_SKIPPED = risk(
     "MigrationSkipped",
     "the selected services await {objects}, which has changed and does not run",
     "to run it first: swarmpy stack deploy {options} {stack}",
+    code="MigrationIncomplete",
 )

@@ -29,17 +29,18 @@ UNREPLACED_VARIABLE = warning(
     "UnreplacedVariable", "{file}: variable {object} is not set, so ${{{object}}} stays"
 )
 EMPTY_SECRET_KEY = warning("EmptySecretKey", "key {key} of {objects} is empty")
-OVERRIDE_NOT_READ = warning(
-    "OverrideNotRead", "{object} is not read", "to use it, pass each file with --path"
-)
 FAILED_IMAGE_SKIPPED = warning(
     "FailedImageSkipped",
     "the newest image of {objects} has failed before, so the running one stays",
     "push a corrected image, or try it again: swarmpy stack follow {stack} --approve {commit}",
 )
 TAG_NOT_CHECKED = warning("TagNotChecked", "cannot check whether {object} has moved: {error_text}")
-POD_MOUNT_DROPPED = risk("PodMountDropped", "{object} no longer writes to {source} at {target}")
-DELETED_AT_ONCE = risk(
+POD_MOUNT_DROPPED = risk(
+    "PodMountDropped",
+    "{object} no longer writes to {source} at {target}",
+    code="StartsEmpty",
+)
+DELETED_AT_ONCE = warning(
     "DeletedAtOnce",
     "{object} is deleted at once, also if this commit fails, so that it does not write to its "
     "volumes together with a successor",

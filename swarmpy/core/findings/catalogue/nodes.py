@@ -1,8 +1,8 @@
 """Findings of the commands that drain, stop or remove a node."""
 
-from swarmpy.core.findings.finding import note, risk, warning
+from swarmpy.core.findings.finding import note, warning
 
-DRAIN_LEAVES_PATH = risk(
+DRAIN_LEAVES_PATH = warning(
     "DrainLeavesPath",
     "{object} exists only on {node}: its tasks wait until the node is active again",
     "or copy it to the same path on another node once they have stopped, and run swarmpy volume "
@@ -13,7 +13,7 @@ DRAIN_CANNOT_MOVE = warning(
     "these volumes stay on {node} until their tasks can run on another node: {objects}",
     "swarmpy status shows the cause",
 )
-DRAIN_STARTS_EMPTY = risk(
+DRAIN_STARTS_EMPTY = warning(
     "DrainStartsEmpty",
     "volume {object} stays on {node}: on another node, {services} will start with an empty volume",
 )
@@ -21,29 +21,31 @@ DRAIN_LEAVES_UNUSED_VOLUMES = warning(
     "DrainLeavesUnusedVolumes",
     "these volumes stay on {node}, because nothing mounts them: {objects}",
 )
-DRAIN_LEAVES_VOLUME = risk("DrainLeavesVolume", "volume {object} exists only on {node}{tasks_text}")
-OLD_HOSTS_MUST_STAY_OFF = risk(
+DRAIN_LEAVES_VOLUME = warning(
+    "DrainLeavesVolume", "volume {object} exists only on {node}{tasks_text}"
+)
+OLD_HOSTS_MUST_STAY_OFF = warning(
     "OldHostsMustStayOff",
     "{objects} must stay off, or be able to reach this swarm: an isolated host does not know of "
     "this recovery, and starts its last tasks again after a reboot",
 )
-OLD_MANAGERS_MUST_STAY_OFF = risk(
+OLD_MANAGERS_MUST_STAY_OFF = warning(
     "OldManagersMustStayOff",
     "the former managers must stay off: one that returns stops its tasks only if it reaches a "
     "node that it knew and that is now in this swarm; otherwise both swarms write to their own "
     "copies of the data",
 )
-REMOVED_NODE_NEEDS_FAILOVER = risk(
+REMOVED_NODE_NEEDS_FAILOVER = warning(
     "RemovedNodeNeedsFailover",
     "the current data of volume {object} is on {node}; its tasks wait until that host joins "
     "again, or start on the standby copy; swarmpy status shows the steps",
 )
-REMOVED_NODE_NEEDS_RESTORE = risk(
+REMOVED_NODE_NEEDS_RESTORE = warning(
     "RemovedNodeNeedsRestore",
     "the current data of volume {object} is on {node}; its tasks wait until that host joins "
     "again, or for its backup; swarmpy status shows the steps",
 )
-REMOVED_NODE_HAS_ONLY_COPY = risk(
+REMOVED_NODE_HAS_ONLY_COPY = warning(
     "RemovedNodeHasOnlyCopy",
     "the only copy of volume {object} is on {node}; its tasks wait until that host joins again, "
     "or for: swarmpy volume restore {object} FILE",
@@ -51,14 +53,14 @@ REMOVED_NODE_HAS_ONLY_COPY = risk(
 REMOVED_NODE_KEEPS_COPY = warning(
     "RemovedNodeKeepsCopy", "a copy of volume {object} stays on {node}"
 )
-NODE_NEEDED_FOR_QUORUM = risk(
+NODE_NEEDED_FOR_QUORUM = warning(
     "NodeNeededForQuorum",
     "without {object} the swarm has no quorum: no task is replaced or fails over",
 )
 TWO_MANAGERS = warning(
     "TwoManagers", "with two managers, the swarm needs both to accept changes; add a third"
 )
-NO_OTHER_NODE = risk("NoOtherNode", "no other node can run {objects}")
+NO_OTHER_NODE = warning("NoOtherNode", "no other node can run {objects}")
 NAME_RESOLVES_TO_ONE_NODE = warning(
     "NameResolvesToOneNode",
     "the DNS records of {objects} lead only to {node}: without that host, visitors get no response",
@@ -74,9 +76,9 @@ HOST_MATCHES_LOST_NODE = warning(
     "this host has the name or address of the lost node {object}, but has not taken its place",
     "to give it that node's role and data, run {command}",
 )
-MACHINE_KEEPS_VOLUMES = risk(
+MACHINE_KEEPS_VOLUMES = warning(
     "MachineKeepsVolumes", "the data of these volumes stays on {object}: {volumes}"
 )
-MACHINE_KEEPS_PATHS = risk(
+MACHINE_KEEPS_PATHS = warning(
     "MachineKeepsPaths", "these sources of bind mounts stay on {object}: {paths}"
 )

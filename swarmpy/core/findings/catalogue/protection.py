@@ -6,6 +6,7 @@ PER_NODE_UNPROTECTED = risk(
     "PerNodeUnprotected",
     "volume {object} gets no {settings}, because each node has its own copy",
     "set its x-swarmpy.scope to pinned",
+    code="LessProtection",
 )
 VOLUME_CONVERTED = note(
     "VolumeConverted", "volume {object} is copied to its new storage, and its tasks restart once"
@@ -23,6 +24,7 @@ FAILOVER_NEEDS_OTHER_DATA = risk(
     "volume {object} gets a standby copy, but {reason_text}",
     "{remedy_text}",
     meaning="A volume has a standby, but its service's other data prevents a failover.",
+    code="LessProtection",
 )
 FAILOVER_NEEDS_QUORUM = warning(
     "FailoverNeedsQuorum",
@@ -34,17 +36,20 @@ BACKUP_SERVICE_MISSING = risk(
     "BackupServiceMissing",
     "volume {object} is not backed up, because only jobs mount it and none can run its command",
     "remove backup.command to back up its files, or set backup.service",
+    code="LessProtection",
 )
 BACKUP_SERVICE_AMBIGUOUS = risk(
     "BackupServiceAmbiguous",
     "volume {object} is not backed up while {services} mount it",
     "set backup.service to the one that runs the command",
+    code="LessProtection",
 )
 STANDBY_CONSTRAINED = risk(
     "StandbyConstrained",
     "volume {object} gets no usable standby copy, because no second node meets the constraints of "
     "its services",
     "remove them, or let another node meet them",
+    code="LessProtection",
 )
 DATA_UNPROTECTED = note(
     "DataUnprotected",
@@ -56,6 +61,7 @@ BACKUP_NEEDS_REPOSITORY = risk(
     "volume {object} is not backed up: {reason_text}",
     "{remedy_text}",
     meaning="A volume is not backed up, because it has no usable repository.",
+    code="LessProtection",
 )
 BACKUP_PLANNED = note(
     "BackupPlanned",
@@ -77,7 +83,7 @@ BACKUP_NEEDS_SPACE = note(
 )
 RESTORE_POINT_PLANNED = note(
     "RestorePointPlanned",
-    "the deployment of {object} first makes a restore point, and waits up to a minute for it",
+    "the deployment of {object} first makes a restore point, and waits for it",
     "--no-backup skips it, and the current data then cannot be restored",
 )
 RESTORE_POINT_MADE = note(
@@ -85,17 +91,12 @@ RESTORE_POINT_MADE = note(
     "made restore point {id} before the deployment",
     "returning to it loses later writes; to see the plan: swarmpy stack restore {object} {id}",
 )
-RESTORE_POINT_UPLOADING = warning(
-    "RestorePointUploading",
-    "restore point {id} has the data from before the deployment, but is still being uploaded",
-    "returning to it loses later writes; once stack backup --list shows it, see the plan: "
-    "swarmpy stack restore {object} {id}",
-)
-NO_RESTORE_POINT = warning(
+NO_RESTORE_POINT = risk(
     "NoRestorePoint",
     "stack {object} gets no restore point before this deployment: {reason_text}",
     "{remedy_text}",
-    meaning="The backup before a deployment has failed or is too slow.",
+    meaning="The backup before a deployment has failed.",
+    instead="to deploy without a restore point, add --no-backup",
 )
 UPGRADE_WITHOUT_REPOSITORY = note(
     "UpgradeWithoutRepository",
@@ -120,7 +121,7 @@ LESS_PROTECTION = risk(
     "volume {object} gets less protection: {losses_text}",
     meaning="A volume's backups or standby are reduced or removed.",
 )
-NO_ROOM_FOR_POOL = risk(
+NO_ROOM_FOR_POOL = warning(
     "NoRoomForPool",
     "volume {object} needs a pool of {size_mib} MiB, and {reason_text}",
     "set a smaller standby.pool_size, or free disk space",
@@ -136,7 +137,7 @@ DEFAULT_REPOSITORY_CHANGED = warning(
     "the next backups of {objects} go to {repository}; the earlier snapshots stay in {previous}, "
     "and no longer expire",
 )
-LAST_BACKUP_REMOVED = risk(
+LAST_BACKUP_REMOVED = warning(
     "LastBackupRemoved",
     "{repository} has the last backup of {objects}",
     "to restore that, add it again, or make a new one with swarmpy volume backup",
@@ -160,12 +161,12 @@ DATA_MAY_PREDATE_MIGRATION = warning(
 VOLUME_KEEPS_PROTECTION = warning(
     "VolumeKeepsProtection", "volume {object} keeps its {setting}", "deploy a file to remove it"
 )
-BACKUP_STOPPED = risk(
+BACKUP_STOPPED = warning(
     "BackupStopped",
     "{object} is not backed up until the start, because its backup command needs a running "
     "container; the writes since its last backup have none",
 )
-FAILOVER_LOSES_WRITES = risk(
+FAILOVER_LOSES_WRITES = warning(
     "FailoverLosesWrites",
     "the copy on {node} is {age_text} old; {loss_text}",
     meaning="A failover loses the writes after the standby's last copy.",

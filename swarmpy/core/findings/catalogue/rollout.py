@@ -34,7 +34,7 @@ VALUE_STILL_ENCRYPTED = warning(
     "{object} gets a value that is still encrypted with sops",
     "upgrade the client",
 )
-HANDOVER_WITHOUT_FALLBACK = risk(
+HANDOVER_WITHOUT_FALLBACK = warning(
     "HandoverWithoutFallback",
     "{object} is scaled to 0 at once, so the ports and routes that it hands over stay down if "
     "this deployment fails",
@@ -68,10 +68,10 @@ SCALE_UNDONE = warning(
 )
 EMPTY_SECRET = warning("EmptySecret", "{secret_text} is empty", meaning="A secret has no content.")
 NOT_STOPPED = warning("NotStopped", "{object} keeps running, because {reason_text}")
-STOP_INTERRUPTS_MIGRATION = risk(
+STOP_INTERRUPTS_MIGRATION = warning(
     "StopInterruptsMigration", "this interrupts the migration {object}; a start runs it again"
 )
-STOP_DURING_UPDATE = risk(
+STOP_DURING_UPDATE = warning(
     "StopDuringUpdate",
     "the update of {object} has not finished, and a start runs the new version in every replica",
     "to avoid that: swarmpy service rollback {object}",
@@ -80,17 +80,19 @@ STACK_STAYS_STOPPED = warning(
     "StackStaysStopped", "{objects} will stay stopped until you run: swarmpy stack start"
 )
 UPDATE_INTERRUPTS_MIGRATION = risk(
-    "UpdateInterruptsMigration", "this update stops the migration {object}, which is still running"
+    "UpdateInterruptsMigration",
+    "this update stops the migration {object}, which is still running",
+    code="MigrationIncomplete",
 )
 SERVICE_STAYS_STOPPED = warning(
     "ServiceStaysStopped", "{object} stays stopped until you run: swarmpy service start {object}"
 )
-RUNS_OVERLAP = risk(
+RUNS_OVERLAP = warning(
     "RunsOverlap",
     "{reason_text}; both run at once",
     meaning="A cron job is run by hand while an earlier run is active.",
 )
-FILE_KEYS_MISSING = risk(
+FILE_KEYS_MISSING = warning(
     "FileKeysMissing",
     "new pods of {objects} cannot start until {kind} '{file}' has these keys again, or their "
     "template no longer needs them: {keys}",

@@ -14,6 +14,7 @@ DATA_HIDDEN = risk(
     "that path stay in {place_text}",
     "to keep using them, remove the new mount and copy them first",
     meaning="A new mount hides the files that a service had at that path.",
+    code="StartsEmpty",
 )
 MOUNT_MOVED = risk(
     "MountMoved",
@@ -45,12 +46,14 @@ ANONYMOUS_DATA_LEFT = risk(
     "volume stays in volume {volume}{nodes_text}",
     "to keep using that, mount a volume with `external: true` and `name: {volume}`",
     meaning="A path may no longer have its anonymous volume. That volume is kept.",
+    code="StartsEmpty",
 )
 SUCCESSOR_STARTS_EMPTY = risk(
     "SuccessorStartsEmpty",
     "if {successors_text} replaces {predecessor}, {path} starts empty; the data of its anonymous "
     "volume stays in volume {volume}{nodes_text}",
     "to keep using that, mount a volume with `external: true` and `name: {volume}`",
+    code="StartsEmpty",
 )
 REMOVED_WITH_DATA = risk(
     "RemovedWithData",
@@ -64,6 +67,7 @@ EARLIER_DATA_UNUSED = risk(
     "nothing mounts",
     "to keep using that, {remedy_text}",
     meaning="New mounts may start empty, while nothing mounts the stack's earlier data.",
+    code="StartsEmpty",
 )
 UPDATE_STARTS_EMPTY = risk(
     "UpdateStartsEmpty",
@@ -71,6 +75,7 @@ UPDATE_STARTS_EMPTY = risk(
     "anonymous volume; that data stays in volume {volume}{nodes_text}",
     "to keep using it, use the order stop-first, or mount a volume with `external: true` and "
     "`name: {volume}`",
+    code="StartsEmpty",
 )
 ANONYMOUS_VOLUME = note(
     "AnonymousVolume",
@@ -88,6 +93,7 @@ EXTERNAL_VOLUME_MISSING = risk(
     "ExternalVolumeMissing",
     "no node has the external volume {object}, so it starts empty",
     "check its name",
+    code="StartsEmpty",
 )
 DATA_POLICY_IGNORED = warning(
     "DataPolicyIgnored", "x-swarmpy.data has no effect on volume {objects}, whose scope binds it"
@@ -109,13 +115,15 @@ VOLUME_SPLIT = risk(
     "VolumeSplit",
     "volume {object} has a separate copy on each node that runs {services}{reason_text}",
     "set its x-swarmpy.scope to pinned for a single copy, or to node to confirm this",
+    code="StartsEmpty",
 )
 OUTSIDE_WRITER = risk(
     "OutsideWriter",
     "container {container} on {node}, which is not a task, still writes to {object}; "
     "both will write at once, unless you stop it",
+    code="ConcurrentWriters",
 )
-NODES_NOT_SURVEYED = risk(
+NODES_NOT_SURVEYED = warning(
     "NodesNotSurveyed",
     "cannot tell whether {nodes} already has data of {source_text}; any there is not used",
 )
@@ -130,12 +138,14 @@ PATH_SPLIT = risk(
     "task that changes its node finds other data",
     "to accept that, mark it as disposable in x-swarmpy.data",
     meaning="Each node has its own copy of a host path, so a task that moves finds other data.",
+    code="StartsEmpty",
 )
 PATH_DATA_ELSEWHERE = risk(
     "PathDataElsewhere",
     "{objects} gets a separate copy of {path_text}; the data that other or earlier services wrote "
     "there stays on {nodes}",
     "to use that, let it run on that node",
+    code="StartsEmpty",
 )
 PATH_BOUND = note(
     "PathBound",
@@ -147,6 +157,7 @@ PATH_NOT_SHARED = risk(
     "{objects} and {others} each see a separate copy of {path_text}, because they are not on one "
     "node",
     "to share it, constrain them to the node that has the data",
+    code="StartsEmpty",
 )
 PATH_AWAITS_RESTART = warning(
     "PathAwaitsRestart",
@@ -157,6 +168,7 @@ PATH_NOT_BOUND = risk(
     "PathNotBound",
     "{object} can start on another node and find other data in {path}, because {reason_text}",
     "constrain it to one node",
+    code="StartsEmpty",
 )
 PATH_OF_OTHER_STACK = note("PathOfOtherStack", "{objects} and stack {stack} share {path}")
 VOLUME_KEPT = note(

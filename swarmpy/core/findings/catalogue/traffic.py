@@ -51,7 +51,7 @@ ROUTE_GETS_NO_REQUESTS = warning(
     "{owner} also serves {hosts_text}; this stack gets no requests for {urls} until that route is "
     "removed, or you give this stack's route a higher priority",
 )
-LAST_HOST_REMOVED = risk(
+LAST_HOST_REMOVED = warning(
     "LastHostRemoved",
     "route {object} loses its last working host, so requests for {hosts} will fail",
     "check the file's variables; to move to a new host, first deploy with both",
@@ -60,8 +60,26 @@ ROUTE_EXPOSED = risk(
     "RouteExposed",
     "route {object} now {effect_text}",
     "check that the file has not lost a line",
-    meaning="A route loses its last access restriction (`basic_auth`, `forward_auth` or `allow`), "
-    "or its TLS.",
+    meaning="A route loses its last access restriction (`basic_auth`, `forward_auth` or `allow`) "
+    "or its TLS, or a new route bypasses the restriction.",
+)
+BINDING_LOST = risk(
+    "BindingLost",
+    "port {port} of {object} was published only on {previous}, and now opens on {address}",
+    "check that the port has not lost its address",
+    code="PortExposed",
+)
+ROUTE_BYPASSED = risk(
+    "RouteBypassed",
+    "publishing port {port} of {object} lets clients bypass the login or the allowed addresses of "
+    "its route",
+    "publish it on 127.0.0.1 only",
+    code="PortExposed",
+)
+POLICY_REMOVED = risk(
+    "PolicyRemoved",
+    "network policy {object} is removed, which admits the connections that it blocks",
+    code="PortExposed",
 )
 HOST_RELEASED = warning(
     "HostReleased",
@@ -79,12 +97,12 @@ IPV6_CLIENTS_HIDDEN = note(
     "rules that trust private ranges admit them",
     "use an ingress route, or set x-swarmpy.proxy_protocol on the port",
 )
-NETWORK_CHANGED = risk(
+NETWORK_CHANGED = warning(
     "NetworkChanged",
     "{objects} move to another network, so requests between them fail until all are updated",
     "to avoid that, first add the new network, and remove the old one with a later deployment",
 )
-CALLERS_LOSE_NAME = risk(
+CALLERS_LOSE_NAME = warning(
     "CallersLoseName",
     "requests from {objects} to {alias} fail until they are updated, also if the deployment fails",
     "to avoid that, give {successor} the network alias {alias}",
@@ -94,7 +112,7 @@ WILDCARD_NEEDS_DNS_PROVIDER = warning(
     "route {object} {reason_text}",
     meaning="A wildcard certificate needs a DNS provider.",
 )
-INGRESS_PORTS_TAKEN = risk(
+INGRESS_PORTS_TAKEN = warning(
     "IngressPortsTaken",
     "service {object} takes {ports_text} over from the built-in ingress, which serves no routes "
     "there while the service exists",

@@ -66,12 +66,6 @@ class BindPlan:
     at_ms: int = 0
     """When the deployed mounts were read. A later move makes their nodes outdated."""
 
-    def findings_for(self, updated: Container[str]) -> Iterator[Finding]:
-        """Yield the findings. A missing source is a risk only for the `updated` services."""
-        for one in self.findings:
-            is_missing = one.code in {binds.BIND_SOURCE_MISSING.code, binds.DEVICE_MISSING.code}
-            yield demoted(one, unless=not is_missing or any(x in updated for x in one.objects))
-
 
 def plan_binds(
     spec: StackSpec, described: Iterable[BindSource], state: BindState, cluster: ClusterSnapshot
@@ -195,7 +189,8 @@ def _add_secret(plan: BindPlan, source: Source) -> None:
 
 def _add_placeholders(plan: BindPlan, source: Source, state: BindState) -> None:
     is_file = source.looks_like_file
-    is_new = not all(has_placeholder(use, state) for use in source.uses)
+    running = (use for use in source.uses if use.workload in state.deployed)
+    is_new = not all(has_placeholder(use, state) for use in running)
     for use in source.uses:
         risk = binds.SOURCE_ABSENT(source.name, effect=use_placeholder(use, is_file=is_file))
         plan.findings.append(demoted(risk, unless=is_new))

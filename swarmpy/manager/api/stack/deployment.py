@@ -11,15 +11,15 @@ from typing import Any, Protocol
 
 from swarmpy.core.allocator.gateways import settle_gateways
 from swarmpy.core.findings.catalogue.rollout import KUBERNETES_OBJECT_REPLACED
+from swarmpy.core.findings.catalogue.traffic import POLICY_REMOVED
+from swarmpy.core.findings.consent import Consent, in_request
 from swarmpy.core.findings.finding import merged
 from swarmpy.core.findings.policy import (
     NOTHING,
-    refuse,
-    refuse_for_stack,
-    unaccepted,
     unsilenced,
 )
 from swarmpy.core.model.file_versions import newest_of
+from swarmpy.core.stack.consent import deployment_consent
 from swarmpy.core.stack.image_choice import with_digests
 from swarmpy.core.stack.manual_changes import undone_scales, with_suspensions
 from swarmpy.core.stack.origin import running_revision, validate_origin
@@ -30,7 +30,7 @@ from swarmpy.core.storage.policy_changes import Expiry
 from swarmpy.core.storage.survey import Survey
 from swarmpy.core.validation.stack import validate_stack
 from swarmpy.errors import NotFound, PermissionDenied, StateConflict
-from swarmpy.manager.api.stack.node_images import node_digests
+from swarmpy.manager.api.stack.node_images import kept_digests, node_digests
 from swarmpy.manager.api.stack.request_kinds import WholeFile, kind_of
 from swarmpy.manager.api.stack.stack_changes import StackChanges
 from swarmpy.manager.api.stack.stack_preview import (
@@ -65,12 +65,14 @@ from swarmpy.manager.api.stack.upgrade_point import (
 from swarmpy.manager.api.workloads.cron_jobs import pin_cron_jobs
 from swarmpy.manager.api.workloads.stop import keep_stopped, start_deployed
 from swarmpy.manager.brokers.storage import StorageBroker
+from swarmpy.manager.consent import require_consent
 from swarmpy.manager.context import ManagerContext, WriteGuard
 from swarmpy.manager.controllers.apply_actions import apply_actions
 from swarmpy.manager.history import stack_revisions
 from swarmpy.manager.history.route_versions import route_changes
 from swarmpy.manager.history.service_revisions import verdict_of
 from swarmpy.manager.kubernetes.permissions import acting_as
+from swarmpy.manager.queries.confirmations import confirmations
 from swarmpy.manager.queries.networks import gateway_state
 from swarmpy.manager.queries.stack_ownership import (
     declared_objects,
@@ -119,21 +121,24 @@ class Origin(WriteGuard, Protocol):
 class ApiCall:
     """Implements Origin for a client's request."""
 
+    ctx: ManagerContext
     request: DeployStackRequest
     findings: list[Finding] = field(default_factory=list)
     silence: Sequence[str] = ()
     starts_stopped_services: bool = True
-    stack_fail_on: Sequence[str] = ()
+    consent: Consent = field(default_factory=Consent)
 
     def record(self, tx: Transaction, result: DeployStackResponse) -> None:
-        """The stack's revision is the only record."""
-        self.stack_fail_on = result.fail_on
+        """Store nothing, because the stack's revision is the only record."""
+        request = self.request
+        revisions = stack_revisions.revisions_of(tx.view, result.stack.id)
+        self.consent = deployment_consent(request, revisions, result.fail_on)
+        if request.dry_run:
+            self.findings += confirmations(tx, request, self.ctx.git_backend)
 
     def confirm(self) -> None:
         if not self.request.dry_run:
-            findings = unaccepted(unsilenced(self.findings, self.silence), self.request.accept)
-            refuse(findings, self.request.fail_on)
-            refuse_for_stack(findings, self.stack_fail_on)
+            require_consent(self.consent, unsilenced(self.findings, self.silence))
 
 
 @dataclass(frozen=True, slots=True)
@@ -157,7 +162,7 @@ class Intent:
     def report(self, finding: Finding) -> None:
         """Pass a finding to the origin, unless it is about a directory that no task has written."""
         if self.binds is None or finding.facts.get("previous") not in self.binds.unwritten:
-            self.origin.findings.append(finding)
+            self.origin.findings.append(in_request(finding, self.request))
 
 
 async def deploy(
@@ -168,13 +173,13 @@ async def deploy(
     backups: Callable[[], LeaderBackups] | None = None,
 ) -> DeployStackResponse:
     """Without the leader's `broker`, no node is asked, and bind mounts stay as they are."""
-    with reported_to(origin.findings.append):
+    with reported_to(lambda one: origin.findings.append(in_request(one, request))):
         intent = await resolve(ctx, broker, request, origin)
         if request.applies_variables:
             await _check_as_author(ctx, intent)
         if backups is not None and await _needs_restore_point(ctx, intent):
-            point = await make_point(backups(), request)
-            # What the nodes have reported may be a minute old by now.
+            point = await make_point(backups(), request.spec.name)
+            # What the nodes have reported may be outdated by now.
             intent = replace(await resolve(ctx, broker, request, origin), point=point)
     with reported_to(intent.report):
         if request.dry_run:
@@ -200,7 +205,7 @@ async def _check_as_author(ctx: ManagerContext, intent: Intent) -> None:
         return
     try:
         with acting_as(author, None), reported_to(lambda _repeated: None):
-            await ctx.dry_run(partial(plan, ctx, intent), ApiCall(DeployStackRequest(dry_run=True)))
+            await ctx.dry_run(partial(plan, ctx, intent))
     except PermissionDenied as error:
         raise PermissionDenied(
             f"the Compose file of {request.spec.name} is from {author.user}, so applying its "
@@ -231,7 +236,7 @@ async def resolve(
     own = kind.request
     survey = Survey()
     binds = None
-    digests = {}
+    digests: dict[str, str] = {}
     check_index = request.check_index
     if broker is not None:
         binds, check_index = await plan_storage(ctx, broker, kind, survey)
@@ -239,6 +244,7 @@ async def resolve(
         digests = await node_digests(ctx.store.view, broker, own, spec, survey)
         if kind.sets_backups:
             await note_disk_space(ctx.store.view, broker, binds or BindPlan(own.spec))
+    digests |= kept_digests(ctx.store.view, own)
     expiring = await expiring_snapshots(ctx, own.spec)
     return Intent(kind, origin, survey, binds, check_index, expiring, digests)
 
@@ -265,8 +271,7 @@ def plan(ctx: ManagerContext, intent: Intent, tx: Transaction) -> DeployStackRes
     fail_on = _record_fail_on(tx, stack, request)
     preview = preview_data(tx, spec, intent.survey)
     intent.kind.check_rest(tx.view, stack.id, spec, digests, preview)
-    updated = {one.name for _, one in planned.update_services}
-    for finding in (*(binds.findings_for(updated) if binds else ()), *preview.findings()):
+    for finding in (*(binds.findings if binds else ()), *preview.findings()):
         warn(finding)
     stack = record_colocation(tx, stack.id, spec, preview)
     is_needed = request.dry_run or may_change_order(planned)
@@ -320,10 +325,9 @@ def _record_fail_on(tx: Transaction, stack: Stack, request: DeployStackRequest) 
         return []
     declared = [value for value in request.spec.fail_on if value != NOTHING]
     both = sorted({*stack.fail_on, *declared})
-    if request.spec.fail_on or stack.was_guarded:
+    if request.spec.fail_on:
         with tx.stacks.edit(stack.id) as edited:
             edited.fail_on[:] = declared
-            edited.was_guarded = False
     return [] if request.fail_on or request.overrides_fail_on else both
 
 
@@ -422,6 +426,7 @@ def _apply(
         *released_hosts(tx, stack.id),
         *lost_hosts(tx, whole, stack.id),
         *lost_protection(tx, previous, stack.id),
+        *(POLICY_REMOVED(row.spec.name) for row in tx.network_policies.removed()),
         *missing_trusted_proxy(view, spec),
         *concurrent_deployment(request, revisions, planned),
         *broken_calls(view, planned),

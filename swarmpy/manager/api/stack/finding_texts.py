@@ -1,7 +1,7 @@
 """Renders a deployment's findings as text, for callers such as the SDK without `on_finding`."""
 
 from swarmpy.core.findings.catalogue import binds, protection, storage, traffic
-from swarmpy.core.findings.finding import KINDS, is_risk, sentence
+from swarmpy.core.findings.finding import KINDS, is_risk, kind_name, sentence
 from swarmpy.pb.control_pb2 import DeployStackRequest, DeployStackResponse
 from swarmpy.pb.findings_pb2 import FINDING_SEVERITY_NOTE
 from swarmpy.rpc.call_warnings import TEXT_MAX_BYTES, WARNINGS_MAX, warn
@@ -20,7 +20,7 @@ _IN_FORECASTS = (traffic.LOOPBACK_PORT_PUBLISHED, traffic.LOOPBACK_PORT_TAKEN)
 def report_as_text(request: DeployStackRequest, response: DeployStackResponse) -> None:
     """Fill the `*_notes` fields, and warn of the other findings unless the client reads them."""
     for index, one in enumerate(response.findings):
-        kind, text = KINDS.get(one.code), sentence(one)
+        kind, text = KINDS.get(kind_name(one)), sentence(one)
         if kind in _BIND_NOTES:
             response.bind_notes.append(text)
         elif kind in _VOLUME_NOTES and (request.dry_run or one.severity == FINDING_SEVERITY_NOTE):

@@ -1,4 +1,4 @@
-"""Chooses the images of new services whose data exists already.
+"""Chooses the images of services whose data exists already.
 
 After Docker Compose, the image that the data's node has under the tag has probably written that
 data. Tasks pull by digest, so after `stack rm` the node's tag may be older, and the volume's own
@@ -9,9 +9,10 @@ from collections import defaultdict
 from collections.abc import Collection, Iterator
 
 from swarmpy.core.container.images import images_of, resolvable_images
-from swarmpy.core.findings.catalogue.origin import TAG_MOVED_SINCE_REMOVAL
+from swarmpy.core.findings.catalogue.images import DIGEST_KEPT, TAG_MOVED_SINCE_REMOVAL
 from swarmpy.core.findings.catalogue.rollout import NODE_IMAGE_USED
 from swarmpy.core.model.volumes import data_kind
+from swarmpy.core.stack.image_choice import keeps_digest, settle_moved_tags
 from swarmpy.core.storage.binds.sources import workloads_of
 from swarmpy.core.storage.model import written_keys
 from swarmpy.core.storage.survey import Survey, copies_in
@@ -23,6 +24,19 @@ from swarmpy.pb.objects_pb2 import Volume
 from swarmpy.pb.specs_pb2 import StackSpec
 from swarmpy.rpc.call_warnings import warn
 from swarmpy.store.view import View
+
+
+def kept_digests(view: View, request: DeployStackRequest) -> dict[str, str]:
+    """Return the running digests that replace the request's, and report each moved tag."""
+    stacks = view.stacks.by("name", request.spec.name)
+    if not (stacks and request.keepable_images):
+        return {}
+    services = view.services.by("stack_id", stacks[0].id)
+    tasks = (task for row in services for task in view.tasks.by("service_id", row.id))
+    kept, findings = settle_moved_tags(request, services, tasks)
+    for finding in findings:
+        warn(finding)
+    return kept
 
 
 async def node_digests(
@@ -39,8 +53,9 @@ async def node_digests(
     for service, image, digest in _last_images(view, spec, survey):
         if image not in images or digest == request.image_digests.get(image):
             continue
-        if spec.resolve_image == "changed":
+        if keeps_digest(request, image):
             replacements[image] = digest
+            warn(DIGEST_KEPT(service, image=image))
         else:
             warn(TAG_MOVED_SINCE_REMOVAL(service, image=image))
     if not any(map(copies_in, survey.facts.values())):

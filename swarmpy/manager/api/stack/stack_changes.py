@@ -7,7 +7,6 @@ from functools import partial
 
 from swarmpy.core.container.images import NO_DIGESTS
 from swarmpy.core.findings.catalogue.storage import NAMESPACE_VOLUMES_KEPT
-from swarmpy.core.model.guard import is_guarded
 from swarmpy.core.model.service import dependency_wait, is_job, reports_rollback, runs_to_completion
 from swarmpy.core.model.volumes import is_derived
 from swarmpy.core.routes.hosts.host_claims import patterns_of
@@ -44,6 +43,7 @@ from swarmpy.manager.history.restoration import Restoration
 from swarmpy.manager.history.service_revisions import record_revision, reopen_verdict
 from swarmpy.manager.queries.git_sources import stop_following
 from swarmpy.manager.queries.image_pins import record_platforms
+from swarmpy.manager.queries.lost_values import warn_of_data_without_values
 from swarmpy.manager.queries.route_policies import policy_warnings
 from swarmpy.manager.queries.route_status import rivals_of, validate_route_certificates
 from swarmpy.manager.queries.stack_ownership import foreign_objects, is_claimed
@@ -217,7 +217,6 @@ class StackChanges:
             tx.stack_revisions.delete(revision.id)
         with tx.stacks.edit(stack.id) as edited:
             edited.source = ""
-            edited.was_guarded = is_guarded(stack)
             edited.times_emptied += 1
             edited.ClearField("fail_on")
         stop_following(tx, stack)
@@ -238,6 +237,7 @@ class StackChanges:
             reclaim_volume(self.tx, row)
         if kept := sorted(row.spec.name for row in volumes if not is_claimed(view, row)):
             warn(NAMESPACE_VOLUMES_KEPT(*kept))
+        warn_of_data_without_values(self.tx, stack, self.ctx.git_backend)
         if not stack.removing:
             record_user_action(self.ctx, self.tx, stack, "Removed", with_data=bool(claims))
 

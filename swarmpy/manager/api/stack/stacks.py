@@ -17,6 +17,7 @@ from swarmpy.manager.events import record_user_action
 from swarmpy.manager.history import stack_revisions
 from swarmpy.manager.queries.deployment_report import report_of
 from swarmpy.manager.queries.git_sources import git_state
+from swarmpy.manager.queries.lost_values import warn_of_data_without_values
 from swarmpy.manager.queries.service_status import service_lookup
 from swarmpy.manager.queries.stack_ownership import (
     has_foreign_content,
@@ -70,11 +71,11 @@ class Stacks:
         Raises:
             InvalidInput: the manifest is invalid, or would empty a secret.
             StateConflict: the stack has changed since the index of the request's plan, one of
-                its migrations is running, or a finding reaches `fail_on`.
+                its migrations is running, or it has a finding that the request refuses.
         """
         broker = None if self._broker is None else self._broker()
         response = await deploy(
-            self._ctx, broker, request, origin or ApiCall(request), self._backups
+            self._ctx, broker, request, origin or ApiCall(self._ctx, request), self._backups
         )
         report_as_text(request, response)
         return response
@@ -110,6 +111,7 @@ class Stacks:
             found, changes = tx.view.stacks.resolve(request.stack), StackChanges(self._ctx, tx)
             is_kept = _keeps_namespace(tx.view, found)
             (changes.empty if is_kept else changes.remove)(found, volumes=request.volumes)
+            warn_of_data_without_values(tx, found, self._ctx.git_backend)
             if not found.removing:
                 record_user_action(self._ctx, tx, found, "Removed", with_data=request.volumes)
             removed = (row.id for _, row in tx.services.written() if row.removing)

@@ -2,28 +2,24 @@
 
 import asyncio
 from collections.abc import Iterator
-from typing import Final
 
 from swarmpy.core.container.images import canonical_repository, digests_for, new_images
 from swarmpy.core.findings.catalogue.protection import (
     NO_RESTORE_POINT,
     RESTORE_POINT_MADE,
     RESTORE_POINT_PLANNED,
-    RESTORE_POINT_UPLOADING,
     UPGRADE_WITHOUT_REPOSITORY,
 )
 from swarmpy.core.findings.finding import demoted
-from swarmpy.core.findings.policy import at_least, unaccepted, unsilenced
 from swarmpy.core.model.pod import all_containers
 from swarmpy.core.model.service import phase
 from swarmpy.core.model.task import is_serving
 from swarmpy.core.stack.plan import StackPlan
 from swarmpy.core.status.restore_point import way_back
-from swarmpy.errors import NotLeader, StateConflict, SwarmPyError
+from swarmpy.errors import NotLeader, SwarmPyError
 from swarmpy.manager.storage.backups.scheduler import LeaderBackups
 from swarmpy.pb.backups_pb2 import BEFORE_DEPLOY_ALWAYS, BEFORE_DEPLOY_NEVER, UpgradePoint
 from swarmpy.pb.control_pb2 import DeployStackRequest
-from swarmpy.pb.findings_pb2 import Finding
 from swarmpy.pb.objects_pb2 import CronJob, Service, Stack
 from swarmpy.pb.restore_points_pb2 import RESTORE_POINT_TRIGGER_UPGRADE, RestorePoint
 from swarmpy.pb.specs_pb2 import StackSpec
@@ -31,9 +27,6 @@ from swarmpy.pb.types_pb2 import PULL_POLICY_NEVER
 from swarmpy.rpc.call_warnings import warn
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
-
-WAIT_S: Final = 60.0
-"""How long a deployment waits for its restore point."""
 
 
 def may_need_point(view: View, request: DeployStackRequest) -> bool:
@@ -68,56 +61,31 @@ def plan_point(
     return bool(data.members)
 
 
-async def make_point(backups: LeaderBackups, request: DeployStackRequest) -> RestorePoint | None:
-    """Return a new restore point, or warn and return None.
+async def make_point(backups: LeaderBackups, stack: str) -> RestorePoint | None:
+    """Return a new restore point, however long it takes. If it fails, report a risk.
 
-    Raises NotLeader, or StateConflict if the request's `fail_on` refuses that warning.
+    Raises NotLeader.
     """
-    point, finding = await _wait_for_point(backups, request.spec.name)
-    refusable = unaccepted(unsilenced([finding], request.spec.silence), request.accept)
-    if at_least(refusable, request.fail_on):
-        # No plan shows this finding, so the error has to give its text.
-        raise StateConflict(
-            f"nothing was deployed: --fail-on refuses {finding.code}: {finding.message}",
-            remedy=f"run swarmpy stack backup {request.spec.name}, and deploy with --no-backup",
-            fields={"codes": finding.code},
-        )
-    warn(finding)
-    return point
 
-
-async def _wait_for_point(
-    backups: LeaderBackups, stack: str
-) -> tuple[RestorePoint | None, Finding]:
-    """Once the nodes have copied the data, the upload may outlast the wait."""
-    captured: list[RestorePoint] = []
-
-    async def create() -> SwarmPyError | None:
+    async def create() -> RestorePoint | SwarmPyError:
         try:
-            await backups.points.create(
-                stack, RESTORE_POINT_TRIGGER_UPGRADE, on_captured=captured.append
-            )
+            return await backups.points.create(stack, RESTORE_POINT_TRIGGER_UPGRADE)
         except SwarmPyError as error:
             return error
-        return None
 
     task = backups.start(create)
     try:
-        await asyncio.wait([task], timeout=WAIT_S)
+        await asyncio.wait([task])
     finally:
-        if not captured:
-            task.cancel()  # it would save what the new version has written
+        task.cancel()  # the caller may have given up
     if task.cancelled():
         raise NotLeader.ask("")
-    if task.done() and (error := task.result()):
-        return None, NO_RESTORE_POINT(stack, reason_text=error.message, remedy_text=error.remedy)
-    if not captured:
-        reason = f"its data was not copied within {WAIT_S:g} s"
-        remedy = f"before an upgrade, run swarmpy stack backup {stack} and deploy with --no-backup"
-        return None, NO_RESTORE_POINT(stack, reason_text=reason, remedy_text=remedy)
-    [point] = captured
-    kind = RESTORE_POINT_MADE if task.done() else RESTORE_POINT_UPLOADING
-    return point, kind(stack, id=point.id)
+    result = task.result()
+    if isinstance(result, SwarmPyError):
+        warn(NO_RESTORE_POINT(stack, reason_text=result.message, remedy_text=result.remedy))
+        return None
+    warn(RESTORE_POINT_MADE(stack, id=result.id))
+    return result
 
 
 def record_point(tx: Transaction, point: RestorePoint) -> None:

@@ -2,6 +2,7 @@
 
 from functools import partial
 
+from swarmpy.core.findings.catalogue.values import STORED_VALUE_EMPTIED
 from swarmpy.core.stack.stored_inputs import VARIABLES_FORMAT, validate_variables
 from swarmpy.core.validation.stack import validate_stack
 from swarmpy.errors import InvalidInput, NotFound
@@ -18,6 +19,7 @@ from swarmpy.pb.stack_variables_pb2 import (
     UpdateStackVariablesRequest,
     UpdateStackVariablesResponse,
 )
+from swarmpy.rpc.call_warnings import warn
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
 
@@ -71,6 +73,8 @@ class Variables:
         values = {**readable_values(view, stack), **request.values}
         values = {name: value for name, value in values.items() if name not in removed}
         validate_variables(values)
+        for name in _emptied(request, view, ctx):
+            warn(STORED_VALUE_EMPTIED(name, stack=stack))
         sources = view.git_sources.by("name", stack)
         for source in sources:
             from swarmpy.manager.git.settings import replace_variables  # noqa: PLC0415  rarely needed
@@ -89,6 +93,18 @@ class Variables:
         return UpdateStackVariablesResponse(
             created_stack=not view.stacks.by("name", stack), follows_git=bool(sources)
         )
+
+
+def _emptied(request: UpdateStackVariablesRequest, view: View, ctx: ManagerContext) -> list[str]:
+    """Return the variables whose stored value a request replaces with an empty one."""
+    empty = {name for name, value in request.values.items() if not value.strip()}
+    if not empty:
+        return []
+    stored = dict(readable_values(view, request.stack))
+    for source in view.git_sources.by("name", request.stack):
+        if source.secrets.variables:
+            stored |= ctx.git_backend().unexpanded_values(source.secrets.variables)
+    return sorted(name for name in empty if stored.get(name, "").strip())
 
 
 def _require_stack(view: View, name: str) -> None:

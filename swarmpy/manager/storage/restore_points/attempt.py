@@ -1,7 +1,7 @@
 """Makes one restore point: captures the members, pins the revision, and uploads the copies."""
 
 import asyncio
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from contextlib import AsyncExitStack
 from typing import Final
 
@@ -70,7 +70,6 @@ class SetAttempt:
         self,
         transfers: TransferBroker,
         pause_locks: Mapping[str, asyncio.Lock],
-        on_captured: Callable[[RestorePoint], None] | None,
     ) -> RestorePoint:
         """Return the point. If one upload fails, the others finish before its error is raised."""
         capture = Capture(self._ctx, pause_locks)
@@ -86,8 +85,6 @@ class SetAttempt:
             self._describe(capture)
             await self._ctx.write(self._pin_revisions)
             self._is_captured = True
-            if on_captured is not None:
-                on_captured(self._point)
             async with raising_first_error() as group:
                 uploads = [
                     group.create_task(self._upload(member, locks[member.key]))

@@ -2,7 +2,6 @@
 
 import asyncio
 from collections import defaultdict
-from collections.abc import Callable
 from copy import deepcopy
 from functools import partial
 from typing import Final
@@ -70,12 +69,10 @@ class RestorePoints:
         trigger: RestorePointTrigger.ValueType,
         *,
         hold_id: str = "",
-        on_captured: Callable[[RestorePoint], None] | None = None,
     ) -> RestorePoint:
         """Make a restore point now. The call may be cancelled.
 
         The stack's volumes that `hold_id` holds are members, whatever their settings.
-        `on_captured` gets the point without its snapshots, when only the uploads remain.
         If a manual one fails, the members are saved separately, and the error says so.
 
         Raises:
@@ -86,7 +83,7 @@ class RestorePoints:
         stack = self._ctx.store.view.stacks.resolve(stack_name)
         attempt = SetAttempt(self._ctx, self._attempts, stack, trigger, hold_id)
         try:
-            point = await attempt.run(self._transfers, self._pause_locks, on_captured)
+            point = await attempt.run(self._transfers, self._pause_locks)
         except NotLeader:
             raise
         except SwarmPyError as error:

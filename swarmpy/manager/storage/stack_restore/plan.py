@@ -10,6 +10,9 @@ from swarmpy.core.findings.catalogue.fallback import (
     OLD_VERSION_ON_CHANGED_DATA,
     RESTORE_POINT_AVAILABLE,
 )
+from swarmpy.core.findings.catalogue.images import MAJOR_VERSION_CHANGED
+from swarmpy.core.findings.consent import in_request
+from swarmpy.core.findings.finding import kind_name
 from swarmpy.core.model.binds import is_within
 from swarmpy.core.model.volumes import (
     data_kind,
@@ -59,8 +62,9 @@ from swarmpy.rpc.call_warnings import reported_to, warn
 from swarmpy.store.transaction import Transaction
 
 _ABOUT_CURRENT_DATA: Final = frozenset(
-    kind.code
+    kind.name
     for kind in (
+        MAJOR_VERSION_CHANGED,
         OLD_VERSION_ON_CHANGED_DATA,
         storage.DATA_DIRECTORY_CHANGED,
         storage.DATA_HIDDEN,
@@ -108,7 +112,7 @@ async def plan_and_begin(
             changes = (await ctx.dry_run(partial(deployment.plan, ctx, intent))).changes
         for finding in findings:
             if _applies_to(response, finding):
-                warn(finding)
+                warn(in_request(finding, request))
     if not request.dry_run:
         response = await ctx.write(decide)
     response.changes.extend(changes)
@@ -119,9 +123,9 @@ def _applies_to(plan: RestoreStackResponse, finding: Finding) -> bool:
     """A deployment's plan does not know that the restore fills the volumes that it mounts."""
     if finding.code == RESTORE_POINT_AVAILABLE.code:
         return False
-    if finding.code in _ABOUT_CURRENT_DATA:
+    if kind_name(finding) in _ABOUT_CURRENT_DATA:
         return bool(plan.obstacles)  # some of the current data may then stay
-    if finding.code != storage.STARTS_EMPTY.code:
+    if kind_name(finding) != storage.STARTS_EMPTY.name:
         return True
     source = finding.facts.get("source", "")
     return not any(is_within(source, one.volume) for one in plan.restore.volumes)

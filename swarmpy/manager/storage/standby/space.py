@@ -5,7 +5,6 @@ from contextlib import suppress
 from typing import Final
 
 from swarmpy.core.findings.catalogue.protection import NO_ROOM_FOR_POOL
-from swarmpy.core.findings.finding import demoted
 from swarmpy.core.model.kubernetes.kubernetes_index import kind_term
 from swarmpy.core.storage.standby.quota import PoolLimit
 from swarmpy.core.storage.standby.sizing import host_room_bytes, initial_bytes
@@ -63,9 +62,9 @@ async def warn_of_missing_room(view: View, broker: StorageBroker, stack: StackSp
     for spec in (spec for spec in stack.volumes if spec.HasField("standby")):
         row, size_bytes = find(spec.name) or Volume(), initial_bytes(spec.standby.pool_bytes)
         if row.standby.source_pool.total_bytes < size_bytes:
-            wanted.append((spec.name, spec.standby, row, size_bytes))
+            wanted.append((spec.name, row, size_bytes))
     disks = await broker.engine_disks(list(view.nodes)) if wanted else {}
-    for name, policy, row, size_bytes in wanted if disks else ():
+    for name, row, size_bytes in wanted if disks else ():
         rooms = {
             key: host_room_bytes(one.free_bytes, one.total_bytes) for key, one in disks.items()
         }
@@ -80,5 +79,4 @@ async def warn_of_missing_room(view: View, broker: StorageBroker, stack: StackSp
             cause = "no second node has room for it"
         else:
             continue
-        finding = NO_ROOM_FOR_POOL(name, size_mib=size_bytes >> 20, reason_text=cause)
-        warn(demoted(finding, unless=bool(row.node_ids) and row.spec.standby != policy))
+        warn(NO_ROOM_FOR_POOL(name, size_mib=size_bytes >> 20, reason_text=cause))

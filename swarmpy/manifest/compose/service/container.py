@@ -110,6 +110,8 @@ def read_container(
         cap_drop=unique(name.upper() for name in service.texts("cap_drop")),
         extra_hosts=read_extra_hosts(service),
     )
+    if service.has("pull_policy") and container.pull_policy == PULL_POLICY_IF_NOT_PRESENT:
+        context.kept_images.add(container.image)
     mounts, data = read_mounts(service, declarations.volumes, context)
     container.mounts.extend(mounts)
     container.data.update(data)

@@ -37,16 +37,19 @@ def read_environment(service: Reader, context: Context) -> dict[str, str]:
     not a template of the swarm stay literal, as in Compose.
     """
     positions = service.pair_positions("environment")
+    written = service.pairs("environment")
     declared = {
         name: context.variable(name, positions[name], Purpose.ENVIRONMENT)
         if value is None
         else value
-        for name, value in service.pairs("environment").items()
+        for name, value in written.items()
     }
     place, path = service.position_of("environment"), service.path_of("environment")
     for name, value in declared.items():
         if describe_characters(name):
             service.problems.warn(place, path, f"the name {name!r} may be mistyped", POSSIBLE_TYPO)
+        if not value and written[name] is None:
+            service.problems.empty_variables.add((name, path))
         if value is None and context.is_text_only:  # the user's shell is not available
             remedy = f"set {name} under Variables, give it a value, or remove it"
             service.error("environment", f"variable {name} is not set", remedy=remedy)
