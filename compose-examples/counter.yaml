@@ -20,5 +20,3 @@ services:
       placement: {constraints: ["node.labels.disk != slow"]}
 volumes:
   data: {}
-x-swarmpy:
-  resolve_image: changed  # a moved tag upgrades nothing

@@ -14,5 +14,3 @@ volumes:
   data:
     labels: {backup: daily}
     x-swarmpy: {scope: slot}
-x-swarmpy:
-  resolve_image: changed  # a moved tag upgrades nothing

@@ -6,7 +6,7 @@ import os
 import signal
 import tempfile
 from collections import Counter
-from collections.abc import Generator
+from collections.abc import Generator, Iterator
 from itertools import chain
 from pathlib import Path
 
@@ -14,6 +14,7 @@ import pytest
 from hypothesis import HealthCheck, settings
 
 import swarmpy  # noqa: F401  before any test imports gRPC, which reads its settings only then
+from swarmpy.client.transport.consent import accepting
 from tests.release.checkout import NO_HISTORY
 
 SLOWEST_FILES = 8
@@ -146,6 +147,14 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
         terminalreporter.write_line(
             f"SWARMPY_NO_SKIPS is set, but {len(skipped)} tests were skipped", red=True
         )
+
+
+@pytest.fixture(autouse=True)
+def accepted_risks(request: pytest.FixtureRequest) -> Iterator[None]:
+    """Apply the marker `accepts`, for a test of what happens once a risk has been taken."""
+    items = [item for marker in request.node.iter_markers("accepts") for item in marker.args]
+    with accepting(items):
+        yield
 
 
 def pytest_runtest_logfinish() -> None:

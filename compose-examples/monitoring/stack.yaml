@@ -40,5 +40,3 @@ secrets:
 
 volumes:
   prometheus:
-x-swarmpy:
-  resolve_image: changed  # a moved tag upgrades nothing

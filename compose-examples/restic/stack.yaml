@@ -13,5 +13,3 @@ volumes:
   data:
     x-swarmpy:
       backup: {schedule: "${BACKUP_SCHEDULE:-@hourly}", keep: {hourly: 24, daily: 14}}
-x-swarmpy:
-  resolve_image: changed  # a moved tag upgrades nothing

@@ -8,7 +8,7 @@ from swarmpy.errors import SwarmPyError
 stack, file = sys.argv[1:]
 try:
     with SyncClient.connect() as client:
-        deployment = client.deploy_stack(stack, file, fail_on="risk")
+        deployment = client.deploy_stack(stack, file)
         for change in deployment.changes:
             print(change.action, change.kind, change.name)
         outcome = client.wait_outcome(deployment)

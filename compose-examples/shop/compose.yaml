@@ -20,5 +20,3 @@ services:
       start_period: 1m
 volumes:
   data:
-x-swarmpy:
-  resolve_image: changed  # a moved tag upgrades nothing

@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Sequence
 from functools import partial
 
-from swarmpy.core.container.images import digests_for, images_of, repository_of
+from swarmpy.core.container.images import digests_for, images_of
 from swarmpy.core.findings.catalogue import traffic
 from swarmpy.core.findings.catalogue.fallback import OLD_VERSION_ON_CHANGED_DATA
 from swarmpy.core.findings.catalogue.rollout import NEXT_COMMIT_REVERTS
@@ -25,6 +25,7 @@ from swarmpy.core.stack.exposure import exposed_ports
 from swarmpy.core.status.fallback import blocking_changes, describe_changes
 from swarmpy.core.status.replicas import Replicas
 from swarmpy.core.status.restore_point import way_back
+from swarmpy.core.storage.changes import programs_of
 from swarmpy.core.storage.model import Location, data_of, written_keys
 from swarmpy.core.storage.sharing import concurrent_writers
 from swarmpy.core.storage.volumes.binding import concurrency
@@ -52,6 +53,7 @@ def warn_of_service_changes(tx: Transaction) -> None:
     def find(key: str) -> Volume | None:
         return written.get(key) or stored(key)
 
+    removed = [old for old, new in tx.services.written() if old and phase(new).is_leaving]
     for old, new in tx.services.written():
         if rules_of(new.spec).is_kubernetes or phase(new).is_leaving or (old and old.removing):
             continue
@@ -59,7 +61,7 @@ def warn_of_service_changes(tx: Transaction) -> None:
         for finding in concurrent_writers(old, new, find, stack) if is_workload(new) else ():
             warn(finding)
         _warn_of_changed_data(tx.view, old, new)
-        _warn_of_exposed_ports(tx, old, new)
+        _warn_of_exposed_ports(tx.view, old, new, removed)
         if old is None or old.spec.task != new.spec.task:
             tasks = tx.view.tasks.by("service_id", new.id)
             if rules_of(new.spec).is_docker and concurrency(new):
@@ -75,23 +77,19 @@ def _warn_of_unretained_volumes(tx: Transaction) -> None:
         warn(SLOT_VOLUMES_DELETED(*names))
 
 
-def _warn_of_exposed_ports(tx: Transaction, old: Service | None, new: Service) -> None:
-    """A new service is compared with those that it may replace under another name."""
+def _warn_of_exposed_ports(
+    view: View, old: Service | None, new: Service, removed: Sequence[Service]
+) -> None:
+    """A new service is compared with the `removed` ones of the same program."""
     if old is not None and old.spec.endpoint == new.spec.endpoint:
         return
-    routes = [row.spec for row in tx.view.routes.by("stack_id", new.stack_id)]
-    for earlier in [old] if old is not None else _replaced_by(tx, new):
+    predecessors = (
+        [old] if old else [one for one in removed if programs_of(one) == programs_of(new)]
+    )
+    for earlier in predecessors:
+        routes = [row.spec for row in view.routes.by("stack_id", new.stack_id)]
         for finding in exposed_ports(earlier.spec, new.spec, routes):
             warn(finding)
-
-
-def _replaced_by(tx: Transaction, new: Service) -> Iterator[Service]:
-    """Yield the services of the same program that the transaction removes."""
-    programs = set(map(repository_of, images_of(new.spec.task)))
-    for old, written in tx.services.written():
-        is_removed = old is not None and phase(written).is_leaving
-        if is_removed and programs == set(map(repository_of, images_of(written.spec.task))):
-            yield written
 
 
 def _warn_of_changed_data(view: View, old: Service | None, new: Service) -> None:

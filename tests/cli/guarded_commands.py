@@ -1,4 +1,4 @@
-"""Every command of the CLI, by whether it can delete data, end a service or open access."""
+"""Every command of the CLI, by whether it can delete data, end a service or have a risk."""
 
 from typing import NamedTuple
 
@@ -9,6 +9,7 @@ class Case(NamedTuple):
     shown: str
     before: tuple[str, ...] = ()
     files: dict[str, str] = {}  # noqa: RUF012
+    accepted: str = ""
 
 
 def deploy(file):
@@ -33,35 +34,21 @@ spec:
     spec: {containers: [{name: api, image: web:1}]}
 """
 API = {"off.yaml": SCALED_TO_0, "on.yaml": SCALED_TO_0.replace("replicas: 0", "replicas: 1")}
-NODE_PORT = """
-apiVersion: v1
-kind: Service
-metadata: {name: open, namespace: shop}
-spec: {type: NodePort, selector: {app: api}, ports: [{port: 80}]}
-"""
 WITH_API = ("apply -f on.yaml --wait",)
 WITH_SECRET = ("create -n shop secret generic k --from-literal k=only",)
 OTHER_SECRET = {
     "secret.yaml": "{apiVersion: v1, kind: Secret, metadata: {name: k, namespace: shop}, "
     "stringData: {k: other}}"
 }
-ADMINER = {
-    "more.yaml": "include: [shop.yaml]\nservices: {adminer: {image: web:1, ports: ['88:80']}}"
-}
-PORT_CLOSED = (
-    "service update --publish-add 5432:5432 shop_db -y",
-    "service update --publish-rm 5432 shop_db",
-)
 DATA, STOP, REMOVE = (
-    "delete the data of volume shop_data",
-    "stop service shop_web",
-    "remove service shop_web",
+    "deletes the data of volume shop_data",
+    "stops service shop_web",
+    "removes service shop_web",
 )
-OPEN = "open access to port 5432/tcp of service shop_db"
 
 ASKS = [
-    Case("stack stop", "shop -d", "stop service shop_"),
-    Case("stack rm", "shop -d", "remove service shop_"),
+    Case("stack stop", "shop -d", "stops service shop_"),
+    Case("stack rm", "shop -d", "removes service shop_"),
     Case("stack rm", "shop -d --volumes", DATA),
     Case("stack env set", "shop PASSWORD=two", "variable PASSWORD"),
     Case("stack env rm", "shop PASSWORD", "variable PASSWORD"),
@@ -82,12 +69,10 @@ ASKS = [
     Case("service stop", "shop_web -d", STOP),
     Case("service scale", "shop_web=0 -d", STOP),
     Case("service update", "shop_web -d --replicas 0", STOP),
-    Case("service update", "shop_db -d --publish-add 5432:5432", OPEN),
-    Case("service rollback", "shop_db -d", OPEN, before=PORT_CLOSED),
     Case("service rm", "shop_web -d", REMOVE),
-    Case("cronjob suspend", "shop_report", "stop cron job shop_report"),
-    Case("cronjob update", "shop_report --suspend", "stop cron job shop_report"),
-    Case("cronjob rm", "shop_report", "remove cron job shop_report"),
+    Case("cronjob suspend", "shop_report", "stops cron job shop_report"),
+    Case("cronjob update", "shop_report --suspend", "stops cron job shop_report"),
+    Case("cronjob rm", "shop_report", "removes cron job shop_report"),
     Case("volume rm", "shop_data", DATA, before=("service rm shop_db -y",)),
     Case("secret rm", "shop_key", "secret shop_key", ("secret create key - --stack shop",)),
     Case(
@@ -99,18 +84,12 @@ ASKS = [
     Case("secret rm", "shop_k", "secret shop_k", WITH_SECRET),
     Case("kubectl delete", "-n shop secret k", "secret shop_k", WITH_SECRET),
     Case("kubectl apply", "-f secret.yaml", "secret shop_k", WITH_SECRET, OTHER_SECRET),
-    Case("stack deploy", deploy("more.yaml"), "port 80/tcp of service shop_adminer", files=ADMINER),
     Case("config rm", "shop_key", "config shop_key", ("config create key - --stack shop",)),
     Case(
-        "balancer create",
-        "open --selector app=api --port 8080@80 --network pods",
-        "port 80/tcp of load balancer open",
-        before=WITH_API,
-        files=API,
+        "kubectl delete", "namespace shop --now", "service shop_db", accepted="--accept ValueLost"
     ),
-    Case("kubectl delete", "namespace shop --now", "service shop_db"),
     Case("kubectl delete", "-n shop deployment web --now", REMOVE),
-    Case("kubectl delete", "-f on.yaml --now", "remove service shop_api", WITH_API, API),
+    Case("kubectl delete", "-f on.yaml --now", "removes service shop_api", WITH_API, API),
     Case("kubectl scale", "-n shop deployment web --replicas 0", STOP),
     Case("kubectl patch", """-n shop deployment web -p '{"spec": {"replicas": 0}}'""", STOP),
     Case(
@@ -119,23 +98,8 @@ ASKS = [
         STOP,
         files={"editor": "#!/bin/sh\nsed -i 's/^  replicas: 1/  replicas: 0/' \"$1\"\n"},
     ),
-    Case("kubectl apply", "-f off.yaml", "stop service shop_api", WITH_API, API),
-    Case("kubectl replace", "-f off.yaml", "stop service shop_api", WITH_API, API),
-    Case(
-        "kubectl create",
-        "-f open.yaml",
-        "port 80/tcp",
-        WITH_API,
-        API | {"open.yaml": NODE_PORT},
-    ),
-    Case(
-        "kubectl expose",
-        "-n shop deployment api --port 80 --type NodePort",
-        "port 80/tcp",
-        before=WITH_API,
-        files=API,
-    ),
-    Case("kubectl rollout undo", "-n shop deployment/db", OPEN, before=PORT_CLOSED),
+    Case("kubectl apply", "-f off.yaml", "stops service shop_api", WITH_API, API),
+    Case("kubectl replace", "-f off.yaml", "stops service shop_api", WITH_API, API),
 ]
 
 ASKS_ELSEWHERE = {
@@ -146,6 +110,16 @@ ASKS_ELSEWHERE = {
     "volume prune-diverged",
 }
 """They need a Git server, a repository or a failover, and have tests of their own."""
+
+ASKS_ABOUT_RISKS = {
+    "balancer create",
+    "config update",
+    "service create",
+    "service restart",
+    "service rollback",
+    "stack restart",
+}
+"""They neither delete nor stop anything. See commands/test_risks.py."""
 
 
 def named(text):
@@ -172,12 +146,13 @@ NEVER_ASKS = {
         kubectl: get describe diff wait logs cluster-info config version explain api-resources
     """),
     "It adds or starts something, and what ran keeps running or is replaced.": named("""
-        rebalance; stack: backup restart start;
-        service: create pause resume promote restart start; cronjob: create run resume;
-        config: create update; secret: create; image: push; registry: login;
+        rebalance; stack: backup start;
+        service: pause resume promote start; cronjob: create run resume;
+        config: create; secret: create; image: push; registry: login;
         network: create attach; balancer: select weigh; ingress: acme; repository: add;
         volume: create backup; notify: add; kubectl: run autoscale label annotate;
-        kubectl rollout: pause resume restart; kubectl set: image env resources selector
+        kubectl: create expose;
+        kubectl rollout: pause resume restart undo; kubectl set: image env resources selector
     """),
     "It runs the user's own program, or opens a connection for the user alone.": named("""
         service: run exec; task: exec; kubectl: exec attach cp port-forward proxy

@@ -8,19 +8,10 @@ import pytest
 import typer.main
 
 from swarmpy import SyncClient
-from swarmpy.cli.guard import needs_confirmation
 from swarmpy.cli.main import app
 from swarmpy.client.deploy.stored_inputs import stored_values
-from swarmpy.pb.effects_pb2 import (
-    EFFECT_KIND_DELETES_DATA,
-    EFFECT_KIND_DELETES_VALUE,
-    EFFECT_KIND_OPENS_ACCESS,
-    EFFECT_KIND_REMOVES,
-    EFFECT_KIND_STOPS,
-    Effect,
-)
 from swarmpy.pb.standby_pb2 import DivergedCopy
-from tests.cli.guarded_commands import ASKS, ASKS_ELSEWHERE, NEVER_ASKS
+from tests.cli.guarded_commands import ASKS, ASKS_ABOUT_RISKS, ASKS_ELSEWHERE, NEVER_ASKS
 from tests.support.person import Person
 
 pytestmark = pytest.mark.slow
@@ -75,7 +66,7 @@ def commands():
 
 def test_every_command_is_classified_and_can_be_answered():
     has_yes = commands()
-    asking = {case.command for case in ASKS} | ASKS_ELSEWHERE
+    asking = {case.command for case in ASKS} | ASKS_ELSEWHERE | ASKS_ABOUT_RISKS
     others = [name for names in NEVER_ASKS.values() for name in names]
     assert sorted([*asking, *others]) == sorted(has_yes)
     assert [name for name in asking if not has_yes[name]] == []
@@ -112,7 +103,7 @@ def test_a_guarded_stack_needs_an_answer(shell, swarm, person, monkeypatch, case
     assert case.shown in refused.stderr
     assert len(person.questions) == 1
     assert stored(swarm) == before
-    shell(f"{line} --yes")
+    shell(f"{line} --yes {case.accepted}")
     assert len(person.questions) == 1
     assert stored(swarm) != before
 
@@ -122,24 +113,27 @@ def test_a_guarded_stack_needs_an_answer(shell, swarm, person, monkeypatch, case
     [
         ("stack stop shop -d", False),
         ("stack rm shop --volumes", True),
-        ("stack env rm shop PASSWORD", False),
+        ("stack env rm shop PASSWORD", True),
         ("service update -d --publish-add 5432:5432 shop_db", False),
         ("stack env set shop PASSWORD=two", True),
         ("delete namespace shop", True),
     ],
 )
-def test_another_stack_asks_only_about_data_and_unnamed_deletions(shell, person, line, is_asked):
+def test_another_stack_asks_only_about_deletions(shell, person, line, is_asked):
     deploy(shell, SHOP)
     shell(line, code=6 if is_asked else 0)
     assert len(person.questions) == is_asked
 
 
 @pytest.mark.parametrize("has_data", [False, True])
-def test_a_namespace_asks_before_it_takes_the_passwords_of_data_that_stays(shell, person, has_data):
+def test_a_script_does_not_delete_the_passwords_of_data_that_stays(shell, has_data):
     deploy(shell, SHOP if has_data else "services: {web: {image: web:1}}")
     shell("secret create key - --stack shop")
     shown = shell("delete namespace shop", code=6 if has_data else 0).stderr
     assert ("secret shop_key, variable PASSWORD" in shown) == has_data
+    if has_data:
+        assert "PASSWORD" in shell("stack env ls shop").stdout
+        shell("delete namespace shop --accept ValueLost:shop")
 
 
 SLOTS = """
@@ -201,11 +195,8 @@ def test_silence_never_deletes_what_a_removal_has_kept(shell, person, keeps_vari
     if keeps_variables:
         lines += ["delete namespace shop", "stack env rm shop PASSWORD"]
     for line in lines:
-        assert "guarded" in shell(line, code=6).stderr
+        assert "[Deletes" in shell(line, code=6).stderr
     assert "shop_data" in shell("volume ls").stdout
-
-    deploy(shell, SHOP)
-    assert "guarded" not in shell("stack rm shop --volumes", code=6).stderr
 
 
 def test_a_changed_config_map_asks_nothing(shell, person):
@@ -221,7 +212,7 @@ def test_a_rollback_that_drops_a_routes_restriction_needs_an_answer(shell, perso
     deploy(shell, site % "port: 80")
     deploy(shell, site % "port: 80, allow: [10.0.0.0/8]")
     person.answer = False
-    assert "open access to route shop_web" in shell("stack rollback shop -d", code=6).stderr
+    assert "RouteExposed:shop_web" in shell("stack rollback shop -d", code=6).stderr
     shell("stack rollback shop -d --accept RouteExposed")
     assert len(person.questions) == 1
 
@@ -233,7 +224,7 @@ def test_an_open_route_beside_a_restricted_one_needs_an_answer(shell, person):
     person.answer = False
     Path("shop.yaml").write_text(site % f"{restricted}, {{host: b.test, port: 80}}")
     line = "stack deploy shop -c shop.yaml -d --resolve-image never"
-    assert "open access to route shop_web-2" in shell(line, code=6).stderr
+    assert "RouteExposed:shop_web-2" in shell(line, code=6).stderr
 
 
 def test_a_name_is_not_taken_for_the_id_of_other_data(shell, swarm, person):
@@ -288,20 +279,3 @@ def test_a_stop_a_start_and_a_removal_name_their_user(shell):
         ("shop_web", "Removed", "removed by system:admin"),
         ("shop", "Removed", "removed with its data by system:admin"),
     ]
-
-
-@pytest.mark.parametrize(
-    ("kind", "always_asks"),
-    [
-        (EFFECT_KIND_DELETES_DATA, True),
-        (EFFECT_KIND_DELETES_VALUE, False),
-        (EFFECT_KIND_REMOVES, False),
-        (EFFECT_KIND_STOPS, False),
-        (EFFECT_KIND_OPENS_ACCESS, False),
-    ],
-)
-def test_the_decision(kind, always_asks):
-    assert needs_confirmation(Effect(kind=kind)) is always_asks
-    assert not needs_confirmation(Effect(kind=kind, is_restore=True))
-    assert needs_confirmation(Effect(kind=kind, guarded=True, is_restore=True))
-    assert needs_confirmation(Effect(kind=kind, implied=True))

@@ -16,10 +16,8 @@ import sys
 from swarmpy.cli import questions
 questions.TIMEOUT_S = float(sys.argv[1])
 person = questions.Questions(assume_yes=False)
-try:
-    print("answers:", *map(person.ask, sys.argv[2:]), "end")
-except questions.StateConflict as error:
-    print("exit code", error.exit_code, "end")
+answers = [person.ask(text, "--yes") for text in sys.argv[2:] if person.can_ask]
+print("answers:", *answers, "end")
 """
 
 
@@ -41,13 +39,11 @@ def test_only_what_is_typed_after_a_question_answers_it():
         assert not terminal.is_raw()
 
 
-def test_silence_ends_the_command_and_a_script_keeps_its_input():
+def test_silence_means_no_and_a_script_keeps_its_input():
     with asking(0.1, "One?", "Two?", shell="read; {}; read; echo got $REPLY.") as terminal:
         terminal.type("start\nyes\n")
         shown = terminal.expect("got yes.")
-    assert "exit code 6" in shown
-    assert "One?" in shown
-    assert "Two?" not in shown
+    assert "answers: False False" in shown
 
 
 @pytest.mark.parametrize(
@@ -55,4 +51,4 @@ def test_silence_ends_the_command_and_a_script_keeps_its_input():
 )
 def test_nothing_is_asked_outside_the_foreground_of_a_terminal(shell):
     with asking(0.1, "One?", shell=shell) as terminal:
-        assert "One?" not in terminal.expect("answers: True")
+        assert "One?" not in terminal.expect("answers: end")

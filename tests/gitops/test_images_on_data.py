@@ -2,14 +2,14 @@
 
 import pytest
 
-from swarmpy.cli.questions import Questions
-from swarmpy.errors import EngineUnavailable
+from swarmpy.errors import EngineUnavailable, StateConflict
 from swarmpy.manifest.load import load_stack_text
 from swarmpy.pb.binds_pb2 import PATH_STATE_PRESENT
 from swarmpy.pb.storage_pb2 import StoredImage
 from tests.gitops.team import FOLLOW, simulated
 from tests.gitops.test_releases import Registry
 from tests.gitops.test_settings import file
+from tests.support.person import Person
 
 pytestmark = pytest.mark.slow
 
@@ -33,8 +33,9 @@ def running(team):
     return "".join(digests.get(image, "-")[-1] for image in IMAGES)
 
 
-async def deploy(team, text=STACK, flags=""):
-    return await team.run(f"stack deploy -c {file(team, text, 'compose.yaml')} shop {flags}")
+async def deploy(team, text=STACK, flags="", code=0):
+    path = file(team, text, "compose.yaml")
+    return await team.run(f"stack deploy -c {path} shop {flags}", code)
 
 
 def after_compose(team):
@@ -55,7 +56,7 @@ async def test_only_the_first_use_of_data_takes_the_image_of_its_node(team):
     after_compose(team)
     assert "NodeImageUsed" in await deploy(team, flags="--fail-on warning")
     assert running(team) == "122"
-    assert "TagMoved" in await deploy(team)
+    assert "TagMoved" in await deploy(team, flags="--accept TagMoved:db")
     assert running(team) == "222"
     await team.run("stack rm shop")
     await deploy(team)
@@ -111,26 +112,57 @@ async def test_the_key_keeps_running_digests_and_the_flag_wins(team):
 
 
 @simulated()
-async def test_a_person_is_asked_only_about_a_moved_tag_on_data(team):
-    asked = []
-
-    def press_enter(_self, question, *, default=False):
-        asked.append(question)
-        return default
-
+async def test_a_moved_tag_on_data_is_a_risk_until_the_file_has_a_pull_policy(team):
     publish(team, "1")
     await deploy(team)
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(Questions, "can_ask", True)
-        patch.setattr(Questions, "ask", press_enter)
-        await deploy(team)
-        publish(team, "2")
-        await deploy(team, flags="--service web")
-        assert (asked, running(team)) == ([], "121")
-        assert "resolve_image: changed" in await deploy(team)
-        assert (asked, running(team)) == (["Upgrade shop_db?"], "122")
-        await deploy(team, flags="--resolve-image always")
-        assert (len(asked), running(team)) == (1, "222")
+    publish(team, "2")
+    await deploy(team, flags="--service web")
+    assert running(team) == "121"
+    refusal = await deploy(team, code=6)
+    assert refusal.index("add --resolve-image changed") < refusal.index("add --accept TagMoved")
+    await deploy(team, flags="--resolve-image changed")
+    assert running(team) == "121"
+    assert "DigestKept" in await deploy(team, STACK.replace("db,", "db, pull_policy: missing,"))
+    assert running(team) == "122"
+    await deploy(team, STACK.replace("db,", "db, pull_policy: always,"))
+    assert running(team) == "222"
+
+
+@simulated()
+async def test_a_known_database_keeps_its_digest_but_a_mount_path_makes_none(team):
+    def stack(image):
+        volume = "/srv/db:/var/lib/postgresql/data"
+        return f"services: {{db: {{image: '{image}', volumes: ['{volume}']}}, web: {{image: web}}}}"
+
+    def digits():
+        digests = {name: pin for one in team.tasks() for name, pin in one.image_digests.items()}
+        return "".join(pin[-1] for _, pin in sorted(digests.items()))
+
+    def move_tags(digit):
+        Registry(team, dict.fromkeys(("postgres:17", "own/postgres:17", "web"), digit))
+
+    move_tags("1")
+    await deploy(team, stack("postgres:17"))
+    move_tags("2")
+    assert "--resolve-image always [DigestKept]" in await deploy(team, stack("postgres:17"))
+    assert digits() == "12"
+    await deploy(team, stack("postgres:17"), "--resolve-image always")
+    assert digits() == "22"
+    await deploy(team, stack("own/postgres:17"))
+    move_tags("3")
+    await deploy(team, stack("own/postgres:17"), code=6)
+    assert digits() == "22"
+
+
+@simulated()
+async def test_the_digests_of_a_plan_do_not_accept_its_risk(team):
+    publish(team, "1")
+    await deploy(team)
+    publish(team, "2")
+    loaded, client = load_stack_text(STACK, name="shop", deployed={}), team.client()
+    planned = await client.deploy_loaded(loaded, dry_run=True)
+    with pytest.raises(StateConflict, match="TagMoved"):
+        await client.deploy_loaded(loaded, image_digests=planned.image_digests)
 
 
 @simulated()
@@ -147,14 +179,9 @@ async def test_data_keeps_its_image_after_the_stack_was_removed(team):
     await deploy(team, stack + KEY)
     assert running(team) == "223"
     await team.run("stack rm shop")
-    asked = []
-
-    def agree(_self, question):
-        asked.append(question)
-        return True
-
+    assert "TagMovedSinceRemoval" in await deploy(team, stack, code=6)
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(Questions, "can_ask", True)
-        patch.setattr(Questions, "ask", agree)
-        assert "TagMovedSinceRemoval" in await deploy(team, stack)
-    assert (len(asked), running(team)) == (1, "333")
+        person = Person(patch)
+        person.answer = True
+        await deploy(team, stack)
+    assert (len(person.questions), running(team)) == (1, "333")

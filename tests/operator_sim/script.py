@@ -80,10 +80,8 @@ def _step(index: int, result: StepResult, *, is_spread: bool) -> Iterator[str]:
         yield from _commit(index, result, swarmpy)
     elif step.client == "sdk":
         yield _write("sdk_deploy.py", Path(sdk_deploy.__file__).read_text())
-        yield _reported(
-            f"python3 sdk_deploy.py {shlex.join(commands.sdk_line(step, index, '.'))}{_accepted(result)}",
-            result,
-        )
+        arguments = shlex.join(commands.sdk_line(step, index, "."))
+        yield _reported(f"python3 sdk_deploy.py {arguments}{_accepted(result)}", result)
     elif step.action not in {*FAULTS, "leftover", "provide", "wait"}:
         line = f"{swarmpy} {shlex.join(commands.command_line(step, index, result.node, '.'))}"
         if step.action == "new-default":

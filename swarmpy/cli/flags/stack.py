@@ -23,7 +23,7 @@ from swarmpy.cli.flags.base import (
 from swarmpy.cli.flags.resolve_image import ResolveImageOption
 from swarmpy.cli.output import render
 from swarmpy.cli.output.findings import FindingPrinter
-from swarmpy.client.deploy.checkout import unread_files
+from swarmpy.client.deploy.checkout import files_of_compose, unread_files
 from swarmpy.client.deploy.stored_inputs import labels_in_swarm
 from swarmpy.core.findings.catalogue.origin import OVERRIDE_NOT_READ
 from swarmpy.core.findings.finding import demoted
@@ -303,10 +303,10 @@ def unread_file_findings(loaded: LoadedStack, running: StackRevision | None) -> 
 
     They are a risk, unless the `running` revision was already deployed without them.
     """
-    unread = unread_files(loaded.compose_files)
-    own = f"-c {shlex.quote(str(loaded.compose_files[0]))}"
-    others = " ".join(f"-c {shlex.quote(str(path))}" for path in unread)
-    remedy = f"pass {own} {others} to read it, or {own} to leave it out"
+    unread, first = unread_files(loaded.compose_files), loaded.compose_files[0]
+    own = shlex.join(["-c", str(first)])
+    whole = shlex.join(word for path in files_of_compose(first) for word in ("-c", str(path)))
+    remedy = f"pass {whole} to read it, or {own} to leave it out"
     known = {PurePosixPath(name).name for name in running.origin.unread_files} if running else ()
     return [
         demoted(OVERRIDE_NOT_READ(str(path), remedy_text=remedy), unless=path.name not in known)

@@ -129,17 +129,20 @@ async def read_checkout(
     return Checkout(origin, directory, root, urls)
 
 
-def unread_files(compose_files: Sequence[Path]) -> list[Path]:
-    """Return the other files that Docker Compose would read, if none were named."""
+def files_of_compose(first: Path) -> list[Path]:
+    """Return the files that Docker Compose would read in the project of this file."""
     if listed := os.environ.get("COMPOSE_FILE"):
         separator = os.environ.get("COMPOSE_PATH_SEPARATOR") or os.pathsep
-        default = list(map(Path, filter(None, listed.split(separator))))
-    else:
-        files = (compose_files[0].parent / name for name in DEFAULT_FILES)
-        overrides = (path.with_suffix(f".override{path.suffix}") for path in files)
-        default = list(filter(os.path.isfile, overrides))[:1]
+        return list(map(Path, filter(None, listed.split(separator))))
+    files = (first.parent / name for name in DEFAULT_FILES)
+    overrides = (path.with_suffix(f".override{path.suffix}") for path in files)
+    return [first, *list(filter(os.path.isfile, overrides))[:1]]
+
+
+def unread_files(compose_files: Sequence[Path]) -> list[Path]:
+    """Return those of `files_of_compose` that are not among these."""
     read = set(map(os.path.realpath, compose_files))
-    return [path for path in default if os.path.realpath(path) not in read]
+    return [x for x in files_of_compose(compose_files[0]) if os.path.realpath(x) not in read]
 
 
 async def _working_tree(directory: Path) -> Path | None:

@@ -97,7 +97,8 @@ class Consent:
         return StateConflict(message, remedy=self.way_through(findings), fields=fields)
 
     def way_through(self, findings: Sequence[Finding]) -> str:
-        """Return how a user can continue despite these findings."""
+        """Return the ways to continue despite these findings, one on each line."""
+        findings = merged(findings)
         kinds = (all_kinds().get(kind_name(one)) for one in findings if is_risk(one))
         steps = list(dict.fromkeys(kind.instead for kind in kinds if kind and kind.instead))
         flags = [f"--accept {shlex.quote(item)}" for item in items_for(findings)]

@@ -1,6 +1,7 @@
 """Finds the routes and ports that a change opens to everyone, or serves without TLS."""
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from copy import deepcopy
 
 from swarmpy.core.findings.catalogue.traffic import BINDING_LOST, ROUTE_BYPASSED, ROUTE_EXPOSED
 from swarmpy.core.model.events import port_name
@@ -75,14 +76,34 @@ def _reaches(backend: RouteBackend, port: PortConfig) -> bool:
 
 
 def _bypassing_routes(before: Sequence[RouteSpec], after: Sequence[RouteSpec]) -> set[str]:
-    """Return the unrestricted routes to a port of a service that had only restricted ones."""
-    closed = _targets(filter(_is_restricted, before))
-    closed -= _targets(route for route in before if not _is_restricted(route))
-    return {x.name for x in after if not _is_restricted(x) and _targets([x]) & closed}
+    """Return the routes that open a restricted route's paths of its backend, on any host.
+
+    A route for only a part of these paths, such as a webhook's, is a deliberate exception.
+    """
+    names: set[str] = set()
+    for old in filter(_is_restricted, before):
+        for match in single_matches(old):
+            if not any(_open_ways(before, old, match)):
+                names.update(route.name for route in _open_ways(after, old, match))
+    return names
 
 
-def _targets(routes: Iterable[RouteSpec]) -> set[tuple[str, int, str]]:
-    return {(x.service, x.port, x.port_name) for route in routes for x in route.backends}
+def _open_ways(
+    routes: Sequence[RouteSpec], restricted: RouteSpec, match: HttpMatch
+) -> Iterator[RouteSpec]:
+    """Yield the unrestricted routes that serve a match on one of their hosts, with that backend."""
+    for route in routes:
+        if _is_restricted(route) or _targets(route).isdisjoint(_targets(restricted)):
+            continue
+        for own in single_matches(route):
+            moved = deepcopy(match)
+            moved.hosts[:] = own.hosts
+            if serving_route(routes, moved) == route:
+                yield route
+
+
+def _targets(route: RouteSpec) -> set[tuple[str, int, str]]:
+    return {(one.service, one.port, one.port_name) for one in route.backends}
 
 
 def _is_restricted(route: RouteSpec) -> bool:

@@ -85,7 +85,9 @@ def data_warnings(change: DataChange) -> Iterator[Finding]:
                     reported.add(old.data.key)
                     yield _source_changed(change, heir, target, old, after[heir])
         yield from _hidden(change, name, mounts, after.get(name, {}))
-        renamed = (x for x in new if _programs(change.after[x]) == _programs(change.before[name]))
+        renamed = (
+            x for x in new if programs_of(change.after[x]) == programs_of(change.before[name])
+        )
         for heir in [name] if name in after else renamed:
             yield from _moved(change, name, heir, mounts, after[heir])
     yield from _left_behind(change, before, after, reported)
@@ -121,7 +123,8 @@ def _without_recommendation(row: Volume, findings: Iterable[Finding]) -> Iterato
         yield finding
 
 
-def _programs(service: Service) -> set[str]:
+def programs_of(service: Service) -> set[str]:
+    """Return a service's images without their tags. They show which service was renamed."""
     return set(map(repository_of, images_of(service.spec.task)))
 
 

@@ -4,7 +4,7 @@ from typing import Any
 
 from google.protobuf.message import DecodeError
 
-from swarmpy.core.findings.consent import in_request
+from swarmpy.core.findings.consent import Consent, in_request
 from swarmpy.core.findings.effects import as_effects
 from swarmpy.core.findings.finding import is_risk, merged
 from swarmpy.errors import InvalidInput
@@ -36,7 +36,7 @@ class Effects:
         self._ctx = ctx
 
     async def list_effects(self, request: ListEffectsRequest) -> ListEffectsResponse:
-        """Return another call's risks and confirmations. Raises the errors of that call."""
+        """Return another call's confirmations and open risks. Raises the errors of that call."""
         method = self._method_for(request.request_type)
         if method is None:
             return ListEffectsResponse()
@@ -52,7 +52,8 @@ class Effects:
         if tx is None:
             return ListEffectsResponse()
         risks = filter(is_risk, (in_request(one, previewed) for one in reported))
-        found = merged([*risks, *confirmations(tx, previewed, self._ctx.git_backend)])
+        unaccepted = Consent(getattr(previewed, "accept", ())).unaccepted(risks)
+        found = merged([*unaccepted, *confirmations(tx, previewed, self._ctx.git_backend)])
         return ListEffectsResponse(findings=found, effects=as_effects(found))
 
     def _method_for(self, request_type: str) -> Method | None:

@@ -16,6 +16,7 @@ ALLOW = {"allow": ["10.0.0.0/8"]}
 SSO = {"forward_auth": "http://web:4180/verify"}
 SITE = {"host": "shop.test", "port": 80}
 ADMIN = SITE | {"path": "/admin"}
+WWW = SITE | {"host": "www.test"}
 TLS = {"tls": "cluster"}
 
 
@@ -70,6 +71,9 @@ def planned(stack):
         ([SITE | LOGIN], [SITE | SSO], []),
         ([ADMIN | LOGIN, SITE], [SITE, ADMIN | LOGIN], []),
         ([SITE | LOGIN], [SITE | LOGIN, SITE | {"path": "/hook"}], []),
+        ([SITE | LOGIN], [SITE | LOGIN, WWW], ["restriction"]),
+        ([ADMIN | LOGIN, SITE], [ADMIN | LOGIN, SITE, WWW], ["restriction"]),
+        ([ADMIN | LOGIN], [ADMIN | LOGIN, SITE], []),
         ([SITE | LOGIN | {"host": "admin.test"}, SITE], [SITE], []),
         ([SITE], [SITE | TLS | LOGIN], []),
     ],
@@ -102,9 +106,9 @@ def test_routers_for_http_and_https_are_compared_separately(planned):
 def test_a_lost_login_is_refused_until_it_is_accepted(run, stack):
     stack({"web": routed(SITE | LOGIN)}, "deploy", "-q")
     opened = {"web": routed(SITE)}
-    assert stack(opened, "deploy", "--fail-on", "risk").exit_code == 6
-    assert stack(opened, "deploy", "--fail-on", "risk", "--accept", "RouteExposed").exit_code == 0
-    assert stack(opened, "deploy", "--fail-on", "risk").exit_code == 0
+    assert stack(opened, "deploy").exit_code == 6
+    assert stack(opened, "deploy", "--accept", "RouteExposed").exit_code == 0
+    assert stack(opened, "deploy").exit_code == 0
     assert "filters[basic_auth]: nothing -> " in run("stack", "rollback", "shop").stdout
 
 
@@ -145,7 +149,7 @@ def test_a_plan_never_has_a_password(run, stack, after):
     with SyncClient.connect() as client:
         loaded = load_stack_text(text_of(after), name="shop", deployed={})
         shown.append(str(client.plan_stack(loaded.spec).changes))
-    stack(after, "deploy", "-q")
+    stack(after, "deploy", "-q", "--accept", "RouteExposed")
     shown.append(run("stack", "rollback", "shop", "--show-values").output)
     for text in shown:
         assert "ada:(hidden value 2)" in text or "ada:(hidden value 1)" in text

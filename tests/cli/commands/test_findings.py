@@ -65,7 +65,7 @@ def test_a_silenced_warning_is_neither_printed_nor_refused(run, stack):
     ("value", "error"),
     [
         ("[NoEfect]", "did you mean 'NoEffect'"),
-        ("[DeletedAtOnce]", "is a risk"),
+        ("[DataHidden]", "is a risk"),
         ("NoEffect", "expected a list"),
         ("[{a: b}]", "silence[0]"),
     ],
@@ -105,14 +105,14 @@ def test_a_risk_is_refused_or_printed_once_before_the_commit(
 ):
     command = partial(stack, RENAMED, "deploy", "-d")
     if is_rollback:
-        stack(RENAMED, "deploy")
+        stack(RENAMED, "deploy", "--accept", "StartsEmpty")
         command = partial(run, "stack", "rollback", "-d", "shop", "--to", "1")
     before, seen = revisions(), []
-    refused = command("--fail-on", "risk")
+    refused = command()
     assert (refused.exit_code, revisions()) == (6, before)
     assert re.search(r"^risk: .*shop_db.* \[StartsEmpty\]$", refused.stderr, re.MULTILINE)
     monkeypatch.setattr(output, "show_finding", lambda one: seen.append((one.code, revisions())))
-    assert (command().exit_code, revisions()) == (0, before + 1)
+    assert (command("--accept=StartsEmpty:db").exit_code, revisions()) == (0, before + 1)
     assert [count for code, count in seen if code == "StartsEmpty"] == [before]
 
 
@@ -134,11 +134,11 @@ def test_the_sdk_logs_risks_unless_a_program_handles_them(deployed, caplog):
         client.deploy_loaded(loaded, dry_run=True, on_finding=found.append)
         assert found[0].code == "StartsEmpty"
         assert found[0].message not in caplog.text
-        client.deploy_loaded(loaded)
+        client.deploy_loaded(loaded, accept=["StartsEmpty"])
         assert found[0].message in caplog.text
 
 
-def test_a_moved_tag_is_named_and_noted_for_a_service_with_data(run):
+def test_a_moved_tag_is_named_and_is_no_risk_if_the_caller_gives_its_digest(run):
     text = OLD.replace("services:", "services:\n  web: {image: 'db:1'}")
     loaded, found = load_stack_text(text, name="shop", deployed={}), []
     with SyncClient.connect() as client:
@@ -146,7 +146,7 @@ def test_a_moved_tag_is_named_and_noted_for_a_service_with_data(run):
             digests = {"db:1": "sha256:" + digit * 64}
             response = client.deploy_loaded(loaded, image_digests=digests, on_finding=found.append)
     assert [reasons(x) for x in response.changes if x.fields] == [["the tag db:1 has moved"]] * 2
-    assert [one.objects for one in found if one.code == "TagMoved"] == [["shop_db"]]
+    assert [one.objects for one in found if one.code == "TagMoved"] == []
 
 
 def test_an_ordinary_file_is_quiet(stack):
@@ -185,7 +185,7 @@ def test_the_leaders_notes_of_one_code_share_a_line(stack, command, flags, lines
 @pytest.mark.parametrize(("flags", "lines"), [((), 1), (("--verbose",), 2)])
 def test_the_notes_of_a_rollback_share_a_line(run, stack, flags, lines):
     stack(ANONYMOUS, "deploy", "-d")
-    stack("services: {c: {image: 'web:1'}}", "deploy", "-d", "--remove-now")
+    stack("services: {c: {image: 'web:1'}}", "deploy", "-d", "--remove-now", "--accept=StartsEmpty")
     result = run("stack", "rollback", "-d", "shop", "--to", "1", *flags)
     assert codes(result).count("AnonymousVolume") == lines
 

@@ -12,12 +12,12 @@ from pathlib import Path
 import pytest
 
 from swarmpy import SyncClient
-from swarmpy.cli.questions import Questions
 from swarmpy.errors import InvalidInput, StateConflict
 from swarmpy.manager.notifications.deployments import deployments
 from swarmpy.manifest.load import load_stack
 from tests.e2e.terminal import on_terminal
 from tests.support.checkouts import clone, commit, git, repository
+from tests.support.person import Person
 
 pytestmark = pytest.mark.slow
 
@@ -61,8 +61,7 @@ def deploy(run, shop):
 @pytest.fixture
 def person(monkeypatch):
     """The user answers every question with no, so that the command exits with 6."""
-    monkeypatch.setattr(Questions, "can_ask", property(lambda self: not self._assume_yes))
-    monkeypatch.setattr(Questions, "ask", lambda self, *_, **__: not self.can_ask)
+    return Person(monkeypatch)
 
 
 def edit(old, new):
@@ -76,6 +75,7 @@ def origins(run):
     return [row.get("origin") for row in rows]
 
 
+@pytest.mark.accepts("InitialPasswordChanged")
 def test_the_history_and_messages_have_the_origin(run, swarm, shop, deploy, monkeypatch):
     monkeypatch.setenv("SUDO_USER", "ann")
     git(shop, "remote", "set-url", "origin", URL.replace("//", "//ann:token@"))
@@ -110,10 +110,9 @@ def test_each_mistake_needs_an_answer(run, shop, deploy, person, tmp_path, monke
     assert deploy("-c", stale / "compose.yaml", "shop", code=6) == {"StaleCheckout"}
     assert deploy("--env-file", "laptop.env", code=6) == {"FilesChanged"}
     assert deploy("-c", "compose.yaml,more.yaml", code=6) == {"FilesChanged"}
-    monkeypatch.setenv("SITE", "localhost")
     monkeypatch.setenv("PASSWORD", "")
     edit("image: web:1", "build: .")  # it would fail, so the question precedes the build
-    assert deploy(code=6) == {"LastHostRemoved", "InitialPasswordChanged"}
+    assert deploy(code=6) == {"InitialPasswordChanged"}
     assert origins(run) == before
 
 
@@ -197,7 +196,7 @@ def test_only_the_servers_own_password_is_a_risk(deploy, image, path, variable, 
     Path("compose.yaml").write_text(json.dumps({"services": {"db": db}, "volumes": {"data": {}}}))
     deploy()
     edit("first", "second")
-    assert ("InitialPasswordChanged" in deploy("-d")) == is_risk
+    assert ("InitialPasswordChanged" in deploy("-d", code=6 if is_risk else 0)) == is_risk
 
 
 def test_a_password_is_followed_into_a_secret(deploy):
@@ -224,7 +223,7 @@ def test_restoring_the_password_after_a_failed_deployment_is_no_risk(deploy, is_
     deploy()
     set_password("two")
     edit("image: web:1", crash)
-    assert "InitialPasswordChanged" in deploy("--no-rollback", code=4)  # db keeps the new value
+    deploy("--no-rollback", "--accept=InitialPasswordChanged", code=4)  # db keeps the new value
     edit(crash, "image: web:1")
     set_password("three")
     assert "InitialPasswordChanged" in deploy("--fail-on", "risk", code=6)
@@ -247,10 +246,10 @@ def test_a_password_that_a_failed_deployment_has_introduced_is_still_guarded(dep
     assert "InitialPasswordChanged" in deploy("--fail-on", "risk", code=6)
 
 
-def test_a_service_update_names_a_changed_password(run, deploy):
+def test_a_service_update_refuses_a_changed_password(run, deploy):
     deploy()
     result = run("service", "update", "-d", "--env-add", "POSTGRES_PASSWORD=two", "shop_db")
-    assert "[InitialPasswordChanged]" in result.stderr
+    assert (result.exit_code, "[InitialPasswordChanged]" in result.stderr) == (6, True)
 
 
 def test_a_person_is_asked_before_a_stored_value_is_replaced(run, shop, person):
@@ -280,14 +279,15 @@ def test_a_host_that_has_never_worked_can_be_corrected(deploy):
 
 
 def test_the_stack_keeps_its_fail_on(run, shop, deploy):
-    commit(shop, {"compose.yaml": SHOP + "x-swarmpy: {fail_on: [risk, StaleCheckout, NoEffect]}"})
+    setting = "x-swarmpy: {fail_on: [risk, StaleCheckout, NoEffect, LastHostRemoved]}"
+    commit(shop, {"compose.yaml": SHOP + setting})
     deploy()
     assert "- StaleCheckout" in run("stack", "export").stdout
     git(shop, "checkout", "-q", "HEAD~")
     assert deploy("--yes", code=6) == {"StaleCheckout"}
     planned = run("stack", "plan").stderr
     assert "[StaleCheckout]" in planned
-    assert "fail_on refuses StaleCheckout" in planned
+    assert "--accept StaleCheckout:shop" in planned
     with SyncClient.connect() as client:
         with pytest.raises(StateConflict, match="StaleCheckout"):
             client.deploy_stack("shop", "compose.yaml")
@@ -308,10 +308,10 @@ def test_the_stack_keeps_its_fail_on(run, shop, deploy):
 def test_other_profiles_are_other_files(shop, deploy, person, monkeypatch):
     edit("services:", "services:\n  worker: {image: 'web:1', profiles: [prod]}")
     deploy("shop", "--profile", "prod", "--profile", "eu")
-    assert deploy("shop", code=6) == {"FilesChanged"}
+    assert deploy("shop", code=6) == {"FilesChanged", "ServiceRemoved"}
     edit("port: 80", "port: 81")
     assert deploy("shop", "--service", "web") == set()
-    assert deploy("shop", code=6) == {"FilesChanged"}
+    assert deploy("shop", "--yes", code=6) == {"FilesChanged", "ServiceRemoved"}
     monkeypatch.setenv("COMPOSE_PROFILES", "eu,prod")
     assert deploy("shop") == set()
 
@@ -334,10 +334,10 @@ def test_accept_lets_only_the_named_findings_pass_once(run, shop, deploy, person
     live = ("--env-file", "live.env", "--accept", "FilesChanged,LastHostRemoved")
     refused = run("stack", "deploy", *live)
     assert refused.exit_code == 6
-    assert "add --accept InitialPasswordChanged to" in refused.stderr
+    assert "add --accept InitialPasswordChanged:shop_db\n" in refused.stderr
     assert refused.stderr.count("keeps its password") == 1
     live += ("--accept", "InitialPasswordChanged")
-    assert "would fail" not in run("stack", "plan", *live).stderr
+    assert "would be refused" not in run("stack", "plan", *live).stderr
     assert deploy(*live) == {"FilesChanged", "LastHostRemoved", "InitialPasswordChanged"}
     deploy("--yes", code=6)
     rollback = ("stack", "rollback", "--fail-on", "risk", "--accept", "LastHostRemoved")
@@ -348,7 +348,7 @@ def test_accept_lets_only_the_named_findings_pass_once(run, shop, deploy, person
 
 
 def test_the_sdk_accepts_a_finding_and_gives_the_reason_of_a_refusal(shop, deploy):
-    edit("services:", "x-swarmpy: {fail_on: risk}\nservices:")
+    edit("services:", "x-swarmpy: {fail_on: LastHostRemoved}\nservices:")
     deploy()
     edit("shop.test", "new.test")
     with SyncClient.connect() as client:
@@ -463,29 +463,29 @@ def test_only_the_same_project_is_told_to_keep_its_name(shop, deploy, tmp_path):
     assert "StackMayBeRenamed" in deploy("-d")
 
 
-def test_a_deployment_during_the_question_needs_another_answer(run, deploy):
+def test_a_deployment_during_the_question_voids_the_answer(run, deploy):
     deploy()
-    with on_terminal([*SWARMPY, "stack", "deploy"], os.environ | {"SITE": "a.test"}) as terminal:
-        assert "requests for shop.test will fail" in terminal.expect("Deploy shop anyway?")
+    with on_terminal([*SWARMPY, "stack", "deploy"], os.environ | {"PASSWORD": "two"}) as terminal:
+        assert "keeps its password" in terminal.expect("Deploy shop anyway?")
         edit("web:1", "web:hotfix")
         deploy()
         terminal.type("y\n")
-        assert "[ConcurrentDeployment]" in terminal.expect("Deploy shop anyway?")
-        terminal.type("\n")
+        terminal.expect("stack 'shop' has changed")
         assert terminal.process.wait(60) == 6
     assert len(origins(run)) == 2
 
 
 @pytest.mark.long
 @pytest.mark.timeout(400)
-def test_scripts_finish_on_a_terminal(run, deploy):
-    def on_a_terminal(site, variables, *flags, timeout_s=60):
+def test_scripts_finish_on_a_terminal_and_take_no_risk(run, deploy):
+    def on_a_terminal(variables, *flags, timeout_s=60):
         argv = [*SWARMPY, "stack", "deploy", "-q", *flags]
-        with on_terminal(argv, os.environ | variables | {"SITE": site}) as terminal:
+        with on_terminal(argv, os.environ | variables | {"PASSWORD": "two"}) as terminal:
             return terminal.process.wait(timeout_s)
 
     deploy()
-    assert on_a_terminal("a.test", {"CI": "true"}) == 0
-    assert on_a_terminal("b.test", {}, "--yes") == 0
-    assert on_a_terminal("c.test", {}, timeout_s=180) == 0  # the question expires
-    assert [bool(one) for one in origins(run)] == [True] * 4
+    assert on_a_terminal({"CI": "true"}) == 6
+    assert on_a_terminal({}, "--yes") == 6
+    assert on_a_terminal({}, timeout_s=180) == 6  # the question expires
+    assert len(origins(run)) == 1
+    assert on_a_terminal({}, "--accept", "InitialPasswordChanged") == 0
