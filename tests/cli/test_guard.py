@@ -10,6 +10,9 @@ import typer.main
 from swarmpy import SyncClient
 from swarmpy.cli.main import app
 from swarmpy.client.deploy.stored_inputs import stored_values
+from swarmpy.client.transport.preview import effects_request
+from swarmpy.core.findings.effects import from_effects
+from swarmpy.pb.control_pb2 import RemoveStackRequest
 from swarmpy.pb.standby_pb2 import DivergedCopy
 from tests.cli.guarded_commands import ASKS, ASKS_ABOUT_RISKS, ASKS_ELSEWHERE, NEVER_ASKS
 from tests.support.person import Person
@@ -279,3 +282,13 @@ def test_a_stop_a_start_and_a_removal_name_their_user(shell):
         ("shop_web", "Removed", "removed by system:admin"),
         ("shop", "Removed", "removed with its data by system:admin"),
     ]
+
+
+def test_a_client_of_0_7_gets_each_deletion_as_an_effect_that_needs_a_yes(shell):
+    deploy(shell, SHOP)
+    request = effects_request(RemoveStackRequest(stack="shop", volumes=True))
+    with SyncClient.connect() as client:
+        response = client.run(client.client.connection.read(lambda c: c.ListEffects, request))
+    [effect] = response.effects
+    assert (effect.subject, effect.guarded) == ("the data of volume shop_data", True)
+    assert list(from_effects(response.effects)) == list(response.findings)

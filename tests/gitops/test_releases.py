@@ -101,12 +101,25 @@ async def test_unchanged_manifests_share_the_outcome_of_their_rollout(team):
 
 
 @simulated()
+async def test_a_risk_holds_the_first_commit_despite_an_entry_in_its_file(team):
+    entry = "{code: FilesIgnored, object: compose.override.yml, cause: OverrideNotRead}"
+    text = f"{WEB % 1}\nx-swarmpy: {{accept: [{entry}]}}"
+    commit = team.push("Add web", text, compose_override_yml=WEB % 2)
+    await team.run(FOLLOW, 6)
+    assert team.images() == []
+    await team.run(f"stack follow shop --approve {commit}")
+    team.push("Next", WEB % 3)
+    await team.run(NOW)
+    assert team.images() == ["web:3"]
+
+
+@simulated()
 async def test_each_commit_keeps_its_findings(team):
     team.push("Add web", WEB % 1)
     await team.run(FOLLOW)
     commit = team.push("Override", compose_override_yml=WEB % 2)
     await team.sleep(25)
-    assert "compose.override.yml is not read" in await team.run(NOW)
+    assert "compose.override.yml is not read" in await team.run(NOW, 6)
     team.push("Remove it", compose_override_yml=None)
     assert "OverrideNotRead" not in await team.run(NOW)
     output = await team.run("stack follow shop")

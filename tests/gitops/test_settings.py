@@ -7,7 +7,7 @@ import pytest
 
 from swarmpy.core.stack.git_source import live_commit
 from swarmpy.core.stack.stored_inputs import refuse_stored, used_stored_files
-from swarmpy.errors import InvalidInput
+from swarmpy.errors import InvalidInput, StateConflict
 from swarmpy.manifest.dotenv import load_dotenv, merge_dotenv
 from swarmpy.manifest.limits import ExpansionBudget
 from swarmpy.manifest.load import load_stack, load_stack_text
@@ -256,8 +256,10 @@ async def test_a_client_that_does_not_check_stored_values_gets_a_risk(team):
     loaded = load_stack_text(WEB % "fix", name="shop", deployed={})
     client, warnings = team.client(), []
     assert "StoredValuesUnused" not in str(await client.deploy_loaded(loaded, dry_run=True))
+    with pytest.raises(StateConflict, match="StoredValuesUnused"):
+        await client.deploy(loaded.spec)
     with handled_by(warnings.append):
-        risk = (await client.deploy(loaded.spec)).findings[0]
+        risk = (await client.deploy(loaded.spec, accept=["StoredValuesUnused"])).findings[0]
     assert (risk.code, risk.facts["names"]) == ("StoredValuesUnused", "TAG, key")
     assert risk not in (await client.deploy(loaded.spec)).findings
     await team.run(remedy(next(x for x in warnings if risk.message in x)))

@@ -13,6 +13,15 @@ from tests.release import surface
 from tests.release.checkout import LATEST, NO_HISTORY, RELEASES, ROOT
 from tests.release.compare import breaking_changes
 
+NOW_CAUSES = (
+    "AnonymousDataLeft", "BackupNeedsRepository", "BackupServiceAmbiguous", "BackupServiceMissing",
+    "DataHidden", "DirectoryStartsEmpty", "EarlierDataUnused", "EarlierDirectoryUnused",
+    "EditsConflict", "EditsNotDelivered", "ExternalVolumeMissing", "FailoverNeedsOtherData",
+    "LocalFilesNotSent", "MigrationSkipped", "OtherCopiesUnused", "OutsideWriter",
+    "OverrideNotRead", "PathDataElsewhere", "PathNotBound", "PathNotShared", "PathSplit",
+    "PerNodeUnprotected", "PodMountDropped", "StandbyConstrained", "SuccessorStartsEmpty",
+    "TagMovedSinceRemoval", "UpdateInterruptsMigration", "UpdateStartsEmpty", "VolumeSplit",
+)  # fmt: skip
 DELIBERATE_BREAKS = {
     "return_stack: removed": "return_stack",
     "swarmpy.errors.Clash: removed": "Clash",
@@ -25,6 +34,8 @@ DELIBERATE_BREAKS = {
     "TrustedHeadersUnsupported: removed": "TrustedHeadersUnsupported",
     "UndeclaredObjectsRemoved: removed": "UndeclaredObjectsRemoved",
     "VolumesDeleted: removed": "VolumesDeleted",
+    "RestorePointUploading: removed": "RestorePointUploading",
+    **{f"{code}: removed": code for code in NOW_CAUSES},
 }
 """Each break since the last release, and the name under which the changelog gives its step."""
 SAMPLES = {

@@ -4,6 +4,7 @@ import asyncio
 
 import pytest
 
+from swarmpy.client.transport.consent import add_accepted
 from swarmpy.core.model.task import is_serving
 from swarmpy.core.storage.volumes.relocation import RETRY_MS
 from swarmpy.errors import StateConflict
@@ -62,6 +63,7 @@ class Scene:
         return self.view.volumes.resolve("s_data")
 
     async def call(self, method, request, wait_s=10):
+        add_accepted(request)
         with convert_grpc_errors():
             response = await getattr(self.swarm.client(), method)(request, timeout=15)
         await self.swarm.run_for(wait_s)
@@ -133,7 +135,7 @@ async def test_an_external_volume_is_reported_until_the_swarm_knows_it(scene):
 
     [planned] = await warnings(dry_run=True)
     assert "external volume s_data" in planned
-    assert await warnings() == [planned]
+    assert await warnings(accept=["StartsEmpty:s_data"]) == [planned]
     assert await warnings() == []
 
 

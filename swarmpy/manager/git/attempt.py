@@ -22,7 +22,7 @@ from swarmpy.core.findings.catalogue.protection import (
     RESTORE_POINT_MADE,
     RESTORE_POINT_PLANNED,
 )
-from swarmpy.core.findings.finding import merged
+from swarmpy.core.findings.finding import is_risk, merged
 from swarmpy.core.findings.policy import unsilenced
 from swarmpy.core.model.kubernetes.kubernetes_object import display_name, key_of
 from swarmpy.core.model.volumes import mount_sources
@@ -225,7 +225,8 @@ class Attempt:
     async def run(self, approved: GitCommit | None, *, needs_images: bool) -> None:
         """Deploy and record the commit, or else set its state; `store` then stores that.
 
-        It is held if it has a risk that is not among the holds of `approved`. None accepts all.
+        It is held if it has a risk that is not among the holds of `approved`.
+        None is for a new stack, which only a risk holds.
 
         Raises:
             WrongState, PermissionDenied: as GitBackend.
@@ -430,7 +431,8 @@ class Attempt:
         self._commit.risks[:] = map(stored_sentence, self._commit.holds)
 
     def _require_accepted(self) -> None:
-        if self._approvals is not None and unapproved(self.findings, self._approvals, self._holds):
+        holds = is_risk if self._approvals is None else self._holds
+        if unapproved(self.findings, self._approvals or (), holds):
             raise _Held("the commit needs an approval")
 
     def confirm(self) -> None:

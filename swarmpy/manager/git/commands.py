@@ -144,7 +144,7 @@ async def _poll(
     if not is_forced and (is_up_to_date or only_stores_settings):
         await ctx.write(lambda tx: save(ctx, tx, source))
         return
-    # As with stack deploy, the user reads the warnings of a new stack, which has nothing to lose.
+    # As with stack deploy, the user reads the warnings of a new stack.
     stacks = ctx.store.view.stacks.by("name", source.name)
     is_new = not (
         stored.version or any(ctx.store.view.services.by("stack_id", x.id) for x in stacks)

@@ -229,6 +229,7 @@ def _inputs_of(request: DeployStackRequest, before: list[StackRevision]) -> Stac
         inputs.author.CopyFrom(last.inputs.author)
         if not _has_source(last, request.spec, inputs):
             return None
+        inputs.set_variables[:] = sorted({*inputs.set_variables, *last.inputs.set_variables})
     inputs.author.CopyFrom(source_author(request, before))
     return inputs
 

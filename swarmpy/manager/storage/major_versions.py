@@ -10,7 +10,7 @@ from swarmpy.core.storage.changes import DataChange, kept_data_paths
 from swarmpy.core.storage.directories import is_database
 from swarmpy.core.storage.model import data_of, written_keys
 from swarmpy.pb.findings_pb2 import Finding
-from swarmpy.pb.objects_pb2 import Service
+from swarmpy.pb.objects_pb2 import REVISION_OUTCOME_SUCCEEDED, Service
 from swarmpy.store.view import View
 
 
@@ -56,7 +56,7 @@ def _earlier_images(view: View, change: DataChange, name: str) -> Iterator[str]:
 
 def _proven_images(view: View, service: Service) -> list[str]:
     """Return the images of the last version that has worked. A later one may never have started."""
-    for row in view.revisions.by("service_id", service.id):
-        if row.number == service.proven_revision:
-            return list(images_of(row.spec.task))
-    return list(images_of(service.spec.task))
+    revisions = view.revisions.by("service_id", service.id)
+    worked = [row for row in revisions if row.verdict.outcome == REVISION_OUTCOME_SUCCEEDED]
+    spec = max(worked, key=lambda row: row.number).spec if worked else service.spec
+    return list(images_of(spec.task))

@@ -283,11 +283,11 @@ def _read_accept(extension: Reader) -> Iterator[Finding]:
     """Yield the entries of `accept`. Their keys besides `code` and `object` are a risk's facts."""
     remedy = "copy the entry that swarmpy stack plan prints for the risk"
     for path, item in extension.items("accept"):
-        facts = {}
-        if isinstance(item, MappingNode):
-            fields = Reader(item, path, extension.problems).texts_by_key()
-            facts = {key: value for key, value in fields.items() if value}
-        code, name = facts.pop("code", ""), facts.pop("object", "")
+        fields = item if isinstance(item, MappingNode) else MappingNode(item.place, {})
+        entry = Reader(fields, path, extension.problems)
+        code, name = entry.text("code"), entry.text("object")
+        keys = (key for key in entry.names() if key not in {"code", "object"})
+        facts = {key: text for key in keys if (text := entry.text(key))}
         if not (code and name):
             what = "must name a code, its object, and the facts that it accepts"
             extension.problems.add(item.place, path, what, remedy=remedy)

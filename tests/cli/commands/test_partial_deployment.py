@@ -143,6 +143,7 @@ def test_it_does_not_add_a_writer_that_the_file_does_not_declare(ok, swarm, sour
     assert "shop_new" not in {row.spec.name for row in swarm.rows("services")}
 
 
+@pytest.mark.accepts("StartsEmpty")
 def test_a_rename_warns_of_an_empty_anonymous_volume(ok, swarm):
     ok("stack deploy", with_mount("old", "/anon"))
     swarm.run_for(30)
@@ -203,6 +204,7 @@ def test_a_corrected_migration_releases_the_service_that_waited(ok, swarm, flags
     assert newest(swarm).outcome == REVISION_OUTCOME_SUCCEEDED
 
 
+@pytest.mark.accepts("MigrationIncomplete")
 def test_a_skipped_migration_is_announced_only_if_it_has_changed(ok):
     settings = (
         'volumes: ["./db.conf:/db.conf:ro"], configs: [own], labels: {fake.exit_after_s: "1"}'

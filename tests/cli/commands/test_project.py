@@ -43,14 +43,17 @@ def test_the_name_comes_from_the_variable_the_file_or_the_directory(run, swarm, 
     assert "this directory has no Compose file" in run("stack", "ps").stderr
 
 
-def test_a_name_from_the_directory_removes_no_service(run, swarm, project):
+def test_a_name_from_the_directory_removes_no_service_of_another_project(
+    run, swarm, project, monkeypatch
+):
     run("stack", "deploy", "-d")
-    (project / "compose.yaml").write_text("services: {blog: {image: blog}}")
-    result = run("stack", "deploy", "-d")
-    assert result.exit_code == 2
-    assert "swarmpy stack deploy myshop" in result.stderr
-    assert len(swarm.rows("services")) == 2
-    assert run("stack", "deploy", "-d", "myshop").exit_code == 0
+    other = project / "elsewhere" / project.name
+    other.mkdir(parents=True)
+    for directory, code in ((other, 6), (project, 0)):
+        assert len(swarm.rows("services")) == 2
+        (directory / "compose.yaml").write_text("services: {blog: {image: blog}}")
+        monkeypatch.chdir(directory)
+        assert run("stack", "deploy", "-d").exit_code == code
 
 
 @pytest.mark.parametrize("command", ["config", "plan", "diff", "deploy"])

@@ -105,7 +105,6 @@ RISKY_EDITS = {
         "services/web/volumes": ["old:/old"],
         "volumes/old": {"external": True},
     },
-    "SourceAbsent": {"services/web/volumes": ["./absent.conf:/etc/app.conf:ro"]},
 }
 
 
@@ -246,12 +245,11 @@ def test_a_rollback_may_remove_what_the_release_has_added(
 
 
 def test_a_first_deployment_has_no_risk_without_existing_data(deploy):
-    absent = ["./absent.conf:/etc/app.conf:ro"]
-    write({"services/db/deploy/replicas": 2, "services/web/volumes": absent})
+    write({"services/db/deploy/replicas": 2})
     Path(".env").unlink()
     shown = deploy()
     assert "risk:" not in shown
-    assert all(f"[{x}]" in shown for x in ("ConcurrentWriters", "SourceAbsent", "UnsetVariable"))
+    assert all(f"[{x}]" in shown for x in ("ConcurrentWriters", "UnsetVariable"))
 
 
 @pytest.mark.parametrize("use", [{"KEY": "${KEY}"}, {"KEY": "${KEY:-}"}, ["KEY"]])

@@ -98,7 +98,7 @@ def test_files_that_only_compose_would_read_are_reported(
     Path("compose.override.yml").touch()
     assert "-c compose.yaml -c compose.override.yml" in run("stack", "plan", "shop").stderr
     monkeypatch.setenv("COMPOSE_FILE", "other.yaml")
-    assert "COMPOSE_FILE is not read" in run("stack", "plan", "shop").stderr
+    assert "pass -c other.yaml to read it" in run("stack", "plan", "shop").stderr
     assert run("stack", "plan", "-c", "compose.yaml", "shop").stderr == ""
 
 

@@ -132,6 +132,7 @@ def test_these_start_a_stopped_stack(ok, swarm, command):
     ok("stack plan")
 
 
+@pytest.mark.accepts("ConcurrentWriters")
 @pytest.mark.sample(1)
 @pytest.mark.parametrize(
     "command",

@@ -35,6 +35,7 @@ def outcome(swarm):
     return max(swarm.simulation.newest_view().stack_revisions, key=lambda row: row.number).outcome
 
 
+@pytest.mark.accepts("LessProtection")
 def test_a_deployment_waits_for_its_conversion_in_both_directions(deploy, swarm):
     assert "converting" not in deploy("").output
     for settings, storage in ((STANDBY, VOLUME_STORAGE_SUBVOLUME), ("", VOLUME_STORAGE_DIRECTORY)):
@@ -44,6 +45,7 @@ def test_a_deployment_waits_for_its_conversion_in_both_directions(deploy, swarm)
         assert outcome(swarm) == REVISION_OUTCOME_SUCCEEDED
 
 
+@pytest.mark.accepts("LessProtection")
 def test_a_failed_conversion_fails_its_deployment_but_no_unrelated_one(deploy, swarm):
     deploy("")
     for pools in pools_of(swarm):

@@ -2,6 +2,7 @@
 
 import pytest
 
+from swarmpy.core.findings.finding import kind_name
 from swarmpy.core.storage.changes import DataChange, data_warnings
 from swarmpy.pb.objects_pb2 import Volume
 from swarmpy.pb.types_pb2 import MOUNT_TYPE_VOLUME
@@ -15,7 +16,7 @@ def test_the_second_attempt_of_a_rename_also_warns_of_the_anonymous_volume():
     rows["old"].retirement.SetInParent()
     kept = [Volume(anonymous={"workload": x, "target": "/data", "slot": 1}) for x in rows]
     change = DataChange(rows, {"new": rows["new"]}, {}.get, {}.get, kept, {}, ())
-    assert [one.code for one in data_warnings(change)] == ["SuccessorStartsEmpty"]
+    assert [kind_name(one) for one in data_warnings(change)] == ["SuccessorStartsEmpty"]
 
 
 def services(sources):
@@ -57,11 +58,11 @@ def test_a_volume_with_only_directories_is_not_recommended(mounted, remedies):
 )
 def test_a_renamed_service_that_switches_to_the_volume_of_another_leaves_its_data(after, left):
     found = findings({"db": "one", "cache": "two"}, after)
-    assert {one.facts["previous"] for one in found if one.code == "StartsEmpty"} == left
+    assert {one.facts["previous"] for one in found if kind_name(one) == "StartsEmpty"} == left
 
 
 @pytest.mark.parametrize(("source", "depends_on_image"), [(None, True), ("data", False)])
 def test_a_path_without_a_mount_may_keep_its_anonymous_volume(source, depends_on_image):
     risk = findings({"db": ""}, {"db": source}, anonymous_volume())[0]
-    assert risk.code == "AnonymousDataLeft"
+    assert kind_name(risk) == "AnonymousDataLeft"
     assert ("unless its image has that VOLUME" in risk.message) == depends_on_image

@@ -37,6 +37,7 @@ async def test_a_member_deploys_scales_and_removes_a_stack(docker, api):
             "Type": "volume",
             "Source": "a_db",
             "Target": "/db",
+            "ReadOnly": True,
             "VolumeOptions": {"Labels": IN_A},
         }
         container = {"Secrets": [file], "Mounts": [mount]}

@@ -353,3 +353,24 @@ async def test_data_that_does_not_bind_its_tasks_is_announced(docker, api):
     pinned = {"Placement": {"Constraints": ["node.hostname == m1"]}}
     _, body = await docker.update("web", lambda spec: spec["TaskTemplate"].update(pinned))
     assert body["Warnings"] is None
+
+
+@simulated
+async def test_a_label_accepts_a_risk_only_in_the_request_that_sets_it(docker, api):
+    def change(source, label):
+        def apply(spec):
+            container_of(spec)["Mounts"][0]["Source"] = source
+            spec["Labels"] = {"swarmpy.accept": label} if label else {}
+
+        return docker.update("web", apply)
+
+    mount = {"Type": "volume", "Source": "one", "Target": "/data"}
+    await docker.create(service(container={"Mounts": [mount]}))
+    await api.swarm.run_for(10)
+    status, body = await change("two", "")
+    assert (status, "swarmpy.accept=StartsEmpty:web" in body["message"]) == (400, True)
+    assert container_of(await docker.spec("web"))["Mounts"] == [mount]
+    assert "use StartsEmpty" in (await change("two", "DataHidden"))[1]["message"]
+    assert (await change("two", "StartsEmpty:web"))[0] == 200
+    await api.swarm.run_for(20)
+    assert (await change("three", "StartsEmpty:web"))[0] == 400

@@ -2,6 +2,7 @@
 
 import pytest
 
+from swarmpy.client.transport.consent import add_accepted
 from swarmpy.errors import InvalidInput
 from swarmpy.manager.api.networks import Routes
 from swarmpy.manager.api.stack.stack_warnings import missing_trusted_proxy
@@ -42,7 +43,9 @@ def shop(tls: RouteTls | None = None, *secrets: SecretSpec, service: str = "shop
 
 
 async def deploy(ctx: ManagerContext, spec: StackSpec) -> None:
-    await Stacks(ctx).deploy_stack(DeployStackRequest(spec=spec, remove_now=True))
+    request = DeployStackRequest(spec=spec, remove_now=True)
+    add_accepted(request)
+    await Stacks(ctx).deploy_stack(request)
 
 
 def secret(host: str = "shop.example", *, now_s: float = EPOCH_S, key_of: str = "") -> SecretSpec:
@@ -110,6 +113,7 @@ async def test_an_unusable_certificate_is_rejected(given: SecretSpec, message: s
     await deploy(ctx, shop(RouteTls(secret="shop_cert"), secret()))
 
 
+@pytest.mark.accepts("RouteExposed")
 async def test_the_cluster_ca_issues_and_renews_a_host_certificate() -> None:
     clock = StoppedClock()
     ctx = await leader_context(clock)

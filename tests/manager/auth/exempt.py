@@ -272,9 +272,32 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
         "NetworkPolicySpec": "labels",
         "AccountSpec": "labels",
     },
+    "Lets the caller take a risk with what it may change in any case.": {
+        **dict.fromkeys(
+            (
+                "ApplyObjectsRequest",
+                "CreateLoadBalancerRequest",
+                "CreateServiceRequest",
+                "DeleteObjectsRequest",
+                "DeployStackRequest",
+                "RemoveStackRequest",
+                "RestartServiceRequest",
+                "RollbackServiceRequest",
+                "ScaleServiceRequest",
+                "StackSpec",
+                "UpdateConfigRequest",
+                "UpdateSecretRequest",
+                "UpdateServiceRequest",
+                "UpdateStackVariablesRequest",
+                "WriteKubernetesObjectsRequest",
+            ),
+            "accept",
+        ),
+        "Finding": "code severity objects facts message remedy verbose place",
+    },
     "A client makes a deployment of it, which is checked as its author, whom the leader sets.": {
         "StackInputs": "profiles local_variables derived_variables directories env_files files "
-        "binds author",
+        "binds author set_variables",
         "EnvFile": "names is_default is_missing path",
         "KubernetesAuthor": "user groups",
     },
@@ -315,11 +338,11 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
         ),
         "DeleteObjectsRequest": "dry_run",
         "DeploymentOrigin": "repository path commit has_changes compose_files env_files user "
-        "profiles changes",
+        "profiles changes unread_files",
         "CommitChanges": "tree samples",
         "ChangeSample": "base line_hashes",
         "DeployStackRequest": "origin inputs applies_variables base_revision overrides_fail_on "
-        "accept "
+        "kept_images "
         "reason check_index dry_run backup_first refuse_emptied_secrets "
         "remove_now take_over waiting_since_ms services reads_outcome reads_findings fail_on "
         "ignore_stored keepable_images knows_stack_variables rollback_on_failure",

@@ -50,6 +50,7 @@ async def test_only_the_own_directory_and_the_time_zone_are_admitted(swarm):
             await swarm.ed.update_service("a_x", service(**fields))
 
 
+@pytest.mark.accepts("StartsEmpty")
 async def test_no_mount_is_inside_a_writable_one_of_the_stack(swarm):
     await swarm.ed.apply_objects(workload(**bind(f"{OWN}/data")))
     for source in (f"{OWN}/data/x", OWN):

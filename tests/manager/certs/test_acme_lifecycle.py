@@ -84,6 +84,7 @@ async def swarm():
     return Swarm(await leader_context(clock), clock)
 
 
+@pytest.mark.accepts("RouteExposed")
 @pytest.mark.parametrize("meanwhile", [None, CLUSTER], ids=["no TLS", "cluster CA"])
 async def test_redeployments_use_the_same_certificate(swarm, meanwhile):
     await swarm.route(ACME)
@@ -97,6 +98,7 @@ async def test_redeployments_use_the_same_certificate(swarm, meanwhile):
     assert len(swarm.orders) == 1
 
 
+@pytest.mark.accepts("RouteExposed")
 async def test_an_unused_certificate_is_not_renewed_and_is_deleted_when_it_expires(swarm):
     await swarm.route(ACME)
     await swarm.route(None)
@@ -132,6 +134,7 @@ async def test_a_new_directory_replaces_certificates_and_the_old_ones_serve_unti
     assert swarm.served != staging
 
 
+@pytest.mark.accepts("RouteExposed")
 async def test_retry_after_outlasts_a_redeployment_but_not_a_change_of_settings(swarm):
     swarm.refuse(retry_after_s=2 * DAY_S)
     await swarm.route(ACME)

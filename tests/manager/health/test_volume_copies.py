@@ -141,7 +141,7 @@ def test_a_failed_check_and_failed_retention_are_problems_of_the_repository():
 
 def test_a_deployment_warns_if_the_repository_does_not_exist():
     [note] = policy_notes(backed_up(0), NODES, [])
-    assert note.code == "BackupNeedsRepository"
+    assert note.facts["cause"] == "BackupNeedsRepository"
     assert sentence(note).startswith(
         "volume data is not backed up: the swarm has no backup repository"
     )

@@ -56,7 +56,7 @@ def accepted_codes(values: Iterable[str]) -> list[str]:
     items: list[str] = []
     for value in [values] if isinstance(values, str) else values:
         # An object can be a path with a comma or a space in it.
-        separator = r"[,\s]+(?=[A-Z][A-Za-z]+(?:[:,]|$))" if ":" in value else r"[,\s]+"
+        separator = r",\s*(?=[A-Z][A-Za-z]+(?:[:,]|$))" if ":" in value else r"[,\s]+"
         items += filter(None, re.split(separator, value.strip()))
     for item in items:
         code, colon, name = item.partition(":")

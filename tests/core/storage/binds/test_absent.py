@@ -107,6 +107,8 @@ def test_a_new_directory_does_not_bring_back_a_vanished_one_above_it(world, moun
     ],
 )
 def test_a_file_or_read_only_source_is_an_empty_directory_and_a_risk_once(world, mount, name, more):
+    assert risks(world.plan(service(mount, more))) == [], "it is no risk for a new service"
+    world.deploy(service("", more))
     first = world.deploy(service(mount, more))
     assert (empty_directories(first), mounts(first), first.create) == (["/d"], {"web": []}, {})
     assert risks(first) == [("SourceAbsent", name)]
