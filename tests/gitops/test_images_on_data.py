@@ -171,7 +171,7 @@ async def test_data_keeps_its_image_after_the_stack_was_removed(team):
     stack += "volumes: {files: }\n"
     for digit in "12":
         publish(team, digit)
-        await deploy(team, stack)
+        await deploy(team, stack, "--resolve-image always")
     for host in team.cluster.hosts.values():
         host.runtime.paths["/srv/db"] = PATH_STATE_PRESENT
     await team.run("stack rm shop")

@@ -92,6 +92,7 @@ async def test_a_cron_job_that_is_removed_at_once_is_announced(client, swarm):
     assert text.startswith("shop_report will be removed at once, even if this deployment fails")
 
 
+@pytest.mark.accepts("MigrationIncomplete")
 @simulated
 async def test_an_update_that_stops_a_migration_says_so(client, swarm):
     user, migration = app(1), app(1, name="migrate")
@@ -119,6 +120,7 @@ async def test_reattaching_a_volume_names_its_migrations(client, swarm):
     assert "if the chosen copy is older than the migration shop_migrate" in text
 
 
+@pytest.mark.accepts("StartsEmpty")
 @simulated
 async def test_the_restart_of_a_database_is_a_verbose_note(client, swarm):
     await deploy(client, app(1), app(1, name="db", data=True))

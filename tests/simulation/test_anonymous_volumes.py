@@ -30,6 +30,7 @@ async def deploy(swarm, replicas):
     return swarm.stores()["m1"].view, swarm.hosts["w1"].runtime
 
 
+@pytest.mark.accepts("StartsEmpty")
 @pytest.mark.parametrize(
     ("order", "found"), [(UPDATE_ORDER_STOP_FIRST, {"row": b"1"}), (UPDATE_ORDER_START_FIRST, {})]
 )

@@ -232,6 +232,7 @@ async def test_a_shorter_delay_does_not_apply_to_a_source_that_has_not_confirmed
     await fails_over(scene, standby)
 
 
+@pytest.mark.accepts("LessProtection")
 @automatic()
 async def test_without_auto_the_fence_is_lifted(scene: Scene):
     host = scene.swarm.hosts[scene.source]

@@ -137,6 +137,7 @@ def test_data_stays_on_its_node_while_project_files_roll_and_roll_back(simulate)
     simulate(scenario)
 
 
+@pytest.mark.accepts("RemovedWithData")
 def test_a_removed_stack_names_its_directories_and_another_checkout_finds_them(simulate, tmp_path):
     async def scenario(shop):
         host, data = shop.swarm.hosts["w1"], str(tmp_path / "data")
@@ -232,7 +233,7 @@ def test_an_absent_file_is_mounted_once_it_exists_and_a_rollback_goes_back(simul
 
     async def scenario(shop):
         response, _ = await shop.deploy(text, reads_findings=True)
-        assert [one.code for one in response.findings if is_risk(one)] == ["SourceAbsent"]
+        assert [is_risk(one) for one in response.findings if one.code == "SourceAbsent"] == [False]
         assert (files(shop), shop.created()) == ([], {})
         spec = load_stack([tmp_path / "compose.yaml"], name="shop", environment={}).spec
         assert (await shop.send(spec=spec))[1] == []  # a client that describes no sources

@@ -173,6 +173,7 @@ async def test_a_copy_of_a_stack_may_write_to_its_path_only_on_purpose(scene, im
     assert "PathOfOtherStack" not in await deploy(scene, copy, "t") | await deploy(scene, first)
 
 
+@pytest.mark.accepts("StartsEmpty")
 @simulated
 async def test_other_sharing_gets_a_note_and_another_node_has_its_own_path(scene):
     await deploy(scene, {"db": WRITER | pinned("w1")})

@@ -57,6 +57,7 @@ async def test_silence_keeps_the_values_that_only_commits_get(team):
         for flags in (f"--env-file {file}", "--env-rm PASSWORD", "--stop"):
             assert "variable PASSWORD" in await team.run(f"stack follow shop {flags}", 6)
         assert "variable PASSWORD" in await team.run("stack rm shop", 6)
+    assert "--accept ValueLost:shop" in await team.run("stack rm shop", 6), "its volume would stay"
     [source] = team.view.git_sources
     assert source.secrets.variables.strip() == "PASSWORD=one"
 

@@ -4,7 +4,6 @@ import asyncio
 
 import pytest
 
-from swarmpy.client.transport.consent import add_accepted
 from swarmpy.core.model.task import is_serving
 from swarmpy.core.storage.volumes.relocation import RETRY_MS
 from swarmpy.errors import StateConflict
@@ -63,7 +62,6 @@ class Scene:
         return self.view.volumes.resolve("s_data")
 
     async def call(self, method, request, wait_s=10):
-        add_accepted(request)
         with convert_grpc_errors():
             response = await getattr(self.swarm.client(), method)(request, timeout=15)
         await self.swarm.run_for(wait_s)
@@ -139,6 +137,7 @@ async def test_an_external_volume_is_reported_until_the_swarm_knows_it(scene):
     assert await warnings() == []
 
 
+@pytest.mark.accepts("ConcurrentWriters")
 @simulated
 async def test_redeployments_and_scaling_stay_on_the_node_with_the_data(scene):
     plan = await scene.deploy(user(), user("web"), dry_run=True)

@@ -119,28 +119,26 @@ async def test_rollbacks_and_older_clients_do_not_wait(team):
 
 
 @simulated()
-async def test_a_failed_backup_only_warns_unless_warnings_are_refused(team):
+async def test_a_failed_backup_refuses_the_upgrade(team):
     bucket = await add_repository(team)
     await deploy(team, compose(1))
     bucket.error = Unavailable("the bucket is gone")
-    refusal = await deploy(team, compose(2), "--fail-on warning", StateConflict.exit_code)
-    assert "bucket is gone" in refusal
+    refusal = await deploy(team, compose(2), "--yes", StateConflict.exit_code)
+    assert re.search(r"bucket is gone.*\[NoRestorePoint\]", refusal)
+    assert "add --no-backup" in refusal
     assert team.images() == ["web:1"]
-    assert re.search(r"bucket is gone.*\[NoRestorePoint\]", await deploy(team, compose(2)))
+    await deploy(team, compose(2), "--no-backup")
     assert team.images() == ["web:2"]
 
 
 @simulated()
-async def test_a_slow_upload_continues_after_a_minute_that_the_timeout_does_not_count(team):
+async def test_an_upgrade_waits_for_a_slow_backup_that_the_timeout_does_not_count(team):
     bucket = await add_repository(team)
     await deploy(team, compose(1))
     bucket.transfer_s = 200
     began_s = now_s()
-    assert "[RestorePointUploading]" in await deploy(team, compose(2), "--timeout 30")
-    assert 60 < now_s() - began_s < 90
-    # The next backup cannot start meanwhile, and must not save a later version under its name.
-    assert "[NoRestorePoint]" in await deploy(team, compose(3))
-    await team.sleep(300)
+    assert "[RestorePointMade]" in await deploy(team, compose(2), "--timeout 30")
+    assert now_s() - began_s > 200
     assert [point.revision for point in await points(team)] == [1]
     assert list(bucket.files.values()) == [{"schema": b"web:1"}]
 
@@ -332,4 +330,10 @@ async def test_a_commit_makes_one_and_records_the_result(team):
     assert await push(2) == ["RestorePointMade"]
     assert list(bucket.files.values()) == [{"schema": b"web:1"}]
     bucket.error = Unavailable("the bucket is gone")
-    assert await push(3) == ["NoRestorePoint"]
+    commit = team.push("Release 3", compose(3))
+    await team.sleep(60)
+    [source] = team.view.git_sources
+    assert [one.code for one in source.commits[-1].holds] == ["NoRestorePoint"]
+    assert team.images() == ["web:2"]
+    await team.run(f"stack follow shop --approve {commit}")
+    assert team.images() == ["web:3"]

@@ -206,7 +206,7 @@ class Connection:
         if hasattr(request, "accept") and not await self.leader_refuses_risks():
             from swarmpy.client.transport.old_leader import refuse_risks  # noqa: PLC0415  rarely needed
 
-            await refuse_risks(self, pick, request)
+            await refuse_risks(self.read, pick, request)
 
         async def attempt_once() -> A:
             async with self._connected(verified=True) as link:

@@ -1,8 +1,9 @@
 """Applies the rule for risks on behalf of a leader of 0.7, which reports them but goes ahead."""
 
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from copy import deepcopy
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from swarmpy.core.findings.catalogue import in_current_form
 from swarmpy.core.findings.consent import Consent, in_request
@@ -17,18 +18,18 @@ from swarmpy.pb.control_pb2 import (
 from swarmpy.pb.findings_pb2 import Finding
 from swarmpy.rpc.call_warnings import reported_to
 
-if TYPE_CHECKING:
-    from swarmpy.client.transport.connection import Connection, Unary
+type Read = Callable[[Callable[[Any], Any], Any], Awaitable[Any]]
+"""`Connection.read`."""
 
 
-async def refuse_risks(connection: Connection, pick: Unary[Any, Any], request: Any) -> None:
+async def refuse_risks(read: Read, pick: Callable[[Any], Any], request: Any) -> None:
     """Raise StateConflict if a write's dry run has a risk that the request does not accept.
 
     A call that such a leader cannot run dry is not checked.
     """
     reported: list[Finding] = []
     with reported_to(reported.append):
-        response = await _dry_run(connection, pick, request)
+        response = await _dry_run(read, pick, request)
     consent = Consent(request.accept)
     if isinstance(request, DeployStackRequest):
         reported += response.findings
@@ -42,19 +43,19 @@ async def refuse_risks(connection: Connection, pick: Unary[Any, Any], request: A
             request.accept.append(old.code)
 
 
-async def _dry_run(connection: Connection, pick: Unary[Any, Any], request: Any) -> Any:
+async def _dry_run(read: Read, pick: Callable[[Any], Any], request: Any) -> Any:
     if isinstance(request, ScaleServiceRequest):
         asked = GetServiceRequest(service=request.service)
-        service = await connection.read(lambda c: c.GetService, asked)
+        service = await read(lambda c: c.GetService, asked)
         if not can_be_scaled(service):
             return None
         resize(service.spec, request.replicas)
         update = UpdateServiceRequest(service=service.id, spec=service.spec, dry_run=True)
         with suppress(PermissionDenied):  # a role may allow only scaling
-            await connection.read(lambda c: c.UpdateService, update)
+            await read(lambda c: c.UpdateService, update)
         return None
     if not hasattr(request, "dry_run"):
         return None
     preview = deepcopy(request)
     preview.dry_run = True
-    return await connection.read(pick, preview)
+    return await read(pick, preview)

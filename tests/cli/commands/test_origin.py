@@ -90,6 +90,7 @@ def test_the_history_and_messages_have_the_origin(run, swarm, shop, deploy, monk
     assert second == {
         "repository": URL, "path": "deploy", "commit": head, "has_changes": True,
         "compose_files": ["app.yaml"], "env_files": ["../live.env"], "user": "ann", "profiles": "",
+        "unread_files": [],
     }  # fmt: skip
     assert not first["has_changes"]
     assert rollback == first | {"user": ""}

@@ -262,7 +262,8 @@ def test_a_variable_does_not_become_empty(deploy, shell, use, is_stored):
     deploy()
     if is_stored:
         shell("stack env rm shop KEY")
-        assert "VariableEmptied" in shell("stack env apply -q", code=6)
+        # Without a checkout, a bare name keeps the value that runs.
+        shell("stack env apply -q", code=0 if use == ["KEY"] else 6)
     else:
         Path(".env").unlink()
     deploy("--service db")

@@ -173,6 +173,7 @@ def test_a_full_repository_ends_a_restore_unless_it_skips_the_backup(tmp_path, f
     simulate(scenario, tmp_path)
 
 
+@pytest.mark.accepts("StartsEmpty")
 @pytest.mark.long
 def test_a_host_path_without_a_backup_setting_is_saved_before_it_is_replaced(tmp_path):
     text = FILE.replace("./media", "/srv/media").replace("!= w1", "== w2")
@@ -190,6 +191,7 @@ def test_a_host_path_without_a_backup_setting_is_saved_before_it_is_replaced(tmp
     simulate(scenario, tmp_path, old=shop, new=shop)
 
 
+@pytest.mark.accepts("StartsEmpty")
 @pytest.mark.long
 @pytest.mark.parametrize("is_removed", [False, True])
 def test_a_volume_that_the_upgrade_has_replaced_returns(tmp_path, is_removed):

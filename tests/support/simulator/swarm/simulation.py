@@ -15,6 +15,7 @@ from collections.abc import Callable
 from contextlib import AsyncExitStack, suppress
 from typing import TYPE_CHECKING, Self
 
+from swarmpy.client.transport.consent import add_accepted
 from swarmpy.errors import SwarmPyError
 from swarmpy.manager.settings import ManagerSettings
 from swarmpy.pb.control_pb2_grpc import ControlStub
@@ -40,6 +41,23 @@ START_S = 60.0
 LOOK_S = 0.1
 JOIN_S = 5.0
 LINES_SHOWN = 60
+
+
+class _WithAcceptedRisks:
+    """A channel whose requests get the risks of the marker `accepts`, as those of the SDK do."""
+
+    def __init__(self, channel):
+        self._channel = channel
+
+    def __getattr__(self, name):
+        return getattr(self._channel, name)
+
+    def unary_unary(self, method, request_serializer, **options):
+        def serialize(request):
+            add_accepted(request)
+            return request_serializer(request)
+
+        return self._channel.unary_unary(method, request_serializer=serialize, **options)
 
 
 class Swarm:
@@ -157,7 +175,7 @@ class Swarm:
         name = manager or next((n for n in self.world.managers if self.hosts[n].is_up), "m1")
         peer: Peer = self.hosts[name].identity()
         channel = MemoryTransport(self.network, PEOPLE, lambda: peer).channel(f"{name}:{API_PORT}")
-        return ControlStub(channel)
+        return ControlStub(_WithAcceptedRisks(channel))
 
     # --- fault injection
 
