@@ -120,7 +120,6 @@ async def test_reattaching_a_volume_names_its_migrations(client, swarm):
     assert "if the chosen copy is older than the migration shop_migrate" in text
 
 
-@pytest.mark.accepts("StartsEmpty")
 @simulated
 async def test_the_restart_of_a_database_is_a_verbose_note(client, swarm):
     await deploy(client, app(1), app(1, name="db", data=True))

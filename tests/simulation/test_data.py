@@ -94,7 +94,10 @@ def simulate(scenario):
 
 
 def simulated(scenario):
-    return lambda: simulate(scenario)
+    def test():
+        simulate(scenario)
+
+    return test
 
 
 def for_each(*values):
@@ -108,6 +111,7 @@ def for_each(*values):
     return decorate
 
 
+@pytest.mark.accepts("RemovedWithData")
 @pytest.mark.sample(1)
 @for_each(*KINDS)
 async def test_the_data_outlasts_updates_a_stop_and_the_removal_of_the_stack(scene, source):
@@ -241,6 +245,7 @@ async def test_a_policy_on_a_volume_unbinds_it_and_its_removal_binds_it_again(sc
     )
 
 
+@pytest.mark.accepts("StartsEmpty")
 @simulated
 async def test_users_of_a_path_that_cannot_share_a_node_each_keep_their_copy(scene):
     await scene.apply(user(PATH, "db", on("w1")), user(PATH, "web", on("w2")))
@@ -250,6 +255,7 @@ async def test_users_of_a_path_that_cannot_share_a_node_each_keep_their_copy(sce
     assert (scene.nodes(), scene.nodes("web"), scene.files("web")) == (["w1"], ["w2"], ROW)
 
 
+@pytest.mark.accepts("StartsEmpty")
 @simulated
 async def test_a_constraint_leads_away_from_a_path_only_to_a_copy_of_it(scene):
     await scene.apply(user(PATH, "db", on("w1")))
@@ -435,6 +441,7 @@ async def test_when_an_anonymous_volume_is_deleted(scene, why):
     assert (list(scene.view.volumes), scene.runtime(node).volumes) == ([], {})
 
 
+@pytest.mark.accepts("StartsEmpty")
 @simulated
 async def test_start_first_warns_and_keeps_the_old_anonymous_volume(scene):
     await scene.apply(user(ANONYMOUS))
@@ -450,6 +457,7 @@ async def test_start_first_warns_and_keeps_the_old_anonymous_volume(scene):
     assert scene.files() == ROW
 
 
+@pytest.mark.accepts("StartsEmpty")
 @for_each("1 1 2 1", "12", "1 12", "pause 1", "pause 2", "pause 12")
 async def test_overlapping_versions_each_restart_on_their_own_anonymous_volume(scene, crashes):
     def task_of(version):
@@ -479,6 +487,7 @@ async def test_overlapping_versions_each_restart_on_their_own_anonymous_volume(s
     assert list(scene.files()) == ["2"]
 
 
+@pytest.mark.accepts("StartsEmpty")
 @for_each("new 7", "new 20", "both 7", "both 12", "both 20", "both 33")
 async def test_a_failed_start_first_update_leaves_the_older_anonymous_volume_in_use(scene, case):
     crashing, wait_s = case.split()
@@ -499,6 +508,7 @@ async def test_a_failed_start_first_update_leaves_the_older_anonymous_volume_in_
     assert scene.files() == ROW
 
 
+@pytest.mark.accepts("StartsEmpty")
 @for_each("stack", "service")
 async def test_a_risk_is_repeated_for_replicas_that_an_update_has_not_reached(scene, command):
     await scene.apply(user("s_data", replicas=2))
@@ -575,6 +585,7 @@ async def test_an_anonymous_volume_that_its_service_names_becomes_an_ordinary_on
     assert (scene.files(), scene.anonymous()) == (ROW, [])
 
 
+@pytest.mark.accepts("StartsEmpty")
 @simulated
 async def test_undoing_a_rename_does_not_mount_the_heirs_data_a_second_time(scene):
     await scene.apply(user(ANONYMOUS))
@@ -613,6 +624,7 @@ async def test_removing_a_stack_keeps_an_anonymous_volume_that_its_file_calls_ex
     assert scene.files("reader") == ROW
 
 
+@pytest.mark.accepts("StartsEmpty")
 @simulated
 async def test_a_service_that_gets_its_name_back_does_not_start_empty(scene):
     await scene.apply(user(ANONYMOUS))
@@ -629,6 +641,7 @@ async def test_a_service_that_gets_its_name_back_does_not_start_empty(scene):
 # --- other data than before, and departing writers
 
 
+@pytest.mark.accepts("StartsEmpty")
 @pytest.mark.sample(1)
 @for_each(
     *((old, "s_other") for old in ("s_data", PATH, ANONYMOUS)),
@@ -654,6 +667,7 @@ async def test_the_same_path_behind_a_volume_is_no_change(scene):
     assert (scene.warnings, scene.files()) == ([], ROW)
 
 
+@pytest.mark.accepts("StartsEmpty")
 @simulated
 async def test_a_new_volume_beside_the_data_of_a_removed_stack_is_announced(scene):
     await scene.apply(user("s_data"))
@@ -662,6 +676,7 @@ async def test_a_new_volume_beside_the_data_of_a_removed_stack_is_announced(scen
     assert f"stays in volume s_data on {node}" in await scene.apply(user("s_other"))
 
 
+@pytest.mark.accepts("StartsEmpty")
 @for_each("s_data", PATH, "network", "handover")
 async def test_a_new_service_starts_only_after_the_departing_writer_has_stopped(scene, kind):
     source = kind if kind in KINDS else PATH

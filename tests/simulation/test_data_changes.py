@@ -15,6 +15,7 @@ pytestmark = pytest.mark.slow
 LATER = {"later": b""}
 
 
+@pytest.mark.accepts("StartsEmpty")
 @simulated
 async def test_a_new_stack_uses_the_copy_of_a_path_that_was_used_last(scene):
     await scene.apply(user(PATH, "db", on("w1")))
@@ -85,6 +86,7 @@ async def test_a_volume_that_the_file_now_calls_external_outlasts_the_stack(scen
     assert scene.files() == ROW
 
 
+@pytest.mark.accepts("ConcurrentWriters")
 @pytest.mark.parametrize("source", ["s_data", PATH])
 def test_a_container_outside_the_swarm_that_writes_to_new_data(source, monkeypatch):
     survey, writers = FakeRuntime.survey, {"s-db-1": "s"}
@@ -109,6 +111,7 @@ def test_a_container_outside_the_swarm_that_writes_to_new_data(source, monkeypat
     simulate(scenario)
 
 
+@pytest.mark.accepts("StartsEmpty")
 @simulated
 async def test_a_new_mount_inside_another_one_is_announced(scene):
     await scene.apply(user("s_data"))
@@ -132,6 +135,7 @@ async def test_renamed_services_that_keep_their_mounts_get_no_warning_about_thei
     assert scene.files("b2") == ROW
 
 
+@pytest.mark.accepts("StartsEmpty")
 @simulated
 async def test_the_rollback_of_a_service_to_another_volume_is_announced(scene):
     await scene.apply(user("s_data"))
@@ -144,6 +148,7 @@ async def test_the_rollback_of_a_service_to_another_volume_is_announced(scene):
     assert ["its earlier data stays in volume s_other" in text for text in warnings] == [True]
 
 
+@pytest.mark.accepts("StartsEmpty")
 @simulated
 async def test_a_task_warns_if_its_anonymous_volume_is_no_longer_mounted(scene):
     await scene.apply(user(""))

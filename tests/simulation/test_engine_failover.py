@@ -38,6 +38,7 @@ def stop_engine_and_containers(scene: Scene):
         runtime.interrupt(container.task_id, container.name)
 
 
+@pytest.mark.accepts("LessProtection")
 @pytest.mark.parametrize("volumes", [("data",), ("data", "log")])
 def test_the_volume_is_handed_over_only_when_its_containers_are_gone(volumes):
     async def scenario(scene: Scene):
@@ -52,6 +53,7 @@ def test_the_volume_is_handed_over_only_when_its_containers_are_gone(volumes):
     simulate(scenario, volumes=volumes)
 
 
+@pytest.mark.accepts("LessProtection")
 def test_every_remedy_begins_with_the_engine_and_a_fresh_copy_is_not_stale():
     async def check(scene: Scene):
         health = await ClientScene(scene.swarm).client.health()
@@ -75,6 +77,7 @@ def test_every_remedy_begins_with_the_engine_and_a_fresh_copy_is_not_stale():
     simulate(scenario)
 
 
+@pytest.mark.accepts("LessProtection")
 def test_the_volume_stays_until_the_last_copy_succeeds():
     async def scenario(scene: Scene):
         source, standby = scene.source, scene.standby
@@ -89,6 +92,7 @@ def test_the_volume_stays_until_the_last_copy_succeeds():
     simulate(scenario)
 
 
+@pytest.mark.accepts("LessProtection")
 @pytest.mark.parametrize("outage_s", [17, 20, 22, 30, 40, 42])
 def test_an_engine_that_returns_midway_loses_nothing(outage_s):
     async def scenario(scene: Scene):
@@ -104,6 +108,7 @@ def test_an_engine_that_returns_midway_loses_nothing(outage_s):
     simulate(scenario)
 
 
+@pytest.mark.accepts("LessProtection")
 def test_a_new_leader_completes_the_handover():
     async def scenario(scene: Scene):
         source, standby = scene.source, scene.standby

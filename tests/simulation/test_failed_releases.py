@@ -431,6 +431,7 @@ def is_open(swarm):
     return not (route.spec.filters or route.restricted_parts)
 
 
+@pytest.mark.accepts("RouteExposed")
 @simulated
 async def test_a_restriction_follows_the_version_that_answers(client, swarm):
     await release(client, restricted(site(app(1), "a.example")))
@@ -449,6 +450,7 @@ async def test_a_restriction_follows_the_version_that_answers(client, swarm):
     assert is_open(swarm)
 
 
+@pytest.mark.accepts("RouteExposed")
 @simulated
 async def test_a_renamed_service_keeps_its_restriction_while_it_serves(client, swarm):
     await release(client, restricted(site(app(1), "a.example")))
@@ -462,6 +464,7 @@ async def test_a_renamed_service_keeps_its_restriction_while_it_serves(client, s
     assert is_open(swarm)
 
 
+@pytest.mark.accepts("RouteExposed")
 @pytest.mark.parametrize("updates", [1, 3])
 @simulated
 async def test_commands_do_not_open_a_version_that_was_rolled_back(client, swarm, updates):
@@ -482,6 +485,7 @@ async def test_commands_do_not_open_a_version_that_was_rolled_back(client, swarm
     assert (serving(swarm), is_open(swarm)) == (["web:1"], False)
 
 
+@pytest.mark.accepts("RouteExposed")
 @pytest.mark.parametrize("is_updated", [False, True])
 @simulated
 async def test_failed_releases_do_not_open_a_version_that_was_rolled_back(
@@ -506,6 +510,7 @@ async def test_failed_releases_do_not_open_a_version_that_was_rolled_back(
     assert (await client.stack_revisions("shop"))[0].number > 1
 
 
+@pytest.mark.accepts("RouteExposed")
 @simulated
 async def test_a_restriction_returns_after_many_deployments_of_another_service(client, swarm):
     await release(client, restricted(site(app(1), "a.example")))
@@ -519,6 +524,7 @@ async def test_a_restriction_returns_after_many_deployments_of_another_service(c
     assert not is_open(swarm)
 
 
+@pytest.mark.accepts("RouteExposed")
 @simulated
 async def test_a_restriction_of_the_failed_release_stays(client, swarm):
     def stack(web, version=1):

@@ -71,6 +71,7 @@ async def test_a_hostname_moves_with_its_volume(scene):
     assert new.hostname == old.status.container_id[:12] != ""
 
 
+@pytest.mark.accepts("StartsEmpty")
 @simulated
 async def test_replicas_keep_distinct_names_even_on_a_new_volume(scene):
     await scene.apply(user("s_data", replicas=3))
@@ -81,6 +82,7 @@ async def test_replicas_keep_distinct_names_even_on_a_new_volume(scene):
     assert hostnames(scene) == first
 
 
+@pytest.mark.accepts("StartsEmpty")
 @simulated
 async def test_a_snapshot_brings_its_hostname_to_another_volume(scene):
     first = await start_with_engine_hostnames(scene, user("s_data"))

@@ -34,6 +34,7 @@ def failure(shop):
     return shop.swarm.newest_view().services.resolve("shop_db").rollout.message
 
 
+@pytest.mark.accepts("StartsEmpty")
 @pytest.mark.sample(2)
 @pytest.mark.parametrize(
     "more",

@@ -158,6 +158,7 @@ async def test_a_volume_with_a_manual_standby_stays(scene: Scene):
     await keeps_writing(scene, 10)
 
 
+@pytest.mark.accepts("LessProtection")
 @pytest.mark.sample(1)
 @pytest.mark.parametrize(
     ("cause", "flaw"), [("crash", "memory"), ("stop", "constraint"), ("command", "memory")]

@@ -104,6 +104,7 @@ def test_a_verbose_plan_names_the_first_files_and_the_rest_of_a_long_list(simula
     simulate(scenario)
 
 
+@pytest.mark.accepts("FilesIgnored")
 @pytest.mark.parametrize("first", [deploy, deploy_as_0_5])
 def test_tracked_text_follows_the_project_in_a_written_directory(simulate, tmp_path, first):
     async def scenario(shop):
@@ -147,6 +148,7 @@ def test_a_failed_edit_of_a_written_directory_is_undone(simulate, tmp_path):
     simulate(scenario)
 
 
+@pytest.mark.accepts("FilesIgnored")
 @pytest.mark.parametrize(
     ("text", "seed"), [(LOCAL, {"site": b"one"}), (WEB, {})], ids=["local", "empty"]
 )
@@ -165,6 +167,7 @@ def test_a_data_directory_gets_no_tracked_text(simulate, tmp_path, text, seed):
     simulate(scenario)
 
 
+@pytest.mark.accepts("FilesIgnored")
 def test_an_edit_that_0_5_has_skipped_waits_for_the_next_update(simulate, tmp_path):
     async def scenario(shop):
         track_files(tmp_path)

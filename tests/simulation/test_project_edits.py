@@ -5,7 +5,7 @@ import asyncio
 import grpc
 import pytest
 
-from swarmpy.core.findings.finding import is_risk
+from swarmpy.core.findings.finding import is_risk, kind_name
 from swarmpy.core.model.task import is_running
 from swarmpy.core.storage.binds.follow import Follower
 from swarmpy.kubernetes.decode.load import load_objects
@@ -43,7 +43,7 @@ async def deploy(shop, text=WEB, **fields):
     """Return the changed services, and whether each warning is a risk."""
     response, changed = await shop.deploy(text, reads_findings=True, reads_outcome=True, **fields)
     found = (one for one in response.findings if one.severity > FINDING_SEVERITY_NOTE)
-    return sorted(changed), {one.code: is_risk(one) for one in found}
+    return sorted(changed), {kind_name(one): is_risk(one) for one in found}
 
 
 async def deploy_as_0_4(shop, text):
@@ -94,6 +94,7 @@ def test_a_failed_release_brings_the_earlier_files_back(simulate, first, text):
     simulate(scenario)
 
 
+@pytest.mark.accepts("FilesIgnored")
 @pytest.mark.parametrize(("key", "text"), [("local", b"one"), ("project", b"two")])
 def test_a_written_directory_gets_no_edits_until_the_file_says_what_it_is(simulate, key, text):
     async def scenario(shop):
@@ -106,7 +107,7 @@ def test_a_written_directory_gets_no_edits_until_the_file_says_what_it_is(simula
         assert await deploy(shop, web(f"x-swarmpy: {{data: {{/c: {key}}}}}")) == (["shop_web"], {})
         assert files(shop) == {"site": text, "upload": b"task"}
         response, _ = await shop.send(spec=StackSpec(name="shop"), revision=1)
-        assert "EditsNotDelivered" not in {one.code for one in response.findings}
+        assert "EditsNotDelivered" not in {kind_name(one) for one in response.findings}
         assert files(shop) == {"site": b"one", "upload": b"task"}
 
     simulate(scenario)
@@ -144,6 +145,7 @@ def test_a_deployment_of_one_service_is_not_undone_by_a_restart_of_another(simul
     simulate(scenario)
 
 
+@pytest.mark.accepts("StartsEmpty")
 @pytest.mark.parametrize("written", [{}, {"upload": b"task"}])
 @pytest.mark.parametrize("text", [WEB.replace(":/c", ":/c:ro"), f"services:\n{API}"])
 def test_the_end_of_the_last_writer_is_a_risk_only_if_it_has_written(simulate, written, text):
@@ -195,6 +197,7 @@ def test_a_large_directory_with_a_reader_and_a_mounted_file_is_delivered(simulat
     simulate(scenario)
 
 
+@pytest.mark.accepts("FilesIgnored")
 def test_a_checkout_on_a_node_is_never_written(simulate, tmp_path):
     async def scenario(shop):
         checkout = shop.swarm.hosts["w1"].runtime.directories[f"{tmp_path}/conf"] = {"site": b"one"}
@@ -244,6 +247,7 @@ async def drain(shop):
     return node, [one.node_id for one in filter(is_running, shop.swarm.newest_view().tasks)]
 
 
+@pytest.mark.accepts("FilesIgnored")
 @pytest.mark.sample(1)
 @pytest.mark.parametrize("written", [{}, {"upload": b"task"}])
 def test_a_drain_moves_the_directory_and_its_stack_to_one_node(simulate, written):
@@ -289,6 +293,7 @@ def test_a_deployment_that_a_move_overtakes_does_not_return_to_the_old_copy(simu
     simulate(scenario)
 
 
+@pytest.mark.accepts("StartsEmpty")
 @pytest.mark.slow
 def test_a_directory_does_not_follow_a_service_that_no_longer_mounts_it(simulate):
     async def scenario(shop):
@@ -303,6 +308,7 @@ def test_a_directory_does_not_follow_a_service_that_no_longer_mounts_it(simulate
     simulate(scenario)
 
 
+@pytest.mark.accepts("StartsEmpty")
 @pytest.mark.slow
 def test_a_rollback_finds_a_directory_whose_mount_was_dropped_during_a_move(simulate):
     async def scenario(shop):
@@ -349,6 +355,7 @@ def test_a_directory_on_which_another_mount_depends_does_not_move(simulate, othe
     simulate(scenario)
 
 
+@pytest.mark.accepts("FilesIgnored")
 @pytest.mark.parametrize("placeholders", [[], [".gitkeep", "logs/.gitkeep"]])
 def test_a_directory_that_was_created_empty_is_data(simulate, tmp_path, placeholders):
     async def scenario(shop):
@@ -367,6 +374,7 @@ def test_a_directory_that_was_created_empty_is_data(simulate, tmp_path, placehol
     simulate(scenario)
 
 
+@pytest.mark.accepts("FilesIgnored")
 @pytest.mark.parametrize(
     ("text", "step"),
     [("edit", "tee shop_web -- /c/site < ./conf/site"), ("\0", f"copy it to {CONF} on the node")],
@@ -386,6 +394,7 @@ def test_an_edit_of_a_file_that_a_task_has_written_names_a_step_that_works(simul
     simulate(scenario)
 
 
+@pytest.mark.accepts("StartsEmpty")
 @pytest.mark.parametrize(
     ("mode", "remedy"), [("rw", "reattach"), ("ro", "reattach"), ("rw", "constrain")]
 )

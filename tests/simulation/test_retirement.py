@@ -253,6 +253,7 @@ async def test_a_removal_that_waits_for_a_broken_service_can_be_forced(scene, co
     await scene.apply(plain("other"))
 
 
+@pytest.mark.accepts("RemovedWithData")
 @simulated
 async def test_a_retiring_service_keeps_its_network_port_and_data_from_other_stacks(scene):
     async def apply(stack, *services, **fields):

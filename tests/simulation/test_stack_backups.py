@@ -53,6 +53,7 @@ def files(shop, target):
     return runtime.files_at(task_id, target)
 
 
+@pytest.mark.accepts("LessProtection")
 def test_a_rollback_keeps_the_setting_and_its_removal_is_a_risk(simulate):
     async def scenario(shop):
         await shop.deploy(PLAIN)
@@ -70,6 +71,7 @@ def test_a_rollback_keeps_the_setting_and_its_removal_is_a_risk(simulate):
     simulate(scenario)
 
 
+@pytest.mark.accepts("LessProtection")
 def test_another_host_path_is_covered_only_by_name_and_a_projects_file_always(simulate, tmp_path):
     (tmp_path / "acme.json").touch()
     text = "\nservices: {db: {image: app, volumes: [/srv/db:/db, ./acme.json:/acme.json]}}"
@@ -145,6 +147,7 @@ def test_the_plan_states_the_disk_space_of_the_copies(simulate):
     simulate(scenario)
 
 
+@pytest.mark.accepts("LessProtection")
 @pytest.mark.slow
 def test_backups_outlast_their_stack_until_a_file_ends_them(simulate):
     async def scenario(shop):

@@ -185,6 +185,7 @@ def test_a_conversion_loses_nothing_with_a_fault_at_any_step(fault, victim):
     simulate(scenario, managers=3 if victim == "leader" else 1)
 
 
+@pytest.mark.accepts("LessProtection")
 def test_a_slot_volume_is_converted_while_a_manager_is_down():
     """The conversion is the swarm's first use of `Volume.engine_name`."""
 
@@ -198,6 +199,7 @@ def test_a_slot_volume_is_converted_while_a_manager_is_down():
     simulate(scenario, managers=3, stateful=True)
 
 
+@pytest.mark.accepts("LessProtection")
 @pytest.mark.long
 @pytest.mark.parametrize(
     "seed", [pytest.param(n, marks=pytest.mark.long if n else ()) for n in range(SEEDS)]

@@ -1,5 +1,7 @@
 """A new volume with a standby is placed only on a node that can use btrfs."""
 
+import pytest
+
 from tests.simulation.standby_scene import Scene, simulate
 
 REASON = "btrfs for a volume with a standby (missing on 1 of 5)"
@@ -35,6 +37,7 @@ def test_a_task_waits_until_a_node_can_use_btrfs():
     _simulate_without_btrfs(scenario)
 
 
+@pytest.mark.accepts("LessProtection")
 def test_a_waiting_task_starts_once_the_standby_is_removed_from_its_volume():
     async def scenario(scene: Scene) -> None:
         scene.policy = None

@@ -26,6 +26,7 @@ async def warns(team, command):
     return any(line.startswith("warning: volume shop_db") and WARNING in line for line in lines)
 
 
+@pytest.mark.accepts("LessProtection")
 @simulated(workers=1)
 async def test_a_move_to_the_only_manager_is_a_warning(team):
     assert not await deploy(team, "node.hostname == w1")

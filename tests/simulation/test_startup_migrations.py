@@ -402,6 +402,7 @@ async def test_error_responses_name_it_unless_the_previous_version_has_worked(
     assert ("DatabaseMayBeMigrated" in problems) == is_named
 
 
+@pytest.mark.accepts("OldVersionOnChangedData")
 @pytest.mark.parametrize("has_failed", [True, False])
 @simulated
 async def test_undoing_a_version_that_a_rollback_has_kept_is_a_risk(scene, has_failed):

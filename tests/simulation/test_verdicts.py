@@ -13,7 +13,7 @@ from swarmpy.manager.controllers.stack_outcomes import StackOutcomeController
 from swarmpy.manager.queries.service_status import service_statuses
 from swarmpy.pb.control_pb2 import DeployStackRequest
 from swarmpy.pb.objects_pb2 import FAILURE_KIND_PAUSED, FAILURE_KIND_UNPLACEABLE, RevisionOutcome
-from swarmpy.pb.specs_pb2 import DEPENDENCY_CONDITION_COMPLETED, StackSpec
+from swarmpy.pb.specs_pb2 import DEPENDENCY_CONDITION_COMPLETED, StackSpec, VolumeSpec
 from swarmpy.pb.types_pb2 import (
     FAILURE_ACTION_CONTINUE,
     FAILURE_ACTION_PAUSE,
@@ -50,7 +50,8 @@ def on(node, spec):
 
 
 def shop(*services):
-    return StackSpec(name="shop", services=services)
+    has_data = any(one.task.containers[0].mounts for one in services)
+    return StackSpec(name="shop", services=services, volumes=[VolumeSpec(name="data")] * has_data)
 
 
 async def deploy(client, *services):

@@ -346,6 +346,7 @@ async def test_only_the_target_may_read_the_volume_and_only_during_the_copy(scen
     assert not may_read(scene.target, subject)
 
 
+@pytest.mark.accepts("ConcurrentWriters")
 @simulated
 async def test_volumes_that_share_a_task_move_together_with_all_their_users(scene):
     await scene.declare("index", VOLUME_SCOPE_PINNED)

@@ -426,6 +426,7 @@ def test_the_last_backup_counts_as_long_as_the_swarm_has_its_repository(simulate
     simulate(scenario)
 
 
+@pytest.mark.accepts("LessProtection")
 def test_a_constraint_that_excludes_the_standby_is_a_warning_and_keeps_the_newer_copy(simulate):
     async def scenario(site):
         await site.add_repository()
@@ -528,6 +529,7 @@ def test_the_answer_holds_for_the_node_that_a_drain_has_moved_a_volume_to(simula
     simulate(scenario, managers=3, workers=2)
 
 
+@pytest.mark.accepts("LessProtection")
 @pytest.mark.sample(1)
 @pytest.mark.parametrize("policy", [STANDBY, AUTOMATIC])
 @pytest.mark.parametrize("constraint", ["node.hostname == w1", "node.labels.none == yes"])

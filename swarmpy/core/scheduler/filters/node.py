@@ -342,5 +342,5 @@ class Snapshots(Filter):
     def remedy(self, requirements: TaskRequirements, info: NodeInfo) -> str:
         return (
             f"make btrfs available on {info.name} ({info.node.description.snapshots_error}), "
-            "or remove standby from the volume"
+            "or remove standby from the volume and deploy with --accept LessProtection"
         )

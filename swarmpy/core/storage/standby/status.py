@@ -37,7 +37,8 @@ PER_NODE = Problem(
         CAUSE_PER_NODE,
         "it has a separate copy on each node, because its tasks run on several nodes",
     ),
-    "run its tasks on one node and set x-swarmpy.scope: pinned, or remove x-swarmpy.standby",
+    "run its tasks on one node and set x-swarmpy.scope: pinned, or remove x-swarmpy.standby and "
+    "deploy with --accept LessProtection",
 )
 
 

@@ -62,7 +62,8 @@ class PoolSnapshots:
             if subvolumes.has_nested(live):
                 raise WrongState(
                     f"volume {name!r} contains btrfs subvolumes, which a snapshot would omit",
-                    remedy="make its tasks use directories, or remove its standby",
+                    remedy="make its tasks use directories, or remove its standby and deploy with "
+                    "--accept LessProtection",
                 )
             if not is_receiving:
                 pool.remove_incomplete()
