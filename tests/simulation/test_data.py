@@ -624,7 +624,7 @@ async def test_removing_a_stack_keeps_an_anonymous_volume_that_its_file_calls_ex
     assert scene.files("reader") == ROW
 
 
-@pytest.mark.accepts("StartsEmpty")
+@pytest.mark.accepts("RemovedWithData", "StartsEmpty")
 @simulated
 async def test_a_service_that_gets_its_name_back_does_not_start_empty(scene):
     await scene.apply(user(ANONYMOUS))

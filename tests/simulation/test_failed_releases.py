@@ -89,6 +89,7 @@ async def test_cron_jobs_skip_a_superseded_deployment(client, swarm):
     assert serving(swarm) + cron_jobs(swarm) == ["web:1", "report:1"]
 
 
+@pytest.mark.accepts("StartsEmpty")
 @pytest.mark.parametrize("data", [False, True])
 @simulated
 async def test_a_cron_job_does_not_return_to_data_that_a_new_run_has_had(client, swarm, data):
@@ -363,6 +364,7 @@ async def test_a_rollback_that_another_bad_release_interrupts_is_completed(clien
     assert ("revision 2" in summary) == data
 
 
+@pytest.mark.accepts("StartsEmpty")
 @simulated
 async def test_a_service_returns_to_data_that_it_shared_before(client, swarm):
     sharer = app(1, name="sharer", data=True)

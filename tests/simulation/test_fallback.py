@@ -83,7 +83,7 @@ async def test_changed_data_keeps_the_service_down_until_a_rollback(client, swar
     await deploy(client, app(1, data=True))
     [text] = await fail(client, swarm, app(2, data=True, life_s=0.1))
     assert "/data/row" in text
-    assert text.endswith("swarmpy stack rollback shop")
+    assert text.endswith("swarmpy stack rollback shop --accept OldVersionOnChangedData")
     await fail(client, swarm, app(3, data=True, refuse_start="not found"))
     assert serving(swarm) == []
     for task in [one for one in swarm.newest_view().tasks if one.spec_version == 2]:
@@ -94,7 +94,9 @@ async def test_changed_data_keeps_the_service_down_until_a_rollback(client, swar
     view = swarm.newest_view()
     assert serving(swarm) == []
     assert assess(view.services.resolve("shop_web"), (), {}).obstacle.files == ["/data/row"]
-    await client.wait_done(await client.rollback("shop_web"))
+    with pytest.raises(StateConflict, match="OldVersionOnChangedData"):
+        await client.rollback("shop_web")
+    await client.wait_done(await client.rollback("shop_web", accept=["OldVersionOnChangedData"]))
     assert serving(swarm) == ["web:1"]
 
 
@@ -168,6 +170,7 @@ def test_a_deployment_that_fails_after_its_update_reports_the_outage():
     assert "[StaysDown]" in run.results[1].command.stderr
 
 
+@pytest.mark.accepts("OldVersionOnChangedData")
 @simulated
 async def test_only_an_earlier_version_is_a_risk_for_changed_data(client, swarm):
     async def risks(spec):

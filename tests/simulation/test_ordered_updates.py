@@ -254,6 +254,7 @@ def test_only_a_new_spec_runs_a_migration_again_and_the_revision_waits_for_it():
     simulate(scenario)
 
 
+@pytest.mark.accepts("StartsEmpty")
 @pytest.mark.sample(1)
 @pytest.mark.parametrize(
     "mount",

@@ -252,8 +252,9 @@ async def test_the_remedy_for_a_service_that_stays_down_restores_the_whole_relea
     warnings = []
     with call_warnings.handled_by(warnings.append):
         assert "it must match shop_web" in await fail(client, *services(2, life_s=0.1))
-    assert any(text.endswith("run: swarmpy stack rollback shop") for text in warnings)
-    await client.wait_done(await client.rollback_stack("shop"))
+    code = "OldVersionOnChangedData"
+    assert any(x.endswith(f"run: swarmpy stack rollback shop --accept {code}") for x in warnings)
+    await client.wait_done(await client.rollback_stack("shop", accept=[code]))
     assert (versions(swarm), problems(swarm)) == (["web:1", "worker:1"], [])
 
 
@@ -272,6 +273,7 @@ def published(spec):
     return spec
 
 
+@pytest.mark.accepts("OldVersionOnChangedData")
 @pytest.mark.parametrize("data", ["none", "unchanged", "changed"])
 @simulated
 async def test_a_renamed_service_returns_if_its_successor_fails_probation(client, swarm, data):
@@ -338,6 +340,7 @@ async def test_a_repeated_release_that_fails_probation_is_rolled_back(
     assert await history(client) == ["succeeded", "failed", "failed"]
 
 
+@pytest.mark.accepts("RemovedWithData")
 @pytest.mark.parametrize("taken", ["port", "data"])
 @simulated
 async def test_a_removed_service_does_not_return_to_what_another_one_uses(client, swarm, taken):

@@ -208,7 +208,7 @@ async def test_the_reasons_are_reported_if_no_node_can_be_the_standby(scene: Sce
     assert scene.standby == "w3"
 
 
-@pytest.mark.accepts("LessProtection")
+@pytest.mark.accepts("LessProtection", "StartsEmpty")
 @simulated()
 async def test_a_volume_of_the_task_without_a_standby_is_reported(scene: Scene):
     spec = scene.spec()

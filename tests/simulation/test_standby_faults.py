@@ -169,6 +169,7 @@ def test_a_former_source_is_cleaned_up_with_a_fault_at_any_step(fault, victim):
     simulate(scenario, managers=3 if victim == "leader" else 1)
 
 
+@pytest.mark.accepts("LessProtection")
 @pytest.mark.parametrize(("fault", "victim"), cases(("source", "leader"), None))
 def test_a_conversion_loses_nothing_with_a_fault_at_any_step(fault, victim):
     async def scenario(scene: Scene):

@@ -17,7 +17,7 @@ async def deploy(team, constraint):
     volumes = {"db": {"x-swarmpy": {"standby": {"every": "10s"}}}}
     file = team.directory / "compose.yaml"
     file.write_text(json.dumps({"services": {"db": db}, "volumes": volumes}))
-    return await warns(team, f"stack deploy -c {file} shop")
+    return await warns(team, f"stack deploy -c {file} shop --accept LessProtection")
 
 
 async def warns(team, command):
@@ -26,7 +26,6 @@ async def warns(team, command):
     return any(line.startswith("warning: volume shop_db") and WARNING in line for line in lines)
 
 
-@pytest.mark.accepts("LessProtection")
 @simulated(workers=1)
 async def test_a_move_to_the_only_manager_is_a_warning(team):
     assert not await deploy(team, "node.hostname == w1")

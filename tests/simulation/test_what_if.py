@@ -426,8 +426,7 @@ def test_the_last_backup_counts_as_long_as_the_swarm_has_its_repository(simulate
     simulate(scenario)
 
 
-@pytest.mark.accepts("LessProtection")
-def test_a_constraint_that_excludes_the_standby_is_a_warning_and_keeps_the_newer_copy(simulate):
+def test_a_constraint_that_excludes_the_standby_is_a_risk_and_keeps_the_newer_copy(simulate):
     async def scenario(site):
         await site.add_repository()
         await site.label("w1", "w2")
@@ -439,7 +438,7 @@ def test_a_constraint_that_excludes_the_standby_is_a_warning_and_keeps_the_newer
         rule = f"node.hostname == {node}"
         pinned = {"db": service("db", deploy={"placement": {"constraints": [rule]}})}
         assert "no usable standby" in await site.deploy(pinned, "plan", 2, db=policies)
-        update = ("service", "update", "--constraint", rule, "shop_db")
+        update = ("service", "update", "--accept=LessProtection", "--constraint", rule, "shop_db")
         assert "risk: volume shop_db gets no usable standby" in await site.run(*update)
         [data] = (await site.what_if(node))["data"]
         assert (data["recovery"], data["commands"]) == ("none", [])
@@ -529,7 +528,6 @@ def test_the_answer_holds_for_the_node_that_a_drain_has_moved_a_volume_to(simula
     simulate(scenario, managers=3, workers=2)
 
 
-@pytest.mark.accepts("LessProtection")
 @pytest.mark.sample(1)
 @pytest.mark.parametrize("policy", [STANDBY, AUTOMATIC])
 @pytest.mark.parametrize("constraint", ["node.hostname == w1", "node.labels.none == yes"])
@@ -539,7 +537,8 @@ def test_a_source_dies_during_an_update_that_fits_on_no_other_node(simulate, pol
         await site.deploy({"db": service("db")}, db=policy)
         await site.label("w2")
         await asyncio.sleep(45)
-        await site.run("service", "update", "--detach", "--constraint", constraint, "shop_db")
+        flags = ("--detach", "--accept=LessProtection", "--constraint", constraint)
+        await site.run("service", "update", *flags, "shop_db")
         [data] = (await site.what_if("w1"))["data"]
         [copy] = data["copies"]
         # An update that fits nowhere keeps the previous version, which fits on the standby.

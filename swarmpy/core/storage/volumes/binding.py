@@ -290,8 +290,8 @@ def redeclared(volume: Volume, spec: VolumeSpec, users: VolumeUsers, now_ms: int
         if is_subvolume(volume) and has_data:
             raise StateConflict(
                 f"volume {spec.name!r} cannot get a copy on each node while it is a subvolume",
-                remedy="first remove only its standby setting, deploy with --accept LessProtection, "
-                "and wait for the conversion",
+                remedy="first remove only its standby setting, deploy with "
+                "--accept LessProtection, and wait for the conversion",
             )
         changed.ClearField("storage")
         return _unbound(changed)
