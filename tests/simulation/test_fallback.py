@@ -170,7 +170,6 @@ def test_a_deployment_that_fails_after_its_update_reports_the_outage():
     assert "[StaysDown]" in run.results[1].command.stderr
 
 
-@pytest.mark.accepts("OldVersionOnChangedData")
 @simulated
 async def test_only_an_earlier_version_is_a_risk_for_changed_data(client, swarm):
     async def risks(spec):
@@ -184,8 +183,9 @@ async def test_only_an_earlier_version_is_a_risk_for_changed_data(client, swarm)
         assert await risks(old) == ["OldVersionOnChangedData"]
     assert await risks(bad) == await risks(app(3, data=True)) == []
     with pytest.raises(StateConflict, match="OldVersionOnChangedData"):
-        await client.rollback_stack("shop", 1, fail_on="risk")
-    await client.wait_done(await client.rollback_stack("shop", 1))
+        await client.rollback_stack("shop", 1)
+    accept = ["OldVersionOnChangedData"]
+    await client.wait_done(await client.rollback_stack("shop", 1, accept=accept))
     assert serving(swarm) == ["web:1"]
     assert await risks(app(1, data=True)) == []
 

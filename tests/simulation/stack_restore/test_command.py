@@ -14,9 +14,9 @@ volumes: {data: }
 """
 
 
-async def deploy(team, stack, text):
+async def deploy(team, stack, text, flags=""):
     (file := team.directory / "compose.yaml").write_text(text)
-    await team.run(f"stack deploy -c {file} {stack}")
+    await team.run(f"stack deploy -c {file} {stack} {flags}")
 
 
 @simulated()
@@ -88,7 +88,8 @@ async def test_the_plan_shows_each_finding_once_and_none_that_the_restore_resolv
     assert "deployed first" in await team.run("stack restore shop", 1)
     await deploy(team, "shop", SHOP % 1)
     upgrade = (SHOP % 2).replace('"data:/data"', '"new:/data", "extra:/extra"')
-    await deploy(team, "shop", upgrade.replace("{data: }", "{new: , extra: }"))
+    upgrade = upgrade.replace("{data: }", "{new: , extra: }")
+    await deploy(team, "shop", upgrade, "--accept StartsEmpty")
     output = await team.run("stack restore shop --force")
     assert output.count("/extra of shop_web starts empty") == 1
     assert "/data of shop_web starts" not in output
