@@ -21,6 +21,7 @@ services: {db: {image: postgres:17, volumes: ["data:/data"]}}
 volumes: {data: {}}
 GUARD
 """
+OTHER_FILES = "--accept ServiceRemoved"
 WITHOUT_WEB = {"less.yaml": ONLY_DB}
 SCALED_TO_0 = """
 apiVersion: apps/v1
@@ -58,12 +59,15 @@ ASKS = [
         STOP,
         before=("stack env set shop COPIES=0",),
     ),
-    Case("stack deploy", deploy("less.yaml"), REMOVE, files=WITHOUT_WEB),
+    Case("stack deploy", deploy("less.yaml"), REMOVE, files=WITHOUT_WEB, accepted=OTHER_FILES),
     Case(
         "stack rollback",
         "shop -d --to 2",
         REMOVE,
-        before=(f"stack deploy -y {deploy('less.yaml')}", f"stack deploy -y {deploy('shop.yaml')}"),
+        before=(
+            f"stack deploy -y {OTHER_FILES} {deploy('less.yaml')}",
+            f"stack deploy -y {deploy('shop.yaml')}",
+        ),
         files=WITHOUT_WEB,
     ),
     Case("service stop", "shop_web -d", STOP),

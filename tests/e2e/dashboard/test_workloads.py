@@ -201,6 +201,27 @@ def test_a_service_is_scaled_with_the_keyboard_and_its_rollout_is_shown(page: Pa
     client.wait_done(client.scale("shop_web", 3))
 
 
+def test_a_risk_is_refused_until_it_is_accepted_in_a_dialog(page: Page, client) -> None:
+    def stored():
+        return client.read_stack_variables("risky")["KEY"]
+
+    client.update_stack_variables("risky", {"KEY": "first"})
+    go(page, "stacks/risky?tab=variables")
+    page.get_by_role("button", name="Replace").click()
+    page.get_by_label("Value", exact=True).fill(" ")
+    page.get_by_label("Type the variable's name").fill("KEY")
+    question = page.get_by_role("dialog", name="Continue despite the risk?")
+    for button, value in (("Cancel", "first"), ("Accept and continue", "")):
+        page.get_by_role("dialog").get_by_role("button", name="Replace").click()
+        expect(question).to_contain_text("[ValueLost]")
+        check_page(page, "risk-dialog")
+        question.get_by_role("button", name=button).click()
+        expect(question).to_have_count(0)
+        until(lambda value=value: stored().strip() == value, 30, "the answer has taken effect")
+    client.update_stack_variables("risky", remove=["KEY"])
+    client.remove_stack("risky")
+
+
 def test_a_canary_shows_its_progress_and_is_promoted(page: Page, swarm, client) -> None:
     deploy = ("stack", "deploy", "-c", "-", "trial")
     swarm.must(*deploy, stdin=TRIAL.format(version=1))

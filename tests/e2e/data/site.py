@@ -126,8 +126,9 @@ class Site:
             "stack", "plan", "--verbose", *self._file_flags(stack), stack, code=code
         )
 
-    def deploy(self, stack, **options):
+    def deploy(self, stack, accept=None, **options):
         flags = (*self._file_flags(stack), "--timeout", f"{WAIT_S}s")
+        flags += ("--accept", accept) if accept else ()
         return self.swarmpy("stack", "deploy", *flags, stack, **options)
 
     def _file_flags(self, stack):

@@ -104,7 +104,7 @@ def test_a_renamed_service_starts_after_the_old_one_has_stopped_writing(site):
 def test_a_changed_source_is_announced_with_a_remedy_that_works(site):
     def change(source, volumes):
         site.write("src", {"db": service("", f"{source}:/data")}, volumes)
-        return site.plan("src"), site.deploy("src")
+        return site.plan("src"), site.deploy("src", accept="StartsEmpty")
 
     site.write("src", {"db": service("", "/data")})
     site.deploy("src")
@@ -307,7 +307,7 @@ def test_a_rollback_finds_the_data_of_a_service_that_a_partial_file_removed(site
     site.shell("part_db", WRITE)
     host, engine_name = site.host_of("part_db"), site.engine_volume("part_db")
     site.write("part", {"web": service()})
-    output = site.deploy("part")
+    output = site.deploy("part", accept="RemovedWithData")
     [name] = site.anonymous_volumes("part_db")
     assert f"part_db is removed; its data at /data stays in volume {name} on {host.name}" in output
     assert stays(host, engine_name)
@@ -339,7 +339,7 @@ def test_start_first_warns_beforehand_and_keeps_the_old_anonymous_volume(site):
     write(2)
     warning = "/data of sf_app starts empty in this update"
     assert warning in site.plan("sf")
-    output = site.deploy("sf")
+    output = site.deploy("sf", accept="StartsEmpty")
     assert output.index(warning) < output.rindex("sf_app")
     [name] = re.findall(r"that data stays in volume (\S+)", output)
     assert site.shell("sf_app", READ) == ["2"]

@@ -109,13 +109,12 @@ def test_production_keeps_serving_through_each_mistake(swarm, tmp_path):
     git(bob.project, "pull", "-q", alice.project, "main")
     mistake(PRODUCTION.replace("--context production-alice", ""), "only production-*", code=2)
     mistake(PRODUCTION.replace("-c production.yaml", ""), "only staging-*", code=2)
-    for prefix, reason in [
-        ("cd ../wiki;", "[ProjectChanged]"),
-        ("SITE=localhost", "[LastHostRemoved]"),
-        ("DB_PASSWORD=local", "[InitialPasswordChanged]"),
-    ]:
-        mistake(f"{prefix} {PRODUCTION}", reason)
-        mistake(f"{prefix} {STAGING}", reason, answer="n")
+    mistake(f"cd ../wiki; {PRODUCTION}", "[ProjectChanged]")
+    mistake(f"cd ../wiki; {STAGING}", "[ProjectChanged]", answer="n")
+    mistake(f"SITE=localhost {PRODUCTION}", "[VariableOverridden]")
+    mistake(f"SITE=localhost {STAGING}", "[VariableOverridden]", answer="n")
+    mistake(f"DB_PASSWORD=local {PRODUCTION}", "[VariableOverridden]")
+    mistake(f"DB_PASSWORD=local {STAGING}", "[InitialPasswordChanged]", answer="n")
     mistake(f"{PRODUCTION} --env-file debug.env", "[FilesChanged]", answer="")
     assert tasks() == running
 

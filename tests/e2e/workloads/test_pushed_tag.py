@@ -90,15 +90,15 @@ def test_existing_data_keeps_its_image_until_a_person_upgrades_it(tmp_path):
             [task] = swarm.tasks(f"moving_{service}")
             return docker("exec", task["status"]["container_id"], "sh", "-c", f"echo ${name}")[0]
 
-        def deploy_and_answer(keys):
+        def deploy_and_answer(keys, code):
             environment = {**swarm.environment, "SWARMPY_HOST": swarm.host(1)}
             environment.pop("CI", None)
             with on_terminal(
                 ["sh", "-c", '"$@"; echo "exit $?"', "sh", SWARMPY, *deploy], environment
             ) as terminal:
-                assert "resolve_image: changed" in terminal.expect("Upgrade moving_db? [y/N]")
+                assert "[TagMoved]" in terminal.expect("Deploy moving anyway? [y/N]")
                 terminal.type(keys)
-                terminal.expect("exit 0")
+                terminal.expect(f"exit {code}")
 
         push(1, image)
         docker("run", "--rm", "-v", "moving_data:/data", "--entrypoint=touch", image, "/data/a")
@@ -108,7 +108,8 @@ def test_existing_data_keeps_its_image_until_a_person_upgrades_it(tmp_path):
         assert variable("db", "VERSION") == "1"
 
         swarm.must("stack", "env", "set", "moving", "--env-file", "-", stdin="TITLE=new")
-        deploy_and_answer("\n")
+        deploy_and_answer("\n", 6)
+        swarm.must(*deploy, "--resolve-image", "changed")
         assert (variable("db", "VERSION"), variable("web", "TITLE")) == ("1", "new")
-        deploy_and_answer("y\n")
+        deploy_and_answer("y\n", 0)
         assert variable("db", "VERSION") == "2"
