@@ -59,7 +59,7 @@ class Guard:
         """Ask about the findings of a dry run that need it.
 
         Raises:
-            StateConflict: the answer is no, or nobody can be asked about a risk.
+            StateConflict: the answer is no, or there is no terminal to ask about a risk.
         """
         consent = Consent(self._accept)
         pending = self._pending(consent, findings)

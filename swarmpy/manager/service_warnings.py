@@ -1,6 +1,6 @@
 """Warns when a change to one service risks its data or its requests, whichever client makes it."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from functools import partial
 
 from swarmpy.core.container.images import digests_for, images_of
@@ -8,6 +8,7 @@ from swarmpy.core.findings.catalogue import traffic
 from swarmpy.core.findings.catalogue.fallback import OLD_VERSION_ON_CHANGED_DATA
 from swarmpy.core.findings.catalogue.rollout import NEXT_COMMIT_REVERTS
 from swarmpy.core.findings.catalogue.storage import DATA_NOT_BOUND, SLOT_VOLUMES_DELETED
+from swarmpy.core.model.references import networks_of
 from swarmpy.core.model.service import (
     desired_replicas,
     is_job,
@@ -21,13 +22,13 @@ from swarmpy.core.model.task import is_serving
 from swarmpy.core.model.volumes import VolumeLookup, is_per_node, path_key
 from swarmpy.core.network.hold import hold_time_s
 from swarmpy.core.scheduler.constraint import matches
-from swarmpy.core.stack.exposure import exposed_ports
+from swarmpy.core.stack.exposure import exposed_ports, with_all_ports_published
 from swarmpy.core.status.fallback import blocking_changes, describe_changes
 from swarmpy.core.status.replicas import Replicas
 from swarmpy.core.status.restore_point import way_back
 from swarmpy.core.storage.changes import programs_of
 from swarmpy.core.storage.model import Location, data_of, written_keys
-from swarmpy.core.storage.sharing import concurrent_writers
+from swarmpy.core.storage.sharing import concurrent_writers, second_writers
 from swarmpy.core.storage.volumes.binding import concurrency
 from swarmpy.core.update.strategies import starts_first
 from swarmpy.manager.auth.admission import RPC
@@ -53,15 +54,15 @@ def warn_of_service_changes(tx: Transaction) -> None:
     def find(key: str) -> Volume | None:
         return written.get(key) or stored(key)
 
+    changed = {new.id: new for _, new in tx.services.written()}
     removed = [old for old, new in tx.services.written() if old and phase(new).is_leaving]
     for old, new in tx.services.written():
         if rules_of(new.spec).is_kubernetes or phase(new).is_leaving or (old and old.removing):
             continue
-        stack = partial(tx.view.services.by, "stack_id", new.stack_id)
-        for finding in concurrent_writers(old, new, find, stack) if is_workload(new) else ():
-            warn(finding)
+        if is_workload(new):
+            _warn_of_writers(tx.view, old, new, changed, find)
         _warn_of_changed_data(tx.view, old, new)
-        _warn_of_exposed_ports(tx.view, old, new, removed)
+        _warn_of_exposed_ports(tx, old, new, removed)
         if old is None or old.spec.task != new.spec.task:
             tasks = tx.view.tasks.by("service_id", new.id)
             if rules_of(new.spec).is_docker and concurrency(new):
@@ -77,19 +78,63 @@ def _warn_of_unretained_volumes(tx: Transaction) -> None:
         warn(SLOT_VOLUMES_DELETED(*names))
 
 
+def _warn_of_writers(
+    view: View,
+    old: Service | None,
+    new: Service,
+    changed: Mapping[str, Service],
+    find: VolumeLookup,
+) -> None:
+    """`changed` has the services that the transaction writes, by id."""
+    stack = partial(view.services.by, "stack_id", new.stack_id)
+    for finding in concurrent_writers(old, new, find, stack):
+        warn(finding)
+    keys = written_keys(new.spec.task, find)
+    if not keys or (old and old.spec == new.spec):
+        return
+    existing = {row.id: row for key in keys for row in view.services.by("volume", key)}
+    # No index has the users of a host path. Those of other stacks are refused elsewhere.
+    if any(key.startswith("/") for key in keys):
+        existing.update((row.id, row) for row in stack())
+    others = []
+    for before in existing.values():
+        after = changed.get(before.id, before)
+        if after.id != new.id and is_workload(after) and not phase(after).is_leaving:
+            others.append((before, after))
+    for finding in second_writers(old, new, others, find):
+        warn(finding)
+
+
 def _warn_of_exposed_ports(
-    view: View, old: Service | None, new: Service, removed: Sequence[Service]
+    tx: Transaction, old: Service | None, new: Service, removed: Sequence[Service]
 ) -> None:
     """A new service is compared with the `removed` ones of the same program."""
-    if old is not None and old.spec.endpoint == new.spec.endpoint:
+    if old is None:
+        predecessors = [one for one in removed if programs_of(one) == programs_of(new)]
+    elif (
+        old.spec.endpoint == new.spec.endpoint and old.spec.task.networks == new.spec.task.networks
+    ):
         return
-    predecessors = (
-        [old] if old else [one for one in removed if programs_of(one) == programs_of(new)]
-    )
+    else:
+        predecessors = [old]
     for earlier in predecessors:
-        routes = [row.spec for row in view.routes.by("stack_id", new.stack_id)]
-        for finding in exposed_ports(earlier.spec, new.spec, routes):
+        if _is_on_host_network(tx, earlier):
+            continue  # all of its ports were open
+        routes = [row.spec for row in tx.view.routes.by("stack_id", new.stack_id)]
+        spec = new.spec
+        if _is_on_host_network(tx, new):
+            spec = with_all_ports_published(spec, earlier.spec, routes)
+        for finding in exposed_ports(earlier.spec, spec, routes):
             warn(finding)
+
+
+def _is_on_host_network(tx: Transaction, service: Service) -> bool:
+    references = networks_of([service.spec])
+    networks = (*tx.view.networks, *(row for _, row in tx.networks.written()))
+    return any(
+        row.spec.driver == "host" and not references.isdisjoint((row.id, row.spec.name))
+        for row in networks
+    )
 
 
 def _warn_of_changed_data(view: View, old: Service | None, new: Service) -> None:

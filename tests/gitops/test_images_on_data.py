@@ -185,3 +185,16 @@ async def test_data_keeps_its_image_after_the_stack_was_removed(team):
         person.answer = True
         await deploy(team, stack)
     assert (len(person.questions), running(team)) == (1, "333")
+
+
+@simulated()
+async def test_an_entry_accepts_one_move_of_a_tag(team):
+    publish(team, "1")
+    await deploy(team)
+    publish(team, "2")
+    entry = "{code: TagMoved, object: db, image: db, digest: '222222222222'}"
+    text = STACK + f"x-swarmpy: {{accept: [{entry}]}}"
+    await deploy(team, text)
+    publish(team, "3")
+    await deploy(team, text, code=6)
+    assert running(team) == "222"

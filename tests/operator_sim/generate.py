@@ -79,7 +79,7 @@ HEALTH_SHARE = 0.2
 SHORT_CUTS_SHARE = 0.2
 """Of the seeds with several nodes, those that end with short network cuts."""
 SLIP_SHARE = 0.1
-"""Of all seeds, those that end with a risky file whose risk nobody accepts."""
+"""Of all seeds, those that end with a risky file whose risk is not accepted."""
 MERGE_SHARE = 0.05
 """Of all seeds, those in which a service gets a new name and the volume of another one."""
 IMAGES_SHARE = 0.4

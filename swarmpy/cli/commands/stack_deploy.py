@@ -300,7 +300,7 @@ def _resolve(command: Command) -> Deployment:
     if not command.has_named_files:
         deployment.report(unread_file_findings(loaded, running_revision(deployment.revisions)))
     lookups = client.submit(look_up_unbuilt(sdk, loaded, request, flags.resolve_image))
-    if loaded.builds:  # nobody should wait for a build to learn of an error or a question
+    if loaded.builds:  # an error or a question should not wait for a build
         _plan(command, deployment, before_build=True)
         if not flags.dry_run:
             command.guard.confirm_deployment(deployment, command.printer)

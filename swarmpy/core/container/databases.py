@@ -24,7 +24,7 @@ _OTHER_SERVERS: Final = (
 
 
 def is_database_image(image: str) -> bool:
-    """Return whether an image is a known publisher's database, and so nobody's own release."""
+    """Return whether an image is a known publisher's database, and not a user's own release."""
     return re.fullmatch(f"{_POSTGRES}|{_OTHER_SERVERS}", canonical_repository(image)) is not None
 
 

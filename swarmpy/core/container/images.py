@@ -227,13 +227,15 @@ def validate_digests(digests: Mapping[str, str]) -> None:
             )
 
 
-def next_pins(service: Service, spec: ServiceSpec, resolved: Mapping[str, str]) -> ImagePins:
+def next_pins(
+    service: Service, spec: ServiceSpec, resolved: Mapping[str, str], *, has_data: bool = False
+) -> ImagePins:
     """Return the pins for an update of `service` to `spec`, without their version.
 
     `resolved` holds the results of registry lookups. Any other image keeps its digest, because a
     node's local tag may be older. The exceptions apply when tasks are replaced anyway: a forced
     update follows the tag again if it is always pulled, and a digest that only a node reported is
-    dropped by a forced update and by the pull policies `always` and `never`.
+    dropped by the pull policies `always` and `never`, and by a forced update without `has_data`.
     """
     if spec.no_resolve_image:
         return ImagePins()
@@ -245,7 +247,10 @@ def next_pins(service: Service, spec: ServiceSpec, resolved: Mapping[str, str]) 
         if image in was_resolved and policy != PULL_POLICY_NEVER:
             is_dropped = is_forced and policy == PULL_POLICY_ALWAYS
         else:
-            is_dropped = is_forced or policy in {PULL_POLICY_ALWAYS, PULL_POLICY_NEVER}
+            is_dropped = (is_forced and not has_data) or policy in {
+                PULL_POLICY_ALWAYS,
+                PULL_POLICY_NEVER,
+            }
         if image in current and not (is_dropped and spec.task != service.spec.task):
             digests[image] = current[image]
     looked_up = {image: resolved[image] for image in resolvable_images(spec) if image in resolved}

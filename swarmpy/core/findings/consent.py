@@ -70,6 +70,8 @@ class Consent:
     entries: Sequence[Finding] | None = None
     """Those of `x-swarmpy.accept` that count. None if the request has no file."""
     fail_on: Collection[str] = ()
+    used_entries: Sequence[Finding] = ()
+    """Those of the running revision. Another version of the file cannot use them again."""
 
     def unaccepted(self, findings: Iterable[Finding]) -> list[Finding]:
         return [one for one in findings if not self._accepts(one)]
@@ -106,7 +108,11 @@ class Consent:
             flags.append("--fail-on risk")
         steps.append(f"if this is intended, add {' '.join(flags)}")
         entries = [entry for one in findings for entry in entries_for(one, self.stack)]
-        if self.entries is not None and all(map(is_risk, findings)) and len(entries) <= LISTED_MAX:
+        if any(entry in self.used_entries for entry in entries):
+            steps.append("an entry of x-swarmpy.accept counts only in the version that adds it")
+        elif (
+            self.entries is not None and all(map(is_risk, findings)) and len(entries) <= LISTED_MAX
+        ):
             listed = ", ".join(map(entry_text, entries))
             steps.append(f"or put this under the file's x-swarmpy: accept: [{listed}]")
         return "\n".join(steps)

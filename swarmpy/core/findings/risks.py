@@ -22,6 +22,6 @@ RISKS: Final = {
     "StartsEmpty": "A mount starts empty or on other data. Its earlier data stays where it was.",
     "StoredValuesUnused": "A deployment does not get the values that its stack stores.",
     "TagMoved": "A new image starts on existing data, only because its tag has moved.",
-    "ValueLost": "A variable or a secret becomes empty, or its only copy is deleted.",
+    "ValueLost": "A variable becomes empty, or the only copy of a value is deleted.",
 }
 """Code -> its meaning, for the manual."""

@@ -5,7 +5,7 @@ allocated, scheduled and removed like any other, and is never an endpoint of the
 That service exists only as long as its RunTask call (manager/brokers/one_off.py).
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
 from swarmpy.core.auth.pod_security import runs_host_processes
@@ -14,8 +14,14 @@ from swarmpy.core.container.templates.template import escape_references
 from swarmpy.core.model.events import node_display_name, node_name
 from swarmpy.core.model.labels import labels_of
 from swarmpy.core.model.node import is_down
-from swarmpy.core.model.pod import PROBE_AND_HOOK_FIELDS, follows_kubernetes_rules
-from swarmpy.core.model.service import desired_slots, is_one_off, is_stateful, set_stateful_identity
+from swarmpy.core.model.pod import PROBE_AND_HOOK_FIELDS, follows_kubernetes_rules, mount_path
+from swarmpy.core.model.service import (
+    desired_replicas,
+    desired_slots,
+    is_one_off,
+    is_stateful,
+    set_stateful_identity,
+)
 from swarmpy.core.model.slots import oldest_first
 from swarmpy.core.model.task import has_node, is_terminated, is_up, occupies_slot
 from swarmpy.core.model.volumes import (
@@ -25,6 +31,8 @@ from swarmpy.core.model.volumes import (
     mount_sources,
     volume_uses,
 )
+from swarmpy.core.storage.directories import runs_database_server
+from swarmpy.core.storage.model import data_of
 from swarmpy.errors import NotFound, SwarmPyError, TaskRefused, Unavailable, WrongState
 from swarmpy.pb.control_pb2 import RunTaskRequest
 from swarmpy.pb.objects_pb2 import ImagePins, Node, OneOff, Service, Task
@@ -50,7 +58,7 @@ SUFFIX_LENGTH: Final = 6
 def one_off_service(
     service_id: str,
     origin: Service,
-    tasks: Iterable[Task],
+    tasks: Sequence[Task],
     request: RunTaskRequest,
     nodes: Mapping[str, Node],
     find_volume: VolumeLookup,
@@ -62,6 +70,7 @@ def one_off_service(
     Raises:
         NotFound: the service has no such container, or its slot has no volume yet.
         WrongState: the service is being removed, or no suitable node can run a one-off task.
+            Or the command is the database server that the service runs.
     """
     name = origin.spec.name
     if origin.removing or is_one_off(origin):
@@ -85,6 +94,8 @@ def one_off_service(
     spec.no_resolve_image = origin.spec.no_resolve_image
     spec.task.CopyFrom(_task_spec(origin.spec.task, request))
     [container] = spec.task.containers
+    if desired_replicas(origin) != 0 or any(not is_terminated(task) for task in tasks):
+        _reject_second_server(name, spec.task, find_volume)
     if digest := digests_for(origin).get(container.image):
         service.image_pins.CopyFrom(ImagePins(spec_version=1, digests={container.image: digest}))
         service.image_platforms.extend(origin.image_platforms)
@@ -93,6 +104,18 @@ def one_off_service(
     _mount_slot_volumes(container, uses)
     spec.task.placement.constraints.extend(_constraints(replica, uses, nodes))
     return service
+
+
+def _reject_second_server(name: str, spec: TaskSpec, find_volume: VolumeLookup) -> None:
+    for data in data_of(spec, find_volume):
+        path = mount_path(data.mount.target)
+        if data.key and data.is_written and runs_database_server(spec, path):
+            raise WrongState(
+                f"cannot start a second database server on {path} of {name}: it would corrupt the "
+                "data",
+                remedy=f"name another command, or run it in the server's task: swarmpy service "
+                f"exec {name} -- COMMAND; or first stop the server: swarmpy service scale {name}=0",
+            )
 
 
 def _replica(origin: Service, tasks: Iterable[Task], nodes: Mapping[str, Node]) -> Task:

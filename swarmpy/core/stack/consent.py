@@ -20,11 +20,12 @@ def deployment_consent(
     fail_on = [*stack_fail_on]
     if request.fail_on:
         fail_on.append(SEVERITY_NAMES[request.fail_on])
-    entries = None
-    if not (request.revision or request.applies_variables):
-        running = next((row for row in reversed(revisions) if not is_rejected(row)), None)
-        entries = unused_entries(request.spec, running)
-    return Consent(request.accept, request.spec.name, entries, fail_on)
+    if request.revision or request.applies_variables:
+        return Consent(request.accept, request.spec.name, None, fail_on)
+    running = next((row for row in reversed(revisions) if not is_rejected(row)), None)
+    entries = unused_entries(request.spec, running)
+    used = running.spec.accept if running else ()
+    return Consent(request.accept, request.spec.name, entries, fail_on, used)
 
 
 def removed_workloads(changes: Iterable[StackChange]) -> list[str]:

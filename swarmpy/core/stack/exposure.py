@@ -29,7 +29,12 @@ def exposed_routes(before: Sequence[RouteSpec], after: Sequence[RouteSpec]) -> I
             lost="restriction",
             effect_text="admits everyone to requests that needed a login or an allowed address",
         )
-    for name in _unprotected_successors(before, after, _has_tls):
+    for name in sorted(
+        {
+            *_unprotected_successors(before, after, _has_tls),
+            *_unprotected_successors(before, after, _requires_tls),
+        }
+    ):
         yield ROUTE_EXPOSED(name, lost="tls", effect_text="serves requests without TLS that had it")
 
 
@@ -55,6 +60,20 @@ def exposed_ports(
             yield BINDING_LOST(new.name, port=name, previous=same[0].address, address=address)
         elif any(_reaches(backend, port) for backend in backends):
             yield ROUTE_BYPASSED(new.name, port=name)
+
+
+def with_all_ports_published(
+    new: ServiceSpec, old: ServiceSpec, routes: Iterable[RouteSpec]
+) -> ServiceSpec:
+    """Return a service on the host's network as if it published every known port of `old`."""
+    ports = {(x.protocol, x.target): x.name for x in (*old.endpoint.ports, *_published(old))}
+    for backend in (x for route in routes for x in route.backends if x.service == old.name):
+        if backend.port:
+            ports.setdefault((PROTOCOL_TCP, backend.port), "")
+    spec = ServiceSpec(name=new.name)
+    for (protocol, target), name in ports.items():
+        spec.endpoint.ports.add(name=name, protocol=protocol, target=target)
+    return spec
 
 
 def _published(service: ServiceSpec) -> list[PortConfig]:
@@ -107,11 +126,20 @@ def _targets(route: RouteSpec) -> set[tuple[str, int, str]]:
 
 
 def _is_restricted(route: RouteSpec) -> bool:
-    return bool(restrictions(route.filters))
+    """An allow list that has every address restricts nothing."""
+    return any(
+        not any(text.endswith("/0") for text in one.ip_allow_list.ranges)
+        for one in restrictions(route.filters)
+    )
 
 
 def _has_tls(route: RouteSpec) -> bool:
     return route.HasField("tls")
+
+
+def _requires_tls(route: RouteSpec) -> bool:
+    is_only_https = all(match.scheme == "https" for match in single_matches(route))
+    return _has_tls(route) and (route.tls.redirect or is_only_https)
 
 
 def _unprotected_successors(

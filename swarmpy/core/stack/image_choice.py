@@ -1,16 +1,20 @@
 """Decides which images of a stack follow their tags, and which stay with their data."""
 
 from collections import defaultdict
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from swarmpy.core.container.databases import is_database_image
 from swarmpy.core.container.images import (
     always_pulled,
     changed_digests,
     common_digests,
+    digests_for,
+    images_of,
+    repository_of,
     resolvable_images,
 )
 from swarmpy.core.findings.catalogue.images import DIGEST_KEPT, TAG_MOVED
+from swarmpy.core.findings.finding import Kind
 from swarmpy.pb.control_pb2 import DeployStackRequest, ResolveImagesResponse
 from swarmpy.pb.findings_pb2 import Finding
 from swarmpy.pb.objects_pb2 import Service, Task
@@ -43,7 +47,7 @@ def keeps_digest(request: DeployStackRequest, image: str) -> bool:
 def settle_moved_tags(
     request: DeployStackRequest, services: Sequence[Service], tasks: Iterable[Task]
 ) -> tuple[dict[str, str], list[Finding]]:
-    """Decide about the tags that would give a deployed service's data an image that nobody chose.
+    """Decide about the tags that would give a deployed service's data an unrequested image.
 
     Returns the digests that stay, as `with_digests` takes them, and a finding for each tag.
     """
@@ -58,20 +62,53 @@ def settle_moved_tags(
         if new is None:
             continue
         for image in changed_digests(service, new, digests, own_tasks):
-            if image in resolvable_images(service.spec) and _has_data(new, own_tasks):
+            if image in resolvable_images(service.spec) and has_data(new, own_tasks):
                 affected[image].append(new.name)
     running = common_digests(services)
     kept, findings = {}, []
     for image, names in sorted(affected.items()):
         if keeps_digest(request, image):
             kept[image] = running.get(image, "")
-        kind = DIGEST_KEPT if image in kept else TAG_MOVED
-        findings.append(kind(*sorted(names), image=image))
+            findings.append(DIGEST_KEPT(*sorted(names), image=image))
+        else:
+            findings.append(tag_moved(TAG_MOVED, sorted(names), image, digests[image]))
     return kept, findings
 
 
-def _has_data(spec: ServiceSpec, tasks: Iterable[Task]) -> bool:
-    """Only its tasks show the volumes that an image declares."""
+def tag_moved(kind: Kind, services: Sequence[str], image: str, digest: str) -> Finding:
+    """Return the risk of a moved tag. It names the digest, so accepting it covers no later move."""
+    return kind(*services, image=image, digest=digest.partition(":")[2][:12])
+
+
+def moved_tags_of_docker(
+    service: Service, spec: ServiceSpec, resolved: Mapping[str, str], tasks: Iterable[Task]
+) -> Iterator[tuple[str, str]]:
+    """Yield each tag that gives a service's data another image in an update, with its digest.
+
+    Docker's clients look up a tag themselves, and write NAME:TAG@DIGEST.
+    """
+    if not has_data(spec, tasks):
+        return
+    running = _digests_by_tag(service.spec, digests_for(service))
+    for tag, digest in _digests_by_tag(spec, resolved).items():
+        if running.get(tag, digest) != digest:
+            yield tag, digest
+
+
+def _digests_by_tag(spec: ServiceSpec, pins: Mapping[str, str]) -> dict[str, str]:
+    """Return the known digests. An image that has only a digest has no tag that could move."""
+    found = {}
+    for image in images_of(spec.task):
+        tag, _, digest = image.partition("@")
+        if not digest and image in pins:
+            found[tag] = pins[image]
+        elif digest and tag != repository_of(image):
+            found[tag] = digest
+    return found
+
+
+def has_data(spec: ServiceSpec, tasks: Iterable[Task]) -> bool:
+    """Return whether a service writes data. Only its tasks show the volumes of its image."""
     from swarmpy.core.storage.model import writes_data  # noqa: PLC0415  slow to import
 
     return any(map(writes_data, (Task(spec=spec.task), *tasks)))

@@ -295,7 +295,9 @@ def _source_changed(
     else:
         effect = f"starts empty, in {_name(new)}"
     if old.data.path:
-        remedy = "mount that path again, or stop the service and copy the files"
+        remedy = (
+            "mount that path again, or stop the service, copy the files, and then accept this risk"
+        )
     elif old.identity[2]:
         remedy = f"keep the service's name {old.identity[2]}, and the volume's name"
     elif old.data.mount.sub_path or (new is not None and new.data.key == old.data.key):

@@ -14,6 +14,10 @@ _DATABASES: Final = (
     "|cassandra|couchdb|neo4j|elasticsearch|opensearch|etcd|rabbitmq)"
 )
 _DATABASE_PATH: Final = rf"/(var/lib|var/opt|bitnami)/{_DATABASES}(/.*)?|.*/{_DATABASES}/data"
+_SERVER_COMMAND: Final = (
+    r"|-.*|(.*/)?(postgres|mysqld|mariadbd|mongod|sqlservr|influxd|etcd|cassandra|neo4j"
+    r"|(redis|valkey|rabbitmq|clickhouse)-server)"
+)
 _DEFAULTS: Final = {
     "PGDATA": "/var/lib/postgresql/data",
     "--datadir": "/var/lib/mysql",
@@ -48,6 +52,13 @@ def is_database(spec: TaskSpec, target: str) -> bool:
         or any(overlaps(target, _paths(spec).get(name, "")) for name in ("PGDATA", "--dbpath"))
         or (is_generic_path and any(re.fullmatch(_DATABASES, name) for name in names))
     )
+
+
+def runs_database_server(spec: TaskSpec, target: str) -> bool:
+    """Return whether a task starts the server of such a path, and not a tool such as pg_dump."""
+    first_words = (next(iter((*one.command, *one.args)), "") for one in spec.containers)
+    is_server = any(re.fullmatch(_SERVER_COMMAND, word) for word in first_words)
+    return is_server and is_database(spec, target)
 
 
 def changed_paths(old: TaskSpec, new: TaskSpec) -> Iterator[tuple[str, str, str]]:

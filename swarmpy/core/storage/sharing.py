@@ -1,17 +1,18 @@
-"""Finds the changes that let several tasks of one service write to the same data at once."""
+"""Finds the changes that let several tasks of one program write to the same data at once."""
 
 from collections.abc import Callable, Iterable, Iterator
 from enum import IntEnum
 
-from swarmpy.core.findings.catalogue.storage import CONCURRENT_WRITERS
+from swarmpy.core.findings.catalogue.storage import CONCURRENT_WRITERS, SECOND_SERVICE_WRITES
 from swarmpy.core.findings.finding import demoted
 from swarmpy.core.model.pod import mount_path
 from swarmpy.core.model.service import is_job
 from swarmpy.core.model.template_text import is_template
-from swarmpy.core.model.volumes import VolumeLookup, data_kind, path_key
+from swarmpy.core.model.volumes import VolumeLookup, data_kind, is_per_node, path_key
 from swarmpy.core.scheduler.node_info import host_ports
-from swarmpy.core.storage.directories import is_database
-from swarmpy.core.storage.model import Location, data_of, written_keys
+from swarmpy.core.storage.changes import programs_of
+from swarmpy.core.storage.directories import is_database, runs_database_server
+from swarmpy.core.storage.model import Data, Location, data_of, written_keys
 from swarmpy.core.storage.volumes.binding import concurrency
 from swarmpy.core.update.strategies import starts_first
 from swarmpy.pb.findings_pb2 import Finding
@@ -64,3 +65,61 @@ def concurrent_writers(
             remedy = "run one replica" if now is _Overlap.ALWAYS else "use the order stop-first"
             risk = CONCURRENT_WRITERS(name, path=path, source=data.key, remedy_text=remedy, **facts)
             yield demoted(risk, unless=bool(earlier or row.node_ids))
+
+
+def second_writers(
+    old: Service | None, new: Service, others: Iterable[tuple[Service, Service]], find: VolumeLookup
+) -> Iterator[Finding]:
+    """Yield a risk if a service starts to write the data of another one that runs the same program.
+
+    `others` has each existing service before and after the change.
+    """
+    for before, after in others:
+        earlier = {data.key for data in _common_data(old, before, find)} if old else set()
+        for data in _common_data(new, after, find):
+            if data.key not in earlier:
+                path = mount_path(data.mount.target)
+                yield SECOND_SERVICE_WRITES(
+                    new.spec.name, path=path, source=data.key, service=after.spec.name
+                )
+
+
+def _common_data(one: Service, other: Service, find: VolumeLookup) -> Iterator[Data]:
+    """Yield the mounts of `one` whose files `other` writes in the same way and at the same time.
+
+    A worker with another command may share the files of its application.
+    """
+    if 0 in {concurrency(one), concurrency(other)}:
+        return
+    task, other_task = one.spec.task, other.spec.task
+    is_copy = programs_of(one) == programs_of(other) and _commands(one) == _commands(other)
+    written = {_place(data): data for data in data_of(other_task, find) if data.is_written}
+    for data in data_of(task, find):
+        theirs = written.get(_place(data))
+        if theirs is None or not (data.key and data.is_written):
+            continue
+        if _may_be_separate(data, one, other, find):
+            continue
+        are_servers = runs_database_server(
+            task, mount_path(data.mount.target)
+        ) and runs_database_server(other_task, mount_path(theirs.mount.target))
+        if are_servers or (is_copy and not (is_job(one) or is_job(other))):
+            yield data
+
+
+def _place(data: Data) -> tuple[str, str]:
+    return data.key, data.mount.sub_path
+
+
+def _commands(service: Service) -> list[list[str]]:
+    return [[*one.command, *one.args] for one in service.spec.task.containers]
+
+
+def _may_be_separate(data: Data, one: Service, other: Service, find: VolumeLookup) -> bool:
+    """Return whether a mount's name can mean other files for each of two services."""
+    row = find(data.key) or Volume()
+    if is_template(data.key + data.mount.sub_path) or data_kind(row).is_per_slot:
+        return True
+    constraints, theirs = (x.spec.task.placement.constraints for x in (one, other))
+    is_on_each_node = data.location is Location.NODE and is_per_node(row)
+    return is_on_each_node and bool(constraints and theirs) and constraints != theirs

@@ -7,6 +7,7 @@ from typing import Final
 
 from swarmpy.client.transport.consent import accepting
 from swarmpy.core.findings.catalogue import accepted_codes
+from swarmpy.core.findings.catalogue.images import TAG_MOVED
 from swarmpy.errors import InvalidInput, StateConflict
 
 ACCEPT_LABEL: Final = "swarmpy.accept"
@@ -16,6 +17,8 @@ ACCEPT_LABEL: Final = "swarmpy.accept"
 def accepted_by_label(labels: Mapping[str, str], stored: Mapping[str, str]) -> Iterator[None]:
     """Accept the label's items if this write sets it. A label that stays hides no later mistake.
 
+    Only TagMoved lasts, because it takes the place of `pull_policy: always`.
+
     Raises InvalidInput for an unknown code. A refusal gets the remedy for Docker's clients.
     """
     try:
@@ -23,8 +26,10 @@ def accepted_by_label(labels: Mapping[str, str], stored: Mapping[str, str]) -> I
     except InvalidInput as error:
         raise InvalidInput(f"label {ACCEPT_LABEL}: {error.message}", remedy=error.remedy) from None
     earlier = stored.get(ACCEPT_LABEL, "")
+    if earlier == labels.get(ACCEPT_LABEL):
+        items = [item for item in items if item.partition(":")[0] == TAG_MOVED.code]
     try:
-        with accepting(() if earlier == labels.get(ACCEPT_LABEL) else items):
+        with accepting(items):
             yield
     except StateConflict as error:
         if needed := ",".join(error.fields.get("accept", "").splitlines()):

@@ -12,8 +12,10 @@ from starlette.requests import Request
 from starlette.responses import Response
 
 from swarmpy.client.client import Client
+from swarmpy.core.container.databases import is_database_image
 from swarmpy.core.container.images import (
     canonical_repository,
+    digests_for,
     registry_name,
     registry_of,
     resolvable_images,
@@ -289,10 +291,15 @@ def parse_registry_auth(header: str, registry: str) -> tuple[str, str] | None:
 
 
 async def _digests(client: Client, service: Service, spec: ServiceSpec) -> dict[str, str]:
-    """Look up tags if the tasks are replaced anyway: in Docker Swarm, each new task pulls."""
+    """Look up tags if the tasks are replaced anyway: in Docker Swarm, each new task pulls.
+
+    A known database keeps its digest.
+    """
     if spec.task != service.spec.task:
+        kept = set(filter(is_database_image, digests_for(service)))
+        images = [image for image in resolvable_images(spec) if image not in kept]
         with suppress(PermissionDenied):
-            resolved = await client.resolve_images(resolvable_images(spec), service=service.id)
+            resolved = await client.resolve_images(images, service=service.id)
             return dict(resolved.digests)
     return {}
 

@@ -51,7 +51,7 @@ def _deleted_files(tx: Transaction) -> Iterator[LostValue]:
     ]
     for kind, resource in (("secret", "secrets"), ("config", "configmaps")):
         rows = list(_removed_families(tx, f"{kind}s"))
-        if kind == "secret":  # nobody can read an earlier version of one
+        if kind == "secret":  # its earlier versions cannot be read
             rows += _replaced_secrets(tx)
         for stack_id in removed_stack_ids:
             rows += tx.view.table(f"{kind}s").by("stack_id", stack_id)

@@ -99,6 +99,7 @@ RISKY_EDITS = {
     "BindingLost": {"services/web/ports": ["9000:9000"]},
     "RouteBypassed": {"services/web/ports": ["8080:80"]},
     "ConcurrentWriters": {"services/db/deploy/replicas": 3},
+    "SecondServiceWrites": {"services/copy": SHOP["services"]["db"] | {"command": "-c fsync=on"}},
     "RemovedWithData": {"services/db": None},
     "MajorVersionChanged": {"services/db/image": "postgres:16-alpine"},
     "ExternalVolumeMissing": {
@@ -128,6 +129,45 @@ def test_the_printed_entry_accepts_a_risk_in_the_file(shop, deploy, cause):
     deploy()
 
 
+COPY = {"image": "web:2", "volumes": ["other:/uploads"]}
+ON_HOST = {"services/web/network_mode": "host", "services/web/ports": None}
+
+
+@pytest.mark.parametrize(
+    ("change", "cause"),
+    [
+        ({"services/copy": COPY}, "SecondServiceWrites"),
+        ({"services/copy": COPY | {"command": "work"}}, None),
+        ({"services/copy": COPY | {"volumes": ["other:/uploads:ro"]}}, None),
+        ({"services/dump": SHOP["services"]["db"] | {"command": "pg_dumpall"}}, None),
+        ({"services/renamed": SHOP["services"]["db"], "services/db": None}, None),
+        (ON_HOST, "BindingLost"),
+        (ON_HOST, "RouteBypassed"),
+        ({"services/web/x-swarmpy/ingress": [SITE | {"allow": ["0.0.0.0/0"]}]}, "RouteExposed"),
+        ({"services/web/x-swarmpy/ingress": [SITE | {"allow": ["10.0.0.0/8"]}]}, None),
+    ],
+)
+def test_another_way_to_the_same_harm_is_a_risk_too(deploy, change, cause):
+    uploads = {"services/web/volumes": ["other:/uploads"]}
+    write(uploads)
+    deploy()
+    write(uploads | change)
+    assert (cause or "") in deploy(code=6 if cause else 0)
+
+
+def test_a_route_keeps_its_redirect_to_https(deploy):
+    write({"services/web/x-swarmpy/ingress": [SITE | {"tls": {"from": "cluster"}}]})
+    deploy()
+    write(
+        {"services/web/x-swarmpy/ingress": [SITE | {"tls": {"from": "cluster", "redirect": False}}]}
+    )
+    assert "without TLS" in deploy(code=6)
+
+
+def test_a_one_off_task_starts_no_second_database_server(shop, shell):
+    assert "second database server" in shell("service run shop_db", code=1)
+
+
 def test_an_entry_hides_no_other_or_later_mistake(shop, deploy):
     write(OPENED | RENAMED)
     accept = {"x-swarmpy/accept": offered_entries(deploy(code=6))}
@@ -139,7 +179,9 @@ def test_an_entry_hides_no_other_or_later_mistake(shop, deploy):
     write(RENAMED | accept)
     deploy()
     write(OPENED | RENAMED | accept)
-    assert offered_flags(deploy(code=6)) == "--accept RouteExposed:shop_web"
+    refusal = deploy(code=6)
+    assert offered_flags(refusal) == "--accept RouteExposed:shop_web"
+    assert "put this under" not in refusal
     with SyncClient.connect() as client, pytest.raises(StateConflict, match="RouteExposed"):
         client.deploy(load_stack([Path("compose.yaml")], name="shop", environment={}).spec)
 
@@ -176,6 +218,7 @@ def test_a_person_is_asked_once_and_silence_means_no(swarm, shop, deploy, monkey
 
 
 RISKY_COMMANDS = [
+    "service create -d --mount source=shop_data,target=/var/lib/postgresql/data postgres:17",
     "service scale -d shop_web=3 shop_db=2",
     "service update -d --replicas 2 shop_db",
     "service update -d --publish-add 8080:80 shop_web",

@@ -374,3 +374,22 @@ async def test_a_label_accepts_a_risk_only_in_the_request_that_sets_it(docker, a
     assert (await change("two", "StartsEmpty:web"))[0] == 200
     await api.swarm.run_for(20)
     assert (await change("three", "StartsEmpty:web"))[0] == 400
+
+
+@simulated
+async def test_a_moved_tag_on_data_needs_a_label_that_lasts(docker, api):
+    def change(tag, digit, labels):
+        def apply(spec):
+            container_of(spec)["Image"] = f"hello:{tag}@sha256:{digit * 64}"
+            spec["Labels"] = labels
+
+        return docker.update("web", apply)
+
+    mount = {"Type": "volume", "Source": "one", "Target": "/data"}
+    image = f"hello:1@sha256:{'1' * 64}"
+    await docker.create(service(container={"Mounts": [mount], "Image": image}))
+    status, body = await change("1", "2", {})
+    assert (status, "swarmpy.accept=TagMoved:web" in body["message"]) == (400, True)
+    assert (await change("2", "2", {}))[0] == 200
+    for digit in "34":
+        assert (await change("2", digit, {"swarmpy.accept": "TagMoved:web"}))[0] == 200

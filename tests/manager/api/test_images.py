@@ -18,7 +18,7 @@ from swarmpy.manager.auth.rbac import required_permissions
 from swarmpy.pb import control_pb2 as api
 from swarmpy.pb.objects_pb2 import RegistryCredential, Secret, Service
 from swarmpy.pb.specs_pb2 import StackSpec
-from swarmpy.pb.types_pb2 import PULL_POLICY_ALWAYS, PULL_POLICY_IF_NOT_PRESENT
+from swarmpy.pb.types_pb2 import MOUNT_TYPE_VOLUME, PULL_POLICY_ALWAYS, PULL_POLICY_IF_NOT_PRESENT
 from tests.manager.one_manager import leader_context, put
 from tests.manager.queries.test_image_pins import D1, D2, report, spec
 from tests.support.fakes.virtual_loop import run
@@ -126,6 +126,14 @@ async def test_which_digests_an_update_without_a_lookup_keeps(source, policy, ch
     else:
         wanted.task.containers[0].environment["A"] = "1"
     assert dict(digests_for(await updated(ctx, wanted))) == ({"app": D1} if kept else {})
+
+
+async def test_a_forced_update_keeps_the_digest_that_has_run_on_data():
+    ctx, wanted = await leader_context(), spec("app")
+    wanted.task.containers[0].mounts.add(type=MOUNT_TYPE_VOLUME, source="data", target="/data")
+    await report(ctx, await created(ctx, wanted), "t1", D1)
+    wanted.task.force_update += 1
+    assert dict(digests_for(await updated(ctx, wanted))) == {"app": D1}
 
 
 async def test_an_update_to_the_running_digest_creates_no_version():

@@ -70,7 +70,7 @@ def _deployment(history: History, period: Period) -> Iterator[Violation]:
     state = replace(period.after, scaled={})
     flawed = [one for one in period.file.active if state.flaw(one)]
     if _unaccepted_risks(period):
-        history.cases["judged: risks that nobody accepts"] += 1
+        history.cases["judged: unaccepted risks"] += 1
     elif period.step.action == "deploy" and not was_applied(period.command):
         is_left = period.result.commit and period.result.commit.state in {"held", "superseded"}
         is_left = is_left and (period.step.in_background or not period.step.approves)
@@ -131,7 +131,7 @@ def _unaccepted_risks(period: Period) -> list[str]:
 def _ignored_risks(period: Period) -> Iterator[Violation]:
     risks = _unaccepted_risks(period)
     if risks and (was_applied(period.command) or not period.command.exit_code):
-        message = f"the command went ahead, although nobody has accepted this {risks[0]}"
+        message = f"the command went ahead, without accepting this {risks[0]}"
         yield Violation(5, "risk-ignored", period.started_s, message)
 
 

@@ -20,6 +20,12 @@ TAG_MOVED_SINCE_REMOVAL = risk(
     code="TagMoved",
     instead=_KEEP_DIGESTS,
 )
+TAG_MOVED_FOR_DOCKER = risk(
+    "TagMovedForDocker",
+    "the tag {image} has moved, so a new image will use the data of {objects}",
+    "to keep the earlier image, name its digest, or deploy with --resolve-image changed",
+    code="TagMoved",
+)
 DIGEST_KEPT = note(
     "DigestKept",
     "the tag {image} has moved, but the data of {objects} stays with its earlier image",

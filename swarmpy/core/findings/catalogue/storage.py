@@ -25,7 +25,8 @@ DATA_DIRECTORY_CHANGED = risk(
     "DataDirectoryChanged",
     "{object} starts empty or on other data, because {setting} no longer points to {path}; its "
     "earlier data stays in {previous}",
-    "to keep using that, restore the setting, or stop the service and move the files",
+    "to keep using that, restore the setting, or stop the service, move the files, and then "
+    "accept this risk",
 )
 INITIAL_PASSWORD_CHANGED = risk(
     "InitialPasswordChanged",
@@ -39,6 +40,13 @@ CONCURRENT_WRITERS = risk(
     "unless they can share these files, {remedy_text}",
     meaning="Replicas or start-first updates let several tasks write to a database, or to data "
     "that had one writer.",
+)
+SECOND_SERVICE_WRITES = risk(
+    "SecondServiceWrites",
+    "{object} and {service} run the same program, and would both write to {source} at {path}, "
+    "which corrupts a database",
+    "unless they can share these files, give {object} a volume of its own",
+    code="ConcurrentWriters",
 )
 ANONYMOUS_DATA_LEFT = risk(
     "AnonymousDataLeft",

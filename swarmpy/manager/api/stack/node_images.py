@@ -12,7 +12,7 @@ from swarmpy.core.container.images import images_of, resolvable_images
 from swarmpy.core.findings.catalogue.images import DIGEST_KEPT, TAG_MOVED_SINCE_REMOVAL
 from swarmpy.core.findings.catalogue.rollout import NODE_IMAGE_USED
 from swarmpy.core.model.volumes import data_kind
-from swarmpy.core.stack.image_choice import keeps_digest, settle_moved_tags
+from swarmpy.core.stack.image_choice import keeps_digest, settle_moved_tags, tag_moved
 from swarmpy.core.storage.binds.sources import workloads_of
 from swarmpy.core.storage.model import written_keys
 from swarmpy.core.storage.survey import Survey, copies_in
@@ -57,7 +57,8 @@ async def node_digests(
             replacements[image] = digest
             warn(DIGEST_KEPT(service, image=image))
         else:
-            warn(TAG_MOVED_SINCE_REMOVAL(service, image=image))
+            newest = request.image_digests.get(image, "")
+            warn(tag_moved(TAG_MOVED_SINCE_REMOVAL, [service], image, newest))
     if not any(map(copies_in, survey.facts.values())):
         return replacements
     holders = _nodes_by_image(view, spec, images, survey)

@@ -32,6 +32,7 @@ from swarmpy.core.model.service import (
 from swarmpy.core.orchestrator.depends_on import is_awaited_to_completion
 from swarmpy.core.orchestrator.task_factory import changes_tasks
 from swarmpy.core.routes.other_proxies.takeover import taken_ports
+from swarmpy.core.stack.image_choice import has_data
 from swarmpy.core.update.status import has_working_task, is_known_bad, is_known_good
 from swarmpy.errors import InUse
 from swarmpy.manager.history.service_revisions import verdict_of
@@ -123,7 +124,8 @@ def set_spec(
         return
     is_new_version = has_new_digest or changes_tasks(service.spec, spec)
     _keep_as_previous(service, view, is_new_version=is_new_version)
-    _replace(service, spec, next_pins(service, spec, resolved), is_new_version=is_new_version)
+    pins = next_pins(service, spec, resolved, has_data=has_data(spec, rows))
+    _replace(service, spec, pins, is_new_version=is_new_version)
 
 
 def replace_spec(
@@ -236,7 +238,9 @@ def restart(service: Service, view: View) -> None:
     spec = ServiceSpec()
     spec.CopyFrom(service.spec)
     spec.task.force_update += 1
-    _replace(service, spec, next_pins(service, spec, NO_DIGESTS), is_new_version=True)
+    tasks = view.tasks.by("service_id", service.id)
+    pins = next_pins(service, spec, NO_DIGESTS, has_data=has_data(spec, tasks))
+    _replace(service, spec, pins, is_new_version=True)
 
 
 def _keep_as_previous(service: Service, view: View, *, is_new_version: bool) -> None:

@@ -1,9 +1,10 @@
 """Handlers that create, update, scale, remove and list services."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 
 from swarmpy.core.container.images import changed_digests, validate_digests
 from swarmpy.core.findings.catalogue import rollout
+from swarmpy.core.findings.catalogue.images import TAG_MOVED_FOR_DOCKER
 from swarmpy.core.model.references import networks_of
 from swarmpy.core.model.service import (
     can_be_scaled,
@@ -15,6 +16,7 @@ from swarmpy.core.model.service import (
     rules_of,
 )
 from swarmpy.core.orchestrator.depends_on import reject_dependency_cycle
+from swarmpy.core.stack.image_choice import moved_tags_of_docker, tag_moved
 from swarmpy.core.stack.plan import NameIndex, resolve_references
 from swarmpy.core.stack.reruns import is_running_migration
 from swarmpy.core.stack.services import reject_if_removing
@@ -79,6 +81,16 @@ def _can_release_name(view: View, service: Service) -> bool:
     )
 
 
+def _warn_of_moved_tags(
+    view: View, service: Service, spec: ServiceSpec, resolved: Mapping[str, str]
+) -> None:
+    """Pushing an image to the swarm asks to run it."""
+    tasks = view.tasks.by("service_id", service.id)
+    for tag, digest in moved_tags_of_docker(service, spec, resolved, tasks):
+        if all(row.content_id != digest for row in view.pushed_images):
+            warn(tag_moved(TAG_MOVED_FOR_DOCKER, [spec.name], tag, digest))
+
+
 class Services:
     def __init__(self, ctx: ManagerContext) -> None:
         self._ctx = ctx
@@ -130,6 +142,7 @@ class Services:
                 warn(rollout.UPDATE_INTERRUPTS_MIGRATION(spec.name))
             if request.always_keep_previous:
                 reject_if_stopped(service)
+                _warn_of_moved_tags(tx.view, service, spec, digests)
                 replace_spec(service, spec, tx.view, digests)
             elif is_changed:
                 set_spec(service, spec, tx.view, digests)
