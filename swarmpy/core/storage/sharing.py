@@ -87,12 +87,12 @@ def second_writers(
 def _common_data(one: Service, other: Service, find: VolumeLookup) -> Iterator[Data]:
     """Yield the mounts of `one` whose files `other` writes in the same way and at the same time.
 
-    A worker with another command may share the files of its application.
+    A worker with another command or environment may share the files of its application.
     """
     if 0 in {concurrency(one), concurrency(other)}:
         return
     task, other_task = one.spec.task, other.spec.task
-    is_copy = programs_of(one) == programs_of(other) and _commands(one) == _commands(other)
+    is_copy = programs_of(one) == programs_of(other) and _settings(one) == _settings(other)
     written = {_place(data): data for data in data_of(other_task, find) if data.is_written}
     for data in data_of(task, find):
         theirs = written.get(_place(data))
@@ -111,8 +111,10 @@ def _place(data: Data) -> tuple[str, str]:
     return data.key, data.mount.sub_path
 
 
-def _commands(service: Service) -> list[list[str]]:
-    return [[*one.command, *one.args] for one in service.spec.task.containers]
+def _settings(service: Service) -> list[object]:
+    return [
+        ([*one.command, *one.args], dict(one.environment)) for one in service.spec.task.containers
+    ]
 
 
 def _may_be_separate(data: Data, one: Service, other: Service, find: VolumeLookup) -> bool:

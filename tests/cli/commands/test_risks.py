@@ -129,7 +129,7 @@ def test_the_printed_entry_accepts_a_risk_in_the_file(shop, deploy, cause):
     deploy()
 
 
-COPY = {"image": "web:2", "volumes": ["other:/uploads"]}
+COPY = {"image": "web:2", "environment": {"KEY": "${KEY}"}, "volumes": ["other:/uploads"]}
 ON_HOST = {"services/web/network_mode": "host", "services/web/ports": None}
 
 
@@ -138,6 +138,7 @@ ON_HOST = {"services/web/network_mode": "host", "services/web/ports": None}
     [
         ({"services/copy": COPY}, "SecondServiceWrites"),
         ({"services/copy": COPY | {"command": "work"}}, None),
+        ({"services/copy": COPY | {"environment": {"ROLE": "queue"}}}, None),
         ({"services/copy": COPY | {"volumes": ["other:/uploads:ro"]}}, None),
         ({"services/dump": SHOP["services"]["db"] | {"command": "pg_dumpall"}}, None),
         ({"services/renamed": SHOP["services"]["db"], "services/db": None}, None),

@@ -205,7 +205,7 @@ async def test_volume_drivers_are_declared_only_with_their_service(docker, api):
     def mounting(name, volume, device):
         options = {"DriverConfig": {"Name": "local", "Options": {"device": device}}}
         mount = {"Type": "volume", "Source": volume, "Target": "/v", "VolumeOptions": options}
-        return service(name, container={"Mounts": [mount]})
+        return service(name, container={"Mounts": [mount], "Args": [name]})
 
     await docker.create(mounting("web", "data", ":/a"))
     assert (await docker("POST", "/services/create", mounting("web", "other", ":/a")))[0] == 409
