@@ -114,6 +114,8 @@ async def test_moving_to_another_manager_does_not_cancel_a_write_in_flight(
     first.failures["ListNodes"] = [NoLeader.counted(1, 3)]
 
     async def move_on(client):
+        while "CreateService" not in first.calls:
+            await asyncio.sleep(0.01)
         await client.nodes()
         swarm.call(released.set)
 

@@ -316,6 +316,7 @@ async def test_a_task_that_cannot_be_placed_does_not_delay_the_other_volume(scen
     assert (scene.nodes(), len(scene.nodes("uploads"))) == ([], 1)
 
 
+@pytest.mark.accepts("ConcurrentWriters")
 @pytest.mark.parametrize("constraints", [(), (on("w2"),)], ids=["free", "constrained"])
 def test_a_new_service_brings_its_volumes_to_one_node(constraints):
     async def scenario(scene):
@@ -334,6 +335,7 @@ def test_a_new_service_brings_its_volumes_to_one_node(constraints):
     simulated(scenario)()
 
 
+@pytest.mark.accepts("ConcurrentWriters")
 @simulated
 async def test_a_service_waits_if_its_volumes_cannot_share_a_node(scene):
     services = (user("db", on("w1")), mounting("uploads", ["files"], on("w2")))

@@ -361,6 +361,7 @@ async def test_a_failover_that_failed_after_the_promotion_can_be_repeated(scene)
     assert scene.data(standby).files(scene.row.id)[FILE] == copied
 
 
+@pytest.mark.accepts("ConcurrentWriters")
 @simulated
 async def test_all_volumes_of_a_task_fail_over_and_each_needs_a_standby_for_that(scene):
     await scene.declare("index", VOLUME_SCOPE_PINNED)

@@ -276,6 +276,7 @@ def test_existing_data_on_the_target_is_never_touched(is_reported):
     simulate(scenario)
 
 
+@pytest.mark.accepts("ConcurrentWriters")
 @simulated
 async def test_a_target_that_cannot_run_the_task_is_refused(scene):
     with pytest.raises(CannotBePlaced, match=r"m1 cannot run journal.*node.role is manager"):
@@ -378,6 +379,7 @@ async def test_one_slot_moves_without_disturbing_the_others(scene):
     assert untouched < scene.swarm.running_on()[second]
 
 
+@pytest.mark.accepts("ConcurrentWriters")
 @simulated
 async def test_a_task_with_a_node_scoped_volume_moves_only_with_force(scene):
     await scene.declare("cache", VOLUME_SCOPE_NODE)
@@ -391,6 +393,7 @@ async def test_a_task_with_a_node_scoped_volume_moves_only_with_force(scene):
     assert scene.nodes_running("reader") == [scene.target]
 
 
+@pytest.mark.accepts("ConcurrentWriters")
 @simulated
 async def test_a_volume_of_a_global_service_or_without_data_is_refused(scene):
     await scene.deploy(service_spec("agent", replicas=None), "records")

@@ -29,12 +29,8 @@ def exposed_routes(before: Sequence[RouteSpec], after: Sequence[RouteSpec]) -> I
             lost="restriction",
             effect_text="admits everyone to requests that needed a login or an allowed address",
         )
-    for name in sorted(
-        {
-            *_unprotected_successors(before, after, _has_tls),
-            *_unprotected_successors(before, after, _requires_tls),
-        }
-    ):
+    without_tls = _unprotected_successors(before, after, _has_tls)
+    for name in sorted({*without_tls, *_lost_redirects(before, after)}):
         yield ROUTE_EXPOSED(name, lost="tls", effect_text="serves requests without TLS that had it")
 
 
@@ -140,6 +136,20 @@ def _has_tls(route: RouteSpec) -> bool:
 def _requires_tls(route: RouteSpec) -> bool:
     is_only_https = all(match.scheme == "https" for match in single_matches(route))
     return _has_tls(route) and (route.tls.redirect or is_only_https)
+
+
+def _lost_redirects(before: Sequence[RouteSpec], after: Sequence[RouteSpec]) -> Iterator[str]:
+    """Yield the names of the routes that serve plain requests which were redirected to HTTPS."""
+    for old in filter(_requires_tls, before):
+        for match in single_matches(old):
+            plain = deepcopy(match)
+            plain.scheme = "http"
+            earlier, new = (_route_for(side, plain, "http") for side in (before, after))
+            was_redirected = earlier is None or _requires_tls(earlier)
+            if new is None or _requires_tls(new) or not was_redirected:
+                continue
+            if _backends(old) & _backends(new):
+                yield new.name
 
 
 def _unprotected_successors(

@@ -93,6 +93,7 @@ def _common_data(one: Service, other: Service, find: VolumeLookup) -> Iterator[D
         return
     task, other_task = one.spec.task, other.spec.task
     is_copy = programs_of(one) == programs_of(other) and _settings(one) == _settings(other)
+    is_copy = is_copy and not (is_job(one) or is_job(other))
     written = {_place(data): data for data in data_of(other_task, find) if data.is_written}
     for data in data_of(task, find):
         theirs = written.get(_place(data))
@@ -100,10 +101,10 @@ def _common_data(one: Service, other: Service, find: VolumeLookup) -> Iterator[D
             continue
         if _may_be_separate(data, one, other, find):
             continue
-        are_servers = runs_database_server(
-            task, mount_path(data.mount.target)
-        ) and runs_database_server(other_task, mount_path(theirs.mount.target))
-        if are_servers or (is_copy and not (is_job(one) or is_job(other))):
+        path, their_path = mount_path(data.mount.target), mount_path(theirs.mount.target)
+        is_server = runs_database_server(task, path)
+        are_servers = is_server and runs_database_server(other_task, their_path)
+        if are_servers or (is_copy and path == their_path):
             yield data
 
 
