@@ -4,18 +4,17 @@ import asyncio
 from collections import deque
 from collections.abc import Collection, Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import structlog
 
+from swarmpy.concurrency.steady_clock import SteadyClock
 from swarmpy.core.routes.access_log import TRACE_S, busiest_clients, is_selected
 from swarmpy.ingress.request_buffer import RequestBuffer
 from swarmpy.interfaces import Clock
 from swarmpy.pb.access_log_pb2 import NodeAccessLog, NodeAccessLogRequest
 from swarmpy.pb.ingress_local_pb2 import IngressRequest, IngressRequests
-
-if TYPE_CHECKING:
-    from swarmpy.ingress.log_files import LogFiles
+lazy from swarmpy.ingress.log_files import KEPT_MS, LogFiles
 
 log = structlog.get_logger()
 
@@ -30,6 +29,7 @@ class NodeLog:
     def __init__(self, directory: Path, clock: Clock) -> None:
         self._directory = directory
         self._clock = clock
+        self._steady_clock = SteadyClock(clock)
         self._files: LogFiles | None = None
         self._files_lock = asyncio.Lock()
         self._unwritten = RequestBuffer()
@@ -104,15 +104,14 @@ class NodeLog:
             self._write_error = ""
 
     def _append(self, entries: list[IngressRequest]) -> None:
-        self._opened().append(entries, self._now_ms())
+        now_s = self._steady_clock.expiry_time_s(KEPT_MS / 1000)
+        self._opened().append(entries, int(now_s * 1000))
 
     def _read_files(self, request: NodeAccessLogRequest) -> NodeAccessLog:
         return self._opened().read(request, self._now_ms())
 
     def _opened(self) -> LogFiles:
         if self._files is None:
-            from swarmpy.ingress.log_files import LogFiles  # noqa: PLC0415
-
             self._files = LogFiles(self._directory)
         return self._files
 

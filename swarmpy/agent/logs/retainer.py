@@ -20,6 +20,7 @@ from swarmpy.agent.disk_pressure import RECOVERY_FACTOR
 from swarmpy.agent.logs.containers import NoContainer, container_keys, read_batches
 from swarmpy.agent.logs.directory import LogDirectory
 from swarmpy.agent.logs.file_format import EncodedBlock, encode_block
+from swarmpy.concurrency.steady_clock import SteadyClock
 from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.core.cluster.free_disk import MinFreeDisk
 from swarmpy.core.container.logs.retention import origin_of
@@ -66,6 +67,7 @@ class LogRetainer:
         self.directory = directory
         self._runtime = runtime
         self._clock = clock
+        self._steady_clock = SteadyClock(clock)
         self._retention_s: float | None = None
         """None until a leader has sent it. Until then logs are retained, and none expires."""
         self._find_task: Callable[[str], Task | None] = lambda _task_id: None
@@ -136,8 +138,7 @@ class LogRetainer:
         if removed:
             directory.remove_owners(removed)
         expired_before_s = 0.0
-        if retention_s:
-            now_s = self._clock.now()
+        if retention_s and (now_s := self._steady_clock.expiry_time_s(retention_s)):
             expired_before_s = now_s - now_s % (retention_s * EXPIRY_STEP_RATIO) - retention_s
         directory.trim(int(expired_before_s * 1000))
         return directory.owner_ids()

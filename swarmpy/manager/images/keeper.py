@@ -8,9 +8,15 @@ from weakref import WeakValueDictionary
 
 import structlog
 
+from swarmpy.concurrency.steady_clock import SteadyClock
 from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.core.container.platforms import has_engine
-from swarmpy.core.container.pushed_images import copy_candidates, missing_copies, subject_of
+from swarmpy.core.container.pushed_images import (
+    GRACE_S,
+    copy_candidates,
+    missing_copies,
+    subject_of,
+)
 from swarmpy.core.model.events import node_display_name
 from swarmpy.core.model.node import is_drained, is_ready
 from swarmpy.errors import SwarmPyError, TimedOut, Unavailable
@@ -53,6 +59,7 @@ class ImageKeeper:
         self._transfers = transfers
         self._locks = WeakValueDictionary[str, asyncio.Lock]()
         self._uploads = Counter[str]()
+        self._steady_clock = SteadyClock(ctx.clock)
 
     async def run(self) -> None:
         """Reconcile after relevant changes and periodically, until cancelled."""
@@ -79,7 +86,8 @@ class ImageKeeper:
     async def _reconcile(self) -> bool:
         """Run one round, and return whether every node did its part."""
         ctx = self._ctx
-        await ctx.write(lambda tx: _remove_stale(tx, ctx.now_ms))
+        now_ms = int(self._steady_clock.expiry_time_s(GRACE_S) * 1000)
+        await ctx.write(lambda tx: _remove_stale(tx, now_ms))
         await self._recover_lost()
         reports = await self.sweep(list(ctx.store.view.nodes))
         is_complete = not any(isinstance(report, SwarmPyError) for report in reports.values())

@@ -14,6 +14,7 @@ from swarmpy.agent.logs.publish import local_logs
 from swarmpy.agent.logs.retainer import LogRetainer
 from swarmpy.agent.logs.search import LogSearch
 from swarmpy.agent.logs.source import LogSource
+from swarmpy.concurrency import steady_clock
 from swarmpy.core.container.logs.pattern import LogPattern
 from swarmpy.core.container.logs.retention import origin_of
 from swarmpy.daemon.clock import SystemClock
@@ -257,7 +258,7 @@ async def test_disk_pressure_deletes_files_and_skips_new_ones(node):
     assert all("dropped for lack of space" in notice for notice in node.notices)
 
 
-async def test_old_files_expire_and_the_output_says_so(node):
+async def test_old_files_expire_once_the_clock_is_steady(node, monkeypatch):
     await node.ran("t1", [(1000, "old")])
     [path] = node.files()
     await node.stop()
@@ -265,6 +266,10 @@ async def test_old_files_expire_and_the_output_says_so(node):
     await node.start()
     await node.ran("t2", [(9000, "new")])
     assert await node.read() == ["old", "new"], "the setting is not known yet"
+    node.retainer.set_retention(13 * DAY_S)
+    await node.ran("t3", [])
+    assert await node.read() == ["old", "new"], "the clock may be wrong after a start"
+    monkeypatch.setattr(steady_clock, "WAIT_MAX_S", 0)
     node.retainer.set_retention(14 * DAY_S)
     await until(lambda: node.directory.gaps("k1"))
     assert (await node.read(since_ms=2000), node.notices) == (["new"], [])
