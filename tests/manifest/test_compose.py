@@ -26,6 +26,7 @@ from swarmpy.pb.types_pb2 import (
     PROTOCOL_UDP,
     PUBLISH_MODE_HOST,
     RESTART_CONDITION_ANY,
+    RESTART_CONDITION_NONE,
     RESTART_CONDITION_ON_FAILURE,
     UPDATE_ORDER_START_FIRST,
     PortConfig,
@@ -305,6 +306,45 @@ services:
         successful_history: 0
       job: {parallelism: 1, backoff_limit: 0, active_deadline: 1h, ttl_after_finish: 0}
 """
+
+
+@pytest.mark.parametrize(
+    ("keys", "policy"),
+    [
+        ("x-cron: '@daily', volumes: ['/srv/db:/db']", CONCURRENCY_POLICY_FORBID),
+        ("x-cron: '@daily', volumes: [/db]", CONCURRENCY_POLICY_FORBID),
+        (
+            "x-cron: {schedule: '@daily', concurrency: allow}, volumes: [/db]",
+            CONCURRENCY_POLICY_ALLOW,
+        ),
+        (
+            "x-cron: '@daily', volumes: ['/srv/db:/db:ro', '/run/a.sock:/a']",
+            CONCURRENCY_POLICY_ALLOW,
+        ),
+        (
+            "labels: [swarm.cronjob.enable=true, swarm.cronjob.schedule=@daily], volumes: [/db]",
+            CONCURRENCY_POLICY_FORBID,
+        ),
+    ],
+)
+def test_a_cron_job_with_data_waits_for_its_previous_run(load, keys, policy):
+    [cron_job] = load(f"services: {{sync: {{image: 'i:1', {keys}}}}}").spec.cron_jobs
+    assert cron_job.concurrency_policy == policy
+
+
+@pytest.mark.parametrize(
+    ("restart", "policy", "condition", "attempts"),
+    [
+        ("no", "delay: 5s", RESTART_CONDITION_NONE, 0),
+        ("on-failure:3", "delay: 5s", RESTART_CONDITION_ON_FAILURE, 3),
+        ("on-failure:3", "max_attempts: 7", RESTART_CONDITION_ON_FAILURE, 7),
+        ("on-failure:3", "condition: any", RESTART_CONDITION_ANY, 0),
+    ],
+)
+def test_restart_completes_the_restart_policy(load, restart, policy, condition, attempts):
+    keys = f"restart: '{restart}', deploy: {{restart_policy: {{{policy}}}}}"
+    found = load(f"services: {{a: {{image: 'i:1', {keys}}}}}").spec.services[0].task.restart
+    assert (found.condition, found.max_attempts) == (condition, attempts)
 
 
 @pytest.mark.parametrize(

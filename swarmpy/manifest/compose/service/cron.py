@@ -23,10 +23,12 @@ from swarmpy.pb.specs_pb2 import (
     CONCURRENCY_POLICY_ALLOW,
     CONCURRENCY_POLICY_FORBID,
     CONCURRENCY_POLICY_REPLACE,
+    ConcurrencyPolicy,
     ContainerSpec,
     CronJobSpec,
     ServiceSpec,
 )
+lazy from swarmpy.core.storage.model import data_of
 
 PREFIX = "swarm.cronjob."
 TRUE = frozenset({"1", "t", "T", "true", "True", "TRUE"})
@@ -44,8 +46,9 @@ def _cron_from_labels(service: Reader) -> Reader | None:
     settings = {
         "schedule": _from_robfig(schedule),
         "time_zone": zone,
-        "concurrency": "forbid" if _is_true(holder, labels, "skip-running") else "allow",
     }
+    if f"{PREFIX}skip-running" in labels:
+        settings["concurrency"] = "forbid" if _is_true(holder, labels, "skip-running") else "allow"
     place = holder.position_of("labels")
     entries = {
         key: Entry(place, Scalar(place, text, plain=False)) for key, text in settings.items()
@@ -157,6 +160,12 @@ def make_job(service: Reader, spec: ServiceSpec) -> None:
         spec.global_job.SetInParent()
 
 
+def _default_policy(service: Reader, spec: ServiceSpec) -> ConcurrencyPolicy.ValueType:
+    """Two runs write to the same data only if the file says so."""
+    has_data = service.has("volumes_from") or any(one.is_written for one in data_of(spec.task))
+    return CONCURRENCY_POLICY_FORBID if has_data else CONCURRENCY_POLICY_ALLOW
+
+
 def read_cron_job(service: Reader, cron: Reader, spec: ServiceSpec) -> CronJobSpec:
     """Return the cron job that has `spec`, without its name, as its job template."""
     if service.has("ports"):
@@ -169,7 +178,7 @@ def read_cron_job(service: Reader, cron: Reader, spec: ServiceSpec) -> CronJobSp
         labels=spec.labels,
         schedule=schedule,
         time_zone=cron.text("time_zone") or zone,
-        concurrency_policy=cron.choice("concurrency", POLICIES, CONCURRENCY_POLICY_ALLOW),
+        concurrency_policy=cron.choice("concurrency", POLICIES, _default_policy(service, spec)),
         suspend=cron.boolean("suspend"),
     )
     cron_job.resume = cron.has("suspend") and not cron_job.suspend

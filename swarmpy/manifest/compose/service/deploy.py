@@ -115,7 +115,7 @@ def read_deploy(service: Reader, spec: ServiceSpec, pausing: set[str]) -> None:
         service.error("scale", "differs from deploy.replicas", remedy="keep one of them")
     spec.labels.update(deploy.string_map("labels"))
     policy = deploy.section("restart_policy")
-    spec.task.restart.CopyFrom(_restart_policy(policy) if policy else restart)
+    spec.task.restart.CopyFrom(_restart_policy(policy, restart) if policy else restart)
     _read_resources(deploy, spec)
     _read_placement(deploy, spec.task.placement)
     update, rollback = deploy.section("update_config"), deploy.section("rollback_config")
@@ -159,11 +159,14 @@ def read_restart(service: Reader) -> RestartPolicy:
     return RestartPolicy(condition=conditions[name], max_attempts=int(attempts or 0))
 
 
-def _restart_policy(policy: Reader) -> RestartPolicy:
+def _restart_policy(policy: Reader, restart: RestartPolicy) -> RestartPolicy:
+    """The service's `restart` supplies what the policy leaves out."""
+    condition = policy.choice("condition", CONDITIONS | RESTARTS, restart.condition)
+    attempts = restart.max_attempts if condition == restart.condition else 0
     found = RestartPolicy(
-        condition=policy.choice("condition", CONDITIONS | RESTARTS, RESTART_CONDITION_ANY),
+        condition=condition,
         delay_s=policy.duration_s("delay"),
-        max_attempts=policy.integer("max_attempts"),
+        max_attempts=policy.integer("max_attempts", attempts),
         window_s=policy.duration_s("window"),
     )
     policy.done()
