@@ -195,6 +195,24 @@ async def test_a_copy_of_a_stack_may_write_to_its_volume_only_on_purpose(scene):
     assert nodes(scene, "t") == nodes(scene)
 
 
+def share(kind, device, options=""):
+    return {"driver_opts": {"type": kind, "device": device, "o": options}}
+
+
+@for_each(
+    (share("nfs", ":/db", "addr=nas,nfsvers=4"), share("nfs4", "NAS:/db/")),
+    (share("cifs", "//nas/db"), share("cifs", "//files/DB", "username=t, addr=nas")),
+)
+async def test_a_copy_of_a_stack_may_write_to_its_export_only_on_purpose(scene, volumes):
+    services = {"db": {"volumes": ["data:/data"]}}
+    await deploy(scene, services, volume=volumes[0])
+    with pytest.raises(WrongState, match=r"t_db would write to nas:/db, where s_db"):
+        await deploy(scene, services, "t", volume=volumes[1])
+    await deploy(scene, services, "u", volume=share("nfs", "nas:/staging"))
+    await deploy(scene, services, "t", volume=volumes[1], share_paths_with=["s"])
+    await deploy(scene, services, version=2, volume=volumes[0])
+
+
 @for_each(({}, 1), (WRITER, 1), ({"x-swarmpy": {"disruption": {"max_unavailable": 0}}}, 2))
 async def test_rebalance_moves_data_to_reunite_a_stack(scene, case):
     more, count = case

@@ -16,6 +16,7 @@ When a node is drained, its bound plain volumes move with their tasks (volumes/r
 with pinned or slot volumes wait for the node, and those with per-node volumes use another copy.
 """
 
+import posixpath
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
@@ -567,6 +568,20 @@ def is_network_volume(spec: VolumeSpec) -> bool:
     """Return whether a volume has a driver, or options that mount a network file system."""
     kind = spec.options.get("type", "").removeprefix("fuse.")
     return spec.driver not in {"", "local"} or kind in NETWORK_FILE_SYSTEMS
+
+
+def export_of(spec: VolumeSpec) -> str:
+    """Return what a volume mounts from an NFS or CIFS server as "SERVER:/PATH", or ""."""
+    kind, device = spec.options.get("type", ""), spec.options.get("device", "")
+    if kind in {"nfs", "nfs4"}:
+        server, _, path = device.partition(":/")
+    elif kind in {"cifs", "smb3"}:
+        server, _, path = device.replace("\\", "/").lower().lstrip("/").partition("/")
+    else:
+        return ""
+    options = dict(x.strip().partition("=")[::2] for x in spec.options.get("o", "").split(","))
+    server = options.get("addr") or server
+    return f"{server.strip('[]').lower()}:{posixpath.normpath('/' + path.lstrip('/'))}"
 
 
 def bound_path(spec: VolumeSpec) -> str:

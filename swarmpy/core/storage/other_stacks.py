@@ -1,5 +1,6 @@
-"""Finds the host paths and volumes that a deployment would share with another stack."""
+"""Finds the host paths, volumes and exports that a deployment would share with another stack."""
 
+import posixpath
 from collections.abc import Collection, Iterable, Iterator
 from itertools import product
 
@@ -7,7 +8,7 @@ from swarmpy.core.container.images import repository_of
 from swarmpy.core.findings.catalogue.storage import PATH_OF_OTHER_STACK
 from swarmpy.core.findings.finding import demoted
 from swarmpy.core.model.pod import all_containers, mount_path
-from swarmpy.core.model.volumes import is_per_node, is_single
+from swarmpy.core.model.volumes import export_of, is_per_node, is_single
 from swarmpy.core.scheduler.constraint import matches
 from swarmpy.core.storage.host_paths import PathState, PathUse, Workload, path_uses
 from swarmpy.core.storage.model import Location, data_of, overlaps
@@ -52,10 +53,7 @@ def shared_volume_errors(
 ) -> Iterator[WrongState]:
     """Yield an error for a second copy of a writer, given a volume that is new to the stack."""
     name, exempt = row.spec.name, {"", spec.name, *spec.share_paths_with}
-    found = (
-        PathUse(one, x) for one in users for x in data_of(one.service.spec.task, {name: row}.get)
-    )
-    uses = [use for use in found if use.data.key == name and use.data.is_written]
+    uses = _written_uses(row, users)
     own = (use for use in uses if use.workload.stack == spec.name)
     for use, other in product(own, (one for one in uses if one.workload.stack not in exempt)):
         stacks = (x for x in (spec.name, other.workload.stack) if name.startswith(f"{x}_"))
@@ -73,12 +71,42 @@ def shared_volume_errors(
             yield _second_writer(use, other, "declare the volume without name and external")
 
 
-def _second_writer(use: PathUse, other: PathUse, remedy: str) -> WrongState:
+def shared_export_errors(
+    spec: StackSpec, volumes: Iterable[tuple[Volume, Iterable[Workload]]], new: Collection[str]
+) -> Iterator[WrongState]:
+    """Yield an error for a second copy of a writer on an NFS or CIFS export.
+
+    `volumes` are those on such servers, with their users. `new` names those new to the stack.
+    """
+    exempt = {"", spec.name, *spec.share_paths_with}
+    own, others = [], []
+    for row, users in volumes:
+        for use in _written_uses(row, users):
+            place = posixpath.join(export_of(row.spec), use.data.mount.sub_path).rstrip("/")
+            if use.workload.stack not in exempt:
+                others.append((place, use))
+            elif use.workload.stack == spec.name and row.spec.name in new:
+                own.append((place, use))
+    for (place, use), (other_place, other) in product(own, others):
+        is_one_volume = use.data.key == other.data.key  # see `shared_volume_errors`
+        if place == other_place and not is_one_volume and _writers(use) & _writers(other):
+            yield _second_writer(use, other, "give its volume another device", place)
+
+
+def _written_uses(row: Volume, users: Iterable[Workload]) -> list[PathUse]:
+    name = row.spec.name
+    uses = (
+        PathUse(one, x) for one in users for x in data_of(one.service.spec.task, {name: row}.get)
+    )
+    return [use for use in uses if use.data.key == name and use.data.is_written]
+
+
+def _second_writer(use: PathUse, other: PathUse, remedy: str, place: str = "") -> WrongState:
     stack = other.workload.stack
     return WrongState(
-        f"{use.key[0]} would write to {use.data.key}, where {other.key[0]} of stack {stack} keeps "
-        "its data with the same image and mount path",
-        remedy=f"{remedy}; to share the data on its node, add at the top of the file: "
+        f"{use.key[0]} would write to {place or use.data.key}, where {other.key[0]} of stack "
+        f"{stack} keeps its data with the same image and mount path",
+        remedy=f"{remedy}; to share the data, add at the top of the file: "
         f"x-swarmpy: {{share_paths_with: [{stack}]}}",
     )
 

@@ -12,6 +12,7 @@ from swarmpy.core.model.task import has_node, is_live
 from swarmpy.core.model.template_text import is_template
 from swarmpy.core.model.volumes import (
     data_kind,
+    export_of,
     is_derived,
     is_slot_volume,
     lookup_keys,
@@ -28,7 +29,11 @@ from swarmpy.core.storage.backups.stack_policy import with_stack_policy
 from swarmpy.core.storage.changes import DataChange, data_warnings
 from swarmpy.core.storage.host_paths import Workload, locate_paths, path_uses
 from swarmpy.core.storage.model import data_of, written_keys
-from swarmpy.core.storage.other_stacks import shared_paths, shared_volume_errors
+from swarmpy.core.storage.other_stacks import (
+    shared_export_errors,
+    shared_paths,
+    shared_volume_errors,
+)
 from swarmpy.core.storage.protection import has_copy, unprotected, without_backup
 from swarmpy.core.storage.survey import Survey
 from swarmpy.core.storage.volumes import binding
@@ -222,11 +227,22 @@ class Preview:
         yield from notes.outside_writers(keys, self._stack, self._survey, self._view.nodes.by_id())
         tasks = (row.spec.task for row in self._before.values())
         before = {key for task in tasks for key in written_keys(task, self._stored)}
-        for one in (x for x in self._volumes if x.after.spec.name not in before):
+        new = [one for one in self._volumes if one.after.spec.name not in before]
+        for one in new:
             users = map(self._workload, one.users.services)
             yield from shared_volume_errors(self._spec, one.after, users, self._view.nodes)
+        if any(export_of(one.after.spec) for one in new):
+            names = {one.after.spec.name for one in new}
+            yield from shared_export_errors(self._spec, self._exports(), names)
         if self._paths and may_use_host_paths(self._view, self._stack):
             yield from shared_paths(self._spec, self._path_state, self._paths, before)
+
+    def _exports(self) -> Iterator[tuple[Volume, list[Workload]]]:
+        """Yield the volumes of all stacks that are on NFS or CIFS, with their users."""
+        rows = {row.spec.name: row for row in self._view.volumes if not row.removing} | self._rows
+        for row in rows.values():
+            if export_of(row.spec):
+                yield row, [self._workload(one) for one in self.users_of(row)]
 
     def findings(self) -> Iterator[Finding]:
         """Yield what the deployment means for data. Lasting conditions are demoted."""
