@@ -19,6 +19,8 @@ class Saved:
     """The id of the new snapshot, or a prefix of it."""
     data_bytes: int
     added_bytes: int
+    is_on_same_host: bool = False
+    """The repository is on this host's own storage."""
 
 
 type Content = Callable[[], AsyncGenerator[bytes]]
@@ -92,7 +94,7 @@ class BackupEngine(Protocol):
         """
 
     async def restore(self, access: RepositoryAccess, snapshot: Snapshot, directory: Path) -> None:
-        """Write a snapshot's files to an empty directory, and set that one's owner and mode.
+        """Write a snapshot's files to an empty directory, and restore that one's own metadata.
 
         The files are not synced to disk. After an error, the directory may have some of them.
         Long runs of zeros become holes. If restic cannot do that, the room is checked first.

@@ -192,6 +192,8 @@ class BackupStatus(_message.Message):
     IS_BLOCKED_FIELD_NUMBER: _builtins.int
     KEEP_LOWERED_AT_MS_FIELD_NUMBER: _builtins.int
     PAUSED_S_FIELD_NUMBER: _builtins.int
+    BEFORE_SHRINKAGE_FIELD_NUMBER: _builtins.int
+    IS_ON_SAME_HOST_FIELD_NUMBER: _builtins.int
     scheduled_since_ms: _builtins.int
     """when the leader first saw the current schedule"""
     attempted_at_ms: _builtins.int
@@ -220,6 +222,12 @@ class BackupStatus(_message.Message):
     """no snapshot is removed until an attempt has ended after this"""
     paused_s: _builtins.float
     """how long its containers were paused for the last good snapshot"""
+    is_on_same_host: _builtins.bool
+    """the repository with the last good snapshot is on the data's host"""
+    @_builtins.property
+    def before_shrinkage(self) -> Global___LargerOutput:
+        """set while a backup command prints far less than it did"""
+
     def __init__(
         self,
         *,
@@ -238,14 +246,47 @@ class BackupStatus(_message.Message):
         is_blocked: _builtins.bool = ...,
         keep_lowered_at_ms: _builtins.int = ...,
         paused_s: _builtins.float = ...,
+        before_shrinkage: Global___LargerOutput | None = ...,
+        is_on_same_host: _builtins.bool = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["before_shrinkage", b"before_shrinkage"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["added_bytes", b"added_bytes", "attempted_at_ms", b"attempted_at_ms", "data_bytes", b"data_bytes", "error", b"error", "failures", b"failures", "finished_at_ms", b"finished_at_ms", "is_blocked", b"is_blocked", "keep_lowered_at_ms", b"keep_lowered_at_ms", "paused_s", b"paused_s", "remedy", b"remedy", "repository", b"repository", "schedule", b"schedule", "scheduled_since_ms", b"scheduled_since_ms", "snapshot_at_ms", b"snapshot_at_ms", "snapshot_id", b"snapshot_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["added_bytes", b"added_bytes", "attempted_at_ms", b"attempted_at_ms", "before_shrinkage", b"before_shrinkage", "data_bytes", b"data_bytes", "error", b"error", "failures", b"failures", "finished_at_ms", b"finished_at_ms", "is_blocked", b"is_blocked", "is_on_same_host", b"is_on_same_host", "keep_lowered_at_ms", b"keep_lowered_at_ms", "paused_s", b"paused_s", "remedy", b"remedy", "repository", b"repository", "schedule", b"schedule", "scheduled_since_ms", b"scheduled_since_ms", "snapshot_at_ms", b"snapshot_at_ms", "snapshot_id", b"snapshot_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___BackupStatus: _TypeAlias = BackupStatus  # noqa: Y015
+
+@_typing.final
+class LargerOutput(_message.Message):
+    """The last snapshot before the output of a backup command shrank. Retention keeps it."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    SNAPSHOT_ID_FIELD_NUMBER: _builtins.int
+    SNAPSHOT_AT_MS_FIELD_NUMBER: _builtins.int
+    DATA_BYTES_FIELD_NUMBER: _builtins.int
+    IS_CONFIRMED_FIELD_NUMBER: _builtins.int
+    snapshot_id: _builtins.str
+    snapshot_at_ms: _builtins.int
+    data_bytes: _builtins.int
+    is_confirmed: _builtins.bool
+    """a later, manual backup was as small, so this is no longer a problem"""
+    def __init__(
+        self,
+        *,
+        snapshot_id: _builtins.str = ...,
+        snapshot_at_ms: _builtins.int = ...,
+        data_bytes: _builtins.int = ...,
+        is_confirmed: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["data_bytes", b"data_bytes", "is_confirmed", b"is_confirmed", "snapshot_at_ms", b"snapshot_at_ms", "snapshot_id", b"snapshot_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___LargerOutput: _TypeAlias = LargerOutput  # noqa: Y015
 
 @_typing.final
 class VolumeRestore(_message.Message):
@@ -1072,11 +1113,14 @@ class BackupProgress(_message.Message):
     DATA_BYTES_FIELD_NUMBER: _builtins.int
     ADDED_BYTES_FIELD_NUMBER: _builtins.int
     PAUSED_S_FIELD_NUMBER: _builtins.int
+    IS_ON_SAME_HOST_FIELD_NUMBER: _builtins.int
     phase: Global___BackupPhase.ValueType
     data_bytes: _builtins.int
     added_bytes: _builtins.int
     paused_s: _builtins.float
     """how long the volume's containers were paused"""
+    is_on_same_host: _builtins.bool
+    """the repository is on the node's own storage"""
     @_builtins.property
     def snapshot(self) -> Global___VolumeSnapshot: ...
     def __init__(
@@ -1087,10 +1131,11 @@ class BackupProgress(_message.Message):
         data_bytes: _builtins.int = ...,
         added_bytes: _builtins.int = ...,
         paused_s: _builtins.float = ...,
+        is_on_same_host: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["snapshot", b"snapshot"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["added_bytes", b"added_bytes", "data_bytes", b"data_bytes", "paused_s", b"paused_s", "phase", b"phase", "snapshot", b"snapshot"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["added_bytes", b"added_bytes", "data_bytes", b"data_bytes", "is_on_same_host", b"is_on_same_host", "paused_s", b"paused_s", "phase", b"phase", "snapshot", b"snapshot"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -27,6 +27,8 @@ SAFE_TO_IGNORE: dict[str, str] = {
     **{f"{name}Request.accept": "it refuses no risk" for name in REQUESTS_WITH_RISKS},
     "StackSpec.accept": "it refuses no risk, and the client reads the entries itself",
     "DeployStackRequest.kept_images": "the client keeps those digests itself",
+    "BackupStatus.before_shrinkage": "its retention treats that snapshot like any other",
+    "BackupStatus.is_on_same_host": "it only leads to a note",
     "StackInputs.set_variables": "only clients read it",
     "DeploymentOrigin.unread_files": "only clients read it",
 }

@@ -1,11 +1,12 @@
 """Backups to repositories in a whole swarm: schedules, retention, and failures at every step."""
 
 import asyncio
+from compression import bz2, gzip, lzma, zstd
 
 import pytest
 
 from swarmpy.core.model.volumes import engine_name
-from swarmpy.core.status.backup import repository_problems
+from swarmpy.core.status.backup import repository_problems, volume_backup_problems
 from swarmpy.errors import (
     AlreadyExists,
     InUse,
@@ -16,8 +17,10 @@ from swarmpy.errors import (
     Unavailable,
     WrongState,
 )
+from swarmpy.manager.health.backup_notes import backup_notes
 from swarmpy.pb import backups_pb2 as pb
 from swarmpy.pb import control_pb2 as api
+from swarmpy.pb.dispatcher_pb2 import ExecOutput
 from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_NODE
 from swarmpy.pb.volume_move_pb2 import MoveVolumeRequest
 from swarmpy.rpc.grpc_errors import convert_grpc_errors
@@ -304,6 +307,67 @@ def test_a_subvolume_is_read_from_a_snapshot_without_a_pause():
         assert "backup-source" not in await site.runtime.volume_snapshots.snapshots(site.volume.id)
 
     simulate(scenario)
+
+
+def prints(site, data):
+    """Let every backup command print this, and exit with 0."""
+
+    async def run_command(*_args, **_options):
+        yield ExecOutput(stdout=data, stderr=b"no such table")
+        yield ExecOutput(exited=True)
+
+    site.runtime.exec = run_command
+
+
+def backup_reasons(site):
+    problems = volume_backup_problems(site.volume, site.volume.updated_at_ms)
+    return [one.reason for one in (*problems, *backup_notes([site.volume]))]
+
+
+def test_an_empty_compressed_stream_is_no_backup():
+    async def scenario(site):
+        await site.start("@yearly", command={"args": ["dump"]})
+        for module in (gzip, bz2, lzma, zstd):
+            prints(site, module.compress(b""))
+            with pytest.raises(WrongState, match="empty compressed stream: no such table"):
+                await site.snapshot()
+            prints(site, module.compress(b"row"))
+            await site.snapshot()
+        assert len(site.saved()) == 4
+
+    simulate(scenario)
+
+
+def test_the_last_full_output_outlasts_a_shrinkage():
+    full, header = {"output": b"row" * 9000}, {"output": b"header"}
+
+    async def scenario(site):
+        await site.start(command={"args": ["dump"]}, keep={"last": 1})
+        for saved in (full, header, header):
+            prints(site, saved["output"])
+            await site.swarm.run_for(30)
+        assert (site.saved(), backup_reasons(site)) == ([full, header], ["BackupShrunk"])
+        await site.snapshot()
+        await site.swarm.run_for(30)
+        assert (site.saved()[0], backup_reasons(site)) == (full, [])
+        prints(site, full["output"])
+        await site.swarm.run_for(30)
+        assert not site.volume.backup.HasField("before_shrinkage")
+
+    simulate(scenario)
+
+
+def test_new_data_gets_its_first_backup_within_minutes():
+    async def scenario(site):
+        await site.start("@yearly")
+        await site.swarm.run_for(5)
+        assert (site.saved(), backup_reasons(site)) == ([], ["FirstBackupPending"])
+        await site.swarm.run_for(310)
+        assert (site.saved(), backup_reasons(site)) == ([OLD], [])
+        await site.swarm.run_for(310)
+        assert len(site.saved()) == 1
+
+    simulate(scenario, workers=0)
 
 
 @pytest.mark.slow

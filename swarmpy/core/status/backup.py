@@ -34,6 +34,7 @@ def volume_backup_problems(volume: Volume, now_ms: int) -> Iterator[Problem]:
         command = f"swarmpy volume backup {volume.spec.name} --repository NAME"
         yield from backup_problems(volume.spec.backup, volume.backup, command, now_ms)
         yield from _pause_problems(volume.spec.backup, volume.backup)
+        yield from _shrinkage_problems(volume)
 
 
 def _restore_remedy(volume: Volume) -> str:
@@ -46,6 +47,22 @@ def _restore_remedy(volume: Volume) -> str:
         f"to keep the data on {node}: swarmpy volume reattach {name} {node}; to use the backup of "
         f"{format_utc_time(restore.snapshot_at_ms)} instead, move that data away on {node}"
     )
+
+
+def _shrinkage_problems(volume: Volume) -> Iterator[Problem]:
+    name, larger = volume.spec.name, volume.backup.before_shrinkage
+    if not larger.snapshot_id or larger.is_confirmed:
+        return
+    cause = (
+        f"its backup command has printed {volume.backup.data_bytes:,} bytes, and "
+        f"{larger.data_bytes:,} at {format_utc_time(larger.snapshot_at_ms)}; that snapshot, "
+        f"{larger.snapshot_id[:8]}, is kept"
+    )
+    remedy = (
+        f"check the output: swarmpy volume restore {name} --output FILE; if it is complete, "
+        f"confirm that: swarmpy volume backup {name}"
+    )
+    yield Problem(SEVERITY_WARNING, "BackupShrunk", cause, remedy)
 
 
 def _pause_problems(policy: BackupPolicy, status: BackupStatus) -> Iterator[Problem]:

@@ -46,6 +46,7 @@ from swarmpy.core.storage.protection import (
 )
 from swarmpy.core.storage.standby.quota import is_unlimited
 from swarmpy.manager.auth.rbac import namespace_of, permission_for
+from swarmpy.manager.health.backup_notes import backup_notes
 from swarmpy.manager.health.causes import is_planned, lost_nodes, mark_consequences
 from swarmpy.manager.health.certificates import certificate_states, dns_problems, expiry_problems
 from swarmpy.manager.health.error_origin import with_way_out
@@ -349,6 +350,8 @@ class _Summary:
                     reason="StandbyNeedsQuorum", kind="volume", id=row.id, name=name,
                     namespace=namespace, cause=f"volume {name}: {obstacle[0]}", remedy=obstacle[1],
                 )  # fmt: skip
+        scheduled = view.volumes.by("has_backup", "yes")
+        yield from backup_notes(x for x in scheduled if self._may_read("persistentvolumeclaims", x))
         if self._may_list_nodes:
             yield from unstored_secrets_note(view, self._may_read_workload)
         if self._may_list_nodes and (cause := unobserved_paths(nodes)):

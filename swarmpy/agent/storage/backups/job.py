@@ -1,10 +1,13 @@
 """Makes one consistent backup of a volume: from a snapshot, a local copy or a command."""
 
 import asyncio
+import io
+import zlib
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
 from contextlib import aclosing, asynccontextmanager, suppress
 from pathlib import Path
 from typing import Final, NamedTuple
+lazy from compression import bz2, gzip, lzma, zstd
 
 from swarmpy.core.model.standby import is_subvolume
 from swarmpy.core.model.volumes import data_kind, engine_name
@@ -33,6 +36,7 @@ SLOW_READ_S: Final = 1.5
 BUFFERED_BYTES: Final = 4 << 20
 """An engine may close a command's output about 2 s after its exit, even if some is unread. A delay
 within this many bytes of the end therefore fails the backup."""
+EMPTY_STREAM_MAX_BYTES: Final = 512
 UNBLOCKED_BYTES: Final = 1 << 19
 """Shorter output fits into the engine's buffers."""
 
@@ -150,6 +154,7 @@ class VolumeBackup:
             data_bytes=saved.data_bytes,
             added_bytes=saved.added_bytes,
             paused_s=self._paused_s,
+            is_on_same_host=saved.is_on_same_host,
         )
 
     def _mark_time(self) -> None:
@@ -181,6 +186,7 @@ class VolumeBackup:
         job, argv = self._job, list(self._volume.spec.backup.command.args)
         what = f"the backup command of volume {self._name!r}"
         last, stderr, size, size_at_delay = ExecOutput(), b"", 0, None
+        head = b""
         await self._runtime.resumed(job.task_id)
         outputs = self._runtime.exec(
             job.task_id, argv, None, False, job.container, kill_on_close=True
@@ -191,6 +197,7 @@ class VolumeBackup:
                     async with asyncio.timeout(SILENCE_LIMIT_S):
                         last = await anext(outputs, ExecOutput(exited=True, exit_code=-1))
                     stderr = (stderr + last.stderr)[-STDERR_BYTES:]
+                    head += last.stdout[: EMPTY_STREAM_MAX_BYTES - len(head)]
                     size, read_at = size + len(last.stdout), self._clock.monotonic()
                     yield last.stdout
                     if self._clock.monotonic() - read_at > SLOW_READ_S:
@@ -201,17 +208,37 @@ class VolumeBackup:
             raise TaskRefused(
                 f"{what} did not start: {error.message}", remedy="correct backup.command"
             ) from error
-        if last.exit_code or not size:
-            outcome = f"exited with {last.exit_code}" if last.exit_code else "printed nothing"
+        if outcome := _failure(last.exit_code, size, head):
             raise WrongState(
                 f"{what} {outcome}" + (f": {_printable(stderr)}" if stderr.strip() else ""),
-                remedy="check backup.command, which must write the backup to its stdout",
+                remedy="check backup.command, which must write the backup to its stdout; leave out "
+                "a pipe to a compressor, which hides errors, because the repository compresses",
             )
         if size_at_delay is not None and UNBLOCKED_BYTES < size < size_at_delay + BUFFERED_BYTES:
             raise WrongState(
                 f"the output of {what} may be incomplete, because the node was too slow to read it",
                 remedy="try again; check the load of the node's disk",
             )
+
+
+def _failure(exit_code: int, size: int, head: bytes) -> str:
+    """Return how a command has failed, or "". `head` is the start of its output."""
+    if exit_code:
+        return f"exited with {exit_code}"
+    if not size:
+        return "printed nothing"
+    if size == len(head) and _is_empty_stream(head):
+        return "printed an empty compressed stream"
+    return ""
+
+
+def _is_empty_stream(data: bytes) -> bool:
+    """Only the first byte is read, because a few hundred can expand to gigabytes."""
+    for module in (gzip, bz2, lzma, zstd):
+        errors = (OSError, EOFError, zlib.error, lzma.LZMAError, zstd.ZstdError)
+        with suppress(*errors), module.open(io.BytesIO(data)) as stream:
+            return not stream.read(1)
+    return False
 
 
 def _printable(data: bytes) -> str:

@@ -143,6 +143,8 @@ REASONS: Final = {one.code: one for one in (
         "least 10 minutes and at most 6 hours.", needs_volume_node=True, is_lateness=True),
     Reason("RestorePointFailed", "warning", "A stack's last two scheduled restore points failed, "
         "and its volumes are backed up separately."),
+    Reason("BackupShrunk", "warning", "A volume's backup command has printed less than a quarter "
+        "of its earlier output."),
     Reason("BackupPauseLong", "warning", "The last backup of a volume used at least half of its "
         "[pause limit](../guides/restore-points.md#large-databases).", needs_volume_node=True),
     Reason("StackRestoreBlocked", "critical", "A restore has stopped its stack, and cannot "
@@ -232,6 +234,10 @@ REASONS: Final = {one.code: one for one in (
         "schedule nor a standby. The note has the age of a manual backup, and lists up to 20 "
         "names. Data without any backup is also named by a plan, and by the deployment that adds "
         "it."),
+    Reason("FirstBackupPending", "note", "This data has a backup schedule, and gets its first "
+        "backup within five minutes of its first use."),
+    Reason("BackupOnSameHost", "note", "The last backup of this data went to a directory or a "
+        "server on its own host."),
     Reason("PathsUnobserved", "note", "The paths to these nodes cannot be probed: they advertise "
         "IPv6 or ignore ICMP echo requests."),
     Reason("PoolUnlimited", "note", "No quota or `pool_size` limits a volume, because its pool "

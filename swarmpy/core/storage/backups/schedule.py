@@ -12,6 +12,11 @@ from swarmpy.pb.objects_pb2 import Volume
 RETRY_DELAYS_MS: Final = (60_000, 300_000, 1_500_000)
 """The first failures are retried before the next scheduled time. The delays add up to more than
 the 30 minutes for which the lock of a killed restic lasts."""
+FIRST_BACKUP_MS: Final = 300_000
+"""New data does not wait longer for its first backup. A database has initialized by then."""
+SHRUNK_SHARE: Final = 0.25
+"""A command's output has shrunk if it is less than this share of the previous one."""
+SHRUNK_MIN_BYTES: Final = 4096
 _TIMES: Final = ("scheduled_since_ms", "attempted_at_ms", "finished_at_ms", "keep_lowered_at_ms")
 
 
@@ -78,6 +83,9 @@ def due_at_ms(policy: BackupPolicy, status: BackupStatus) -> int | None:
         return None
     schedule = parse(policy.schedule, policy.time_zone, status.scheduled_since_ms)
     due_ms = schedule.after(max(status.scheduled_since_ms, status.attempted_at_ms))
+    if not (status.snapshot_id or status.attempted_at_ms):
+        first_ms = status.scheduled_since_ms + FIRST_BACKUP_MS
+        return min(first_ms, due_ms or first_ms)
     if 0 < status.failures <= len(RETRY_DELAYS_MS):
         retry_ms = status.finished_at_ms + RETRY_DELAYS_MS[status.failures - 1]
         return min(retry_ms, due_ms or retry_ms)
@@ -94,8 +102,25 @@ def record_attempt(
         status.failures += 1
         return
     snapshot = outcome.snapshot
+    _record_shrinkage(status, outcome)
     status.error, status.remedy, status.failures = "", "", 0
     status.snapshot_at_ms, status.snapshot_id = snapshot.at_ms, snapshot.id
     status.repository = snapshot.repository
     status.data_bytes, status.added_bytes = outcome.data_bytes, outcome.added_bytes
-    status.paused_s = outcome.paused_s
+    status.paused_s, status.is_on_same_host = outcome.paused_s, outcome.is_on_same_host
+
+
+def _record_shrinkage(status: BackupStatus, outcome: BackupProgress) -> None:
+    """A dump that fails inside a pipe exits with 0, and shows only in its size."""
+    larger = status.before_shrinkage
+    full_bytes = larger.data_bytes or status.data_bytes
+    has_shrunk = outcome.data_bytes < SHRUNK_SHARE * full_bytes and full_bytes >= SHRUNK_MIN_BYTES
+    if not (outcome.snapshot.is_output and has_shrunk):
+        status.ClearField("before_shrinkage")
+        return
+    has_shrunk_again = larger.is_confirmed and outcome.data_bytes < SHRUNK_SHARE * status.data_bytes
+    if has_shrunk_again or not larger.snapshot_id:
+        larger.snapshot_id, larger.snapshot_at_ms = status.snapshot_id, status.snapshot_at_ms
+        larger.data_bytes, larger.is_confirmed = status.data_bytes, False
+    elif outcome.snapshot.is_manual:
+        larger.is_confirmed = True

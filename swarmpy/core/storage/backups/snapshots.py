@@ -22,6 +22,8 @@ does not write them.
     log.v1=ID:ID:N    after a recovery of the swarm: the three fields of Cluster.raft_log
 
 The engine adds `root=UID:GID:MODE` for a directory, and `empty=true` if that has no entries.
+Each extended attribute or ACL of that directory is `root-xattr.v1.NAME=HEX`, with a percent-encoded
+name. Release 0.7 neither writes nor restores those.
 A member of a restore point also has the tags of core/storage/restore_points/tags.py.
 """
 
@@ -38,6 +40,7 @@ from swarmpy.pb.objects_pb2 import Volume
 FORMAT_TAG: Final[Mapping[str, str]] = {"swarmpy": "1"}
 NODE_TAG: Final = "node"
 ROOT_TAG: Final = "root"
+ROOT_XATTR_PREFIX: Final = "root-xattr.v1."
 EMPTY_TAG: Final = "empty"
 POINT_TRIGGER_TAG: Final = "point-trigger"
 SEQUENCE_TAG: Final = "sequence.v1"

@@ -46,7 +46,10 @@ def awaits_set(stack: Stack, member: Volume, now_ms: int) -> bool:
         return False
     if member.backup.attempted_at_ms >= due_ms:
         return False  # a slow upload of another member must not delay its further backups
-    return due_ms <= now_ms or not status.error
+    if due_ms <= now_ms:
+        return True
+    # New data does not wait for a set that may be a day away.
+    return bool(member.backup.snapshot_id) and not status.error
 
 
 def predicted_failure(stack: Stack, members: Collection[Volume]) -> PauseTooLong | None:

@@ -176,7 +176,11 @@ def _expired(view: View, repository: Repository, snapshots: Sequence[Snapshot]) 
     needed = {
         snapshot_id
         for volume in view.volumes
-        for snapshot_id in (volume.backup.snapshot_id, volume.restore.snapshot_id)
+        for snapshot_id in (
+            volume.backup.snapshot_id,
+            volume.backup.before_shrinkage.snapshot_id,
+            volume.restore.snapshot_id,
+        )
     }
     needed.update(one.snapshot.id for stack in view.stacks for one in stack.restore.volumes)
     prefixes = tuple(needed - {""})

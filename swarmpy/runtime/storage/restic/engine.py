@@ -4,9 +4,11 @@ import asyncio
 import io
 import json
 import os
+import re
 import stat
 from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequence
 from contextlib import aclosing, suppress
+from dataclasses import replace
 from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
@@ -39,6 +41,8 @@ from swarmpy.runtime.storage.restic.errors import (
 from swarmpy.runtime.storage.restic.listing import lines_of, listed_files
 from swarmpy.runtime.storage.restic.process import READ_BYTES, Command, running
 from swarmpy.runtime.storage.restic.spool import spooled
+from swarmpy.runtime.storage.restic.top_directory import apply_tags, directory_tags
+from swarmpy.runtime.storage.survey import path_facts
 from swarmpy.runtime.storage.volume_data.tree_writer import reserve_bytes
 from swarmpy.system.linux import memory_file
 
@@ -103,14 +107,15 @@ class Restic:
         self, access: RepositoryAccess, directory: Path, tags: Mapping[str, str], at_ms: int
     ) -> Saved:
         try:
-            root, is_empty = await asyncio.to_thread(_describe, directory)
+            root_tags = await asyncio.to_thread(directory_tags, directory)
+            is_empty = await asyncio.to_thread(_is_empty, directory)
         except OSError as error:
             raise WrongState(f"cannot read {directory}: {error.strerror}") from error
-        tags = {**tags, ROOT_TAG: root}  # restic saves only the entries of "."
+        tags = {**tags, **root_tags}
         if is_empty:
             tags[EMPTY_TAG] = "true"
             saved = await self.backup_stream(access, EMPTY_FILE, _empty_notice, tags, at_ms)
-            return Saved(saved.snapshot_id, 0, saved.added_bytes)
+            return replace(saved, data_bytes=0)
         arguments = [*_backup_arguments(tags, at_ms), "."]
         before = await asyncio.to_thread(_version, directory)
         saved = await self._locking(access, partial(self._save, access, arguments, directory, None))
@@ -166,11 +171,11 @@ class Restic:
                 ) from error
         if ROOT_TAG in snapshot.tags:
             try:
-                uid, gid, mode = snapshot.tags[ROOT_TAG].split(":")
-                os.chown(directory, int(uid), int(gid))
-                await asyncio.to_thread(directory.chmod, int(mode, 8))
+                await asyncio.to_thread(apply_tags, directory, snapshot.tags)
             except (OSError, ValueError, OverflowError) as error:
-                raise WrongState(f"cannot set the owner of {directory}: {error}") from error
+                raise WrongState(
+                    f"cannot set the owner and permissions of {directory}: {error}"
+                ) from error
 
     async def size_bytes(self, access: RepositoryAccess, snapshot_id: str) -> int:
         arguments = ["stats", "--json", "--no-lock", "--", snapshot_id]
@@ -330,7 +335,9 @@ class Restic:
             code = await command.wait()
         snapshot_id = summary.get("snapshot_id", "")
         if snapshot_id and not code and not command.item_error:
-            return Saved(snapshot_id, summary["total_bytes_processed"], summary["data_added"])
+            is_local = await asyncio.to_thread(_is_on_this_host, access.location)
+            sizes = summary["total_bytes_processed"], summary["data_added"]
+            return Saved(snapshot_id, *sizes, is_local)
         if _NO_PARENT not in arguments and any(map(unreadable_snapshot, command.stderr_lines)):
             return await self._save(access, [*arguments, _NO_PARENT], directory, stdin)
         error = failure("back up to", access, command.stderr_lines)
@@ -358,6 +365,9 @@ class Restic:
             ) from error
 
 
+_LOOPBACK_SERVER: Final = re.compile(
+    r"(rest|s3|sftp):(https?:)?(//)?([^/]*@)?(localhost|127\.[0-9.]+|\[::1\])([:/]|$)"
+)
 _INCOMPLETE: Final = 3
 """The exit code of a backup that has saved a snapshot without some files."""
 _IGNORED: Final = ("ignoring error", "Ignoring error", "unable to remove")
@@ -397,13 +407,17 @@ async def _empty_notice() -> AsyncGenerator[bytes]:
     yield b"The directory was empty.\n"
 
 
-def _describe(directory: Path) -> tuple[str, bool]:
-    """Return a directory's `root` tag, and whether it is empty. restic skips sockets."""
-    status = directory.stat()
+def _is_empty(directory: Path) -> bool:
+    """Return whether a directory has nothing to save. restic skips sockets."""
     with os.scandir(directory) as entries:
         modes = (entry.stat(follow_symlinks=False).st_mode for entry in entries)
-        is_empty = all(map(stat.S_ISSOCK, modes))
-    return f"{status.st_uid}:{status.st_gid}:{stat.S_IMODE(status.st_mode):o}", is_empty
+        return all(map(stat.S_ISSOCK, modes))
+
+
+def _is_on_this_host(location: str) -> bool:
+    if path := local_path(location):
+        return not path_facts(path).shared
+    return _LOOPBACK_SERVER.match(location) is not None
 
 
 def _room_bytes(directory: Path) -> int:

@@ -199,7 +199,7 @@ def _describe_directory(descriptor: int, path: bytes) -> Entry:
 def set_metadata(descriptor: int, entry: Entry) -> None:
     """Apply an entry's metadata. The owner comes first: chown clears setuid and capabilities."""
     os.fchown(descriptor, entry.uid, entry.gid)
-    _set_xattrs(descriptor, entry.xattrs)
+    set_xattrs(descriptor, entry.xattrs)
     os.fchmod(descriptor, entry.mode)
     os.utime(descriptor, ns=(entry.mtime_ns, entry.mtime_ns))
 
@@ -209,7 +209,7 @@ def _set_special_metadata(parent: int, name: bytes, entry: Entry) -> None:
     os.chown(name, entry.uid, entry.gid, dir_fd=parent, follow_symlinks=False)
     handle = os.open(name, HANDLE, dir_fd=parent)
     try:
-        _set_xattrs(b"/proc/self/fd/%d" % handle, entry.xattrs)
+        set_xattrs(b"/proc/self/fd/%d" % handle, entry.xattrs)
     finally:
         os.close(handle)
     if entry.kind != stat.S_IFLNK:
@@ -217,7 +217,7 @@ def _set_special_metadata(parent: int, name: bytes, entry: Entry) -> None:
     os.utime(name, ns=(entry.mtime_ns, entry.mtime_ns), dir_fd=parent, follow_symlinks=False)
 
 
-def _set_xattrs(file: int | bytes, wanted: dict[bytes, bytes]) -> None:
+def set_xattrs(file: int | bytes, wanted: dict[bytes, bytes]) -> None:
     """Set exactly these attributes. Others can be left from an earlier pass, or inherited."""
     for name in xattr_names(file):
         if name not in wanted and name != _SELINUX_LABEL:

@@ -5,7 +5,7 @@ from datetime import datetime
 import pytest
 
 from swarmpy.core.storage.backups.retention import expired_ids
-from swarmpy.core.storage.backups.schedule import due_at_ms
+from swarmpy.core.storage.backups.schedule import FIRST_BACKUP_MS, due_at_ms
 from swarmpy.core.storage.backups.snapshots import (
     Snapshot,
     visible_snapshots,
@@ -74,7 +74,8 @@ def test_the_last_snapshot_before_a_restore_in_place_stays():
 @pytest.mark.parametrize(
     ("status", "due_ms"),
     [
-        ({}, HOUR_MS),
+        ({}, 1 + FIRST_BACKUP_MS),
+        ({"snapshot_id": "a"}, HOUR_MS),
         ({"attempted_at_ms": 5 * HOUR_MS}, 6 * HOUR_MS),
         ({"attempted_at_ms": HOUR_MS, "finished_at_ms": HOUR_MS, "failures": 1}, HOUR_MS + 60_000),
         ({"attempted_at_ms": HOUR_MS, "finished_at_ms": HOUR_MS, "failures": 4}, 2 * HOUR_MS),
