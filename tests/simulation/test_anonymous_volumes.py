@@ -30,22 +30,20 @@ async def deploy(swarm, replicas):
     return swarm.stores()["m1"].view, swarm.hosts["w1"].runtime
 
 
-@pytest.mark.accepts("StartsEmpty")
-@pytest.mark.parametrize(
-    ("order", "found"), [(UPDATE_ORDER_STOP_FIRST, {"row": b"1"}), (UPDATE_ORDER_START_FIRST, {})]
-)
-def test_an_update_keeps_the_data_or_the_task_has_a_warning(order, found):
+@pytest.mark.parametrize("order", [UPDATE_ORDER_STOP_FIRST, UPDATE_ORDER_START_FIRST])
+def test_an_update_keeps_the_data(order):
     async def scenario(swarm):
         view, runtime = await deploy(swarm, 1)
         [old] = view.tasks
         runtime.files_at(old.id, "/data")["row"] = b"1"
+        await swarm.run_for(30)
         request = UpdateServiceRequest(service="cache", spec=cache(image="demo:2"))
         request.spec.update.order = order
         await swarm.client().UpdateService(request, timeout=15)
         await swarm.run_for(20)
         [new] = filter(is_running, view.tasks)
         assert new.id != old.id
-        assert runtime.files_at(new.id, "/data") == found
-        assert any("/data starts empty" in text for text in new.status.warnings) == (not found)
+        assert runtime.files_at(new.id, "/data") == {"row": b"1"}
+        assert not new.status.warnings
 
     simulate(scenario)

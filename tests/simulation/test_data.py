@@ -441,20 +441,18 @@ async def test_when_an_anonymous_volume_is_deleted(scene, why):
     assert (list(scene.view.volumes), scene.runtime(node).volumes) == ([], {})
 
 
-@pytest.mark.accepts("StartsEmpty")
-@simulated
-async def test_start_first_warns_and_keeps_the_old_anonymous_volume(scene):
+@for_each(
+    {}, {"max_surge": {"ratio": 1}}, {"max_unavailable": {"count": 0}, "max_surge": {"count": 1}}
+)
+async def test_start_first_stops_first_for_files_in_an_anonymous_volume(scene, budgets):
     await scene.apply(user(ANONYMOUS))
     scene.fill()
+    await scene.swarm.run_for(30)
     update = user(ANONYMOUS, version=2)
-    update.update.order = t.UPDATE_ORDER_START_FIRST
-    [old] = scene.anonymous()
-    plan = await scene.apply(update, dry_run=True)
-    assert "/data of s_db starts empty in this update" in plan
-    await scene.apply(update, wait_s=30)
-    assert (scene.files(), scene.problems()) == ({}, {})
-    await scene.apply(user(old.spec.name, version=3), wait_s=30)
-    assert scene.files() == ROW
+    update.update.MergeFrom(t.UpdateConfig(order=t.UPDATE_ORDER_START_FIRST, **budgets))
+    assert "s_db stops first despite start-first" in await scene.apply(update, wait_s=30)
+    assert [task.spec_version for task in scene.tasks()] == [2]
+    assert (scene.files(), scene.problems(), len(scene.anonymous())) == (ROW, {}, 1)
 
 
 @pytest.mark.accepts("StartsEmpty")
@@ -503,7 +501,8 @@ async def test_a_failed_start_first_update_leaves_the_older_anonymous_volume_in_
     update.update.order = t.UPDATE_ORDER_START_FIRST
     update.update.failure_action = t.FAILURE_ACTION_PAUSE
     await scene.apply(update, wait_s=int(wait_s))
-    assert len(scene.anonymous()) == 2
+    # With only the new version crashing, it starts before the node has reported the files.
+    assert len(scene.anonymous()) == (2 if crashing == "new" else 1)
     await scene.apply(user(ANONYMOUS, version=3), wait_s=30)
     assert scene.files() == ROW
 
@@ -697,6 +696,7 @@ async def test_a_new_service_starts_only_after_the_departing_writer_has_stopped(
     assert len(scene.tasks("postgres")) == 1
 
 
+@pytest.mark.accepts("ConcurrentWriters")
 @simulated
 async def test_a_service_that_shares_the_data_does_not_wait_for_another_ones_update(scene):
     slow = user("s_data")

@@ -9,8 +9,8 @@ a bound `Volume` with `anonymous`, and from then on names it in each new task of
 
 A single replica needs its volume, which therefore moves on a drain. It is `optional` while its node
 is down, unless it is backed up, and for a service with several replicas. A task that runs beside
-its predecessor, as in a start-first update or an overlapping cron run, starts empty. Kubernetes
-pods and one-off tasks take no part.
+its predecessor, as a canary or an overlapping cron run does, starts empty. An update therefore
+stops first if the volume has files. Kubernetes pods and one-off tasks take no part.
 """
 
 import re
@@ -223,6 +223,11 @@ def observe(
 def has_files(row: Volume) -> bool:
     """Return whether an anonymous volume has more than directories, such as mount points."""
     return not (row.anonymous.empty or row.anonymous.only_directories)
+
+
+def needs_stop_first(row: Volume) -> bool:
+    """Return whether a row is an anonymous volume whose files a slot's next task must find."""
+    return data_kind(row).is_anonymous and has_files(row) and not row.anonymous.disposable
 
 
 def _new_row(report: AnonymousVolumeReport, identity: str, node_id: str, owner: Task) -> Volume:

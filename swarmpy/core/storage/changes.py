@@ -433,7 +433,9 @@ def _anonymous_limits(change: DataChange, service: Service) -> Iterator[Finding]
     known = {path_of(row.anonymous.target) for row in rows if has_files(row)}
     if rules_of(spec).is_kubernetes or not (rows or _declared(service)):
         return
-    if rows and name in change.updated and _overlaps_in_updates(service):
+    if known and name in change.updated and starts_first(spec.update, count or 1):
+        yield storage.STOPS_FIRST_FOR_DATA(name, path=min(known))
+    if rows and name in change.updated and spec.update.HasField("canary"):
         yield storage.UPDATE_STARTS_EMPTY(
             name,
             path=path_of(rows[0].anonymous.target),
@@ -445,8 +447,3 @@ def _anonymous_limits(change: DataChange, service: Service) -> Iterator[Finding]
         yield storage.ANONYMOUS_VOLUME(name, paths=", ".join(paths), state_text=when)
         if name in change.overlapping:
             yield storage.OVERLAPPING_RUN_STARTS_EMPTY(name, paths=", ".join(paths))
-
-
-def _overlaps_in_updates(service: Service) -> bool:
-    config = service.spec.update
-    return starts_first(config, concurrency(service) or 1) or config.HasField("canary")

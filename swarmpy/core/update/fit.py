@@ -31,6 +31,7 @@ from swarmpy.core.scheduler.context import SchedulingContext
 from swarmpy.core.scheduler.filters.base import TaskRequirements
 from swarmpy.core.scheduler.node_info import build_node_infos
 from swarmpy.core.scheduler.place import has_required_affinity, place
+from swarmpy.core.storage.anonymous import needs_stop_first
 from swarmpy.core.update.progress import UpdateStage
 from swarmpy.core.update.strategies import Replacement, spare_stops
 from swarmpy.core.update.update import Update
@@ -71,6 +72,7 @@ def check_fit(update: Update, due: Sequence[Replacement], capacity: Capacity) ->
     created and stay pending, unless that would stop a task on a node which cannot start another.
     """
     model = _Model(update.service, capacity)
+    due = _with_anonymous_volumes(update, due, capacity.find_volume)
     active = update.progress.at(UpdateStage.IN_PROGRESS)
     pending = [slot for slot in active if model.is_pending(slot)]
     if rules_of(update.service.spec).is_kubernetes:
@@ -102,6 +104,25 @@ def check_fit(update: Update, due: Sequence[Replacement], capacity: Capacity) ->
     if unplaced and not model.fits_with_blocked_updates(checked):
         return model.explain(checked, next(iter(unplaced.values())))
     return Fit([Replacement(slot, starts_first=False) for slot in slots])
+
+
+def _with_anonymous_volumes(
+    update: Update, due: Sequence[Replacement], find: VolumeLookup
+) -> list[Replacement]:
+    """Let the slots with files in an anonymous volume stop first: only one task can mount it."""
+    others, with_files = [], []
+    for one in due:
+        uses = (use for task in one.slot.holders for use in volume_uses(task, find))
+        if one.starts_first and any(needs_stop_first(use.declared) for use in uses):
+            with_files.append(Replacement(one.slot, starts_first=False))
+        else:
+            others.append(one)
+    if not with_files:
+        return others
+    stopping = sum(not one.starts_first for one in others)
+    # A budget that allows no stop would block the update forever.
+    is_idle = not (others or update.is_waiting)
+    return [*others, *with_files[: max(spare_stops(update, stopping), is_idle)]]
 
 
 def _fails_update(update: Update, slot: Slot) -> bool:

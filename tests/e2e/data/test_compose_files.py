@@ -328,23 +328,18 @@ def test_scaling_to_zero_keeps_the_logs_and_the_anonymous_volume(site):
     assert site.shell("halt_db", READ) == ["started"] * 2
 
 
-def test_start_first_warns_beforehand_and_keeps_the_old_anonymous_volume(site):
+def test_start_first_stops_first_for_files_in_an_anonymous_volume(site):
     def write(version):
         app = service(f"echo {version} >>/data/rows", "/data", order="start-first")
         site.write("sf", {"app": app})
 
     write(1)
     site.deploy("sf")
-    host, engine_name = site.host_of("sf_app"), site.engine_volume("sf_app")
     write(2)
-    warning = "/data of sf_app starts empty in this update"
-    assert warning in site.plan("sf")
-    output = site.deploy("sf", accept="StartsEmpty")
-    assert output.index(warning) < output.rindex("sf_app")
-    [name] = re.findall(r"that data stays in volume (\S+)", output)
-    assert site.shell("sf_app", READ) == ["2"]
-    assert stays(host, engine_name)
-    assert site.anonymous_volumes("sf_app")[name] == [host]
+    warning = "sf_app stops first despite start-first"
+    until(lambda: warning in site.plan("sf"), 60, "the node reports the files")
+    assert warning in site.deploy("sf")
+    assert site.shell("sf_app", READ) == ["1", "2"]
 
 
 def test_host_paths_wait_for_a_stopped_engine_and_an_anonymous_volume_is_reported(site):

@@ -79,11 +79,17 @@ EARLIER_DATA_UNUSED = risk(
 )
 UPDATE_STARTS_EMPTY = risk(
     "UpdateStartsEmpty",
-    "{path} of {object} starts empty in this update, because the old task still uses its "
+    "{path} of {object} starts empty in the canary, because the old task still uses its "
     "anonymous volume; that data stays in volume {volume}{nodes_text}",
-    "to keep using it, use the order stop-first, or mount a volume with `external: true` and "
+    "to keep using it, remove the canary, or mount a volume with `external: true` and "
     "`name: {volume}`",
     code="StartsEmpty",
+)
+STOPS_FIRST_FOR_DATA = warning(
+    "StopsFirstForData",
+    "{object} stops first despite start-first, because its new task needs the files in the "
+    "anonymous volume at {path}; requests to it wait or fail meanwhile",
+    "if it does not need them, mark that path as disposable in x-swarmpy.data",
 )
 ANONYMOUS_VOLUME = note(
     "AnonymousVolume",

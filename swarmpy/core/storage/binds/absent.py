@@ -43,6 +43,9 @@ def why_not_created(
         return "" if is_seeded else "its local content cannot travel with the stack"
     if source.is_local:
         return ""
+    # The record outlasts `stack rm`. The directory may be on a disk that is not mounted.
+    if not state.holders(path) and _is_recorded_at(path, source, state):
+        return _MOUNTED_BEFORE
     return _why_absent_not_created(source, path, workloads, state)
 
 
@@ -175,6 +178,10 @@ def _why_not_new(source: Source, state: BindState) -> str:
         if target in occupied | state.anonymous_targets(use.workload):
             return f"no empty directory replaces what {use.workload} has at {target}"
     return ""
+
+
+def _is_recorded_at(path: str, source: Source, state: BindState) -> bool:
+    return any(one.path == path for one in recorded(state.nodes.values(), source.stack))
 
 
 def _vanished_parents(path: str, state: BindState) -> list[str]:

@@ -226,11 +226,13 @@ def test_a_source_that_has_vanished_is_awaited(world, mount):
         world.plan(service(mount))
 
 
-def test_a_source_that_a_removed_stack_has_written_to_is_awaited(world):
+@pytest.mark.parametrize("mount", ["'/srv/data:/d'", "'/srv/data:/d:ro'"])
+def test_a_source_that_a_removed_stack_has_written_to_is_awaited(world, mount):
     world.deploy(service("'/srv/data:/d'"))
     world.remove_stack()
     vanish(world)
-    assert mounts(world.plan(service("'/srv/data:/d:ro'"))) == {"web": [("/srv/data",)]}
+    plan = world.plan(service(mount))
+    assert (mounts(plan), plan.create) == ({"web": [("/srv/data",)]}, {})
 
 
 @pytest.mark.parametrize("new", ["'./typo:/d:ro'", "'/srv/typo.conf:/d/'", long("/srv/typo")])
