@@ -34,6 +34,7 @@ DELIBERATE_BREAKS = {
     "TrustedHeadersUnsupported: removed": "TrustedHeadersUnsupported",
     "UndeclaredObjectsRemoved: removed": "UndeclaredObjectsRemoved",
     "VolumesDeleted: removed": "VolumesDeleted",
+    "RollbackWithoutDataProtection: removed": "RollbackWithoutDataProtection",
     "RestorePointUploading: removed": "RestorePointUploading",
     **{f"{code}: removed": code for code in NOW_CAUSES},
 }

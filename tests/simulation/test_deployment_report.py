@@ -216,13 +216,10 @@ async def test_failure_actions_that_turn_off_a_safeguard_get_a_note(team):
 
     rollback = action("rollback")
     text = file(
-        service("db", 1, "volumes: ['data:/data']", rollback),
-        service("app", 1, "depends_on: [db]", rollback),
         service("stateless", 1, rollback),
         service("paused", 1, action("pause")),
     )
     output = await deploy(team, text)
-    assert sorted(noted("RollbackWithoutDataProtection", output)) == ["app", "db"]
     assert noted("PauseDisablesStackRollback", output) == ["paused"]
     assert "failure_action" not in await deploy(team, text)
 

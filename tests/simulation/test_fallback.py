@@ -11,6 +11,7 @@ from swarmpy.core.status import fallback
 from swarmpy.core.status.fallback import assess
 from swarmpy.errors import StateConflict, Unhealthy
 from swarmpy.pb.objects_pb2 import DATA_CHECK_PENDING
+from swarmpy.pb.types_pb2 import FAILURE_ACTION_ROLLBACK
 from swarmpy.rpc import call_warnings
 from tests.client.test_wait import simulated
 from tests.operator_sim.oracle import check
@@ -75,6 +76,22 @@ async def test_the_previous_version_returns_to_unchanged_data(client, swarm, bad
     await deploy(client, app(1, data=True))
     assert await fail(client, swarm, bad) == []
     assert serving(swarm) == ["web:1"]
+
+
+@pytest.mark.parametrize("by_command", [False, True])
+@pytest.mark.parametrize("converts", [False, True])
+@simulated
+async def test_the_failure_action_rollback_protects_the_data(client, swarm, converts, by_command):
+    writes(swarm, run=int(converts))
+    await deploy(client, app(1, data=True, action=FAILURE_ACTION_ROLLBACK))
+    bad = app(2, data=True, life_s=0.1, action=FAILURE_ACTION_ROLLBACK)
+    if by_command:
+        await client.update_service("shop_web", bad)
+        await swarm.run_for(60)
+    else:
+        assert len(await fail(client, swarm, bad)) == converts
+    image = swarm.newest_view().services.resolve("shop_web").spec.task.containers[0].image
+    assert (serving(swarm), image) == (([], "web:2") if converts else (["web:1"], "web:1"))
 
 
 @simulated

@@ -168,7 +168,7 @@ async def test_the_command_goes_back_during_the_wait(scene, keys):
                 "web:2", migrates(1e6), deploy={"update_config": {"failure_action": "rollback"}}
             ),
             {},
-            10,
+            600,
         ),
         (service("web:1", migrates(1e6)), {}, 10),
     ],

@@ -353,8 +353,8 @@ def awaits_health(service: Service) -> bool:
     return rollout.state == ROLLOUT_STATE_PAUSED and rollout.cause == CAUSE_UNHEALTHY
 
 
-def ignores_data_changes(service: Service) -> bool:
-    """Return whether the previous version may run on data that a failed one has changed."""
+def rolls_back_on_failure(service: Service) -> bool:
+    """Return whether a failed update is undone without a user, as far as its data allows."""
     return service.spec.update.failure_action == FAILURE_ACTION_ROLLBACK
 
 

@@ -5,9 +5,10 @@ has no rollout. Like a job, each new version runs once, and a version that a rol
 not run at all.
 
 If a failed update leaves a service without a ready task, or with tasks that crash while they get
-traffic, those slots get the previous version again and the update stays paused. The data must be
-unchanged (status/fallback.py), both before the new tasks are stopped and after they have exited. A
-Kubernetes workload is left to its operator, because its clients expect its failing pod to stay.
+traffic, those slots get the previous version again and the update stays paused. With the failure
+action rollback, all updated slots do, and the rollback follows. The data must be unchanged
+(status/fallback.py), both before the new tasks are stopped and after they have exited. A Kubernetes
+workload is left to its operator, because its clients expect its failing pod to stay.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -30,6 +31,7 @@ from swarmpy.core.model.service import (
     awaits_dependencies,
     is_bare,
     is_skipped,
+    rolls_back_on_failure,
     rules_of,
 )
 from swarmpy.core.model.slots import Slot, occupied_slots
@@ -124,11 +126,12 @@ def fall_back(
         return NO_ACTION
     up = (task for task in tasks if is_up(task, nodes.get(task.node_id)))
     is_down_now = all(fails_check(task) and is_current(service, task) for task in up)
+    replaces_all = is_down_now or rollout.has_crash_loop or rolls_back_on_failure(service)
     failing = [
         slot
         for slot in _reachable_slots(tasks, nodes)
         if any(is_current(service, task) for task in slot.holders)
-        and (is_down_now or rollout.has_crash_loop or _crashed_under_traffic(service, slot))
+        and (replaces_all or _crashed_under_traffic(service, slot))
     ]
     previous = previous_version(service, tasks) if failing else None
     if previous is None or _has_never_worked(previous, tasks):

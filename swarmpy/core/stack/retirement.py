@@ -27,7 +27,7 @@ from swarmpy.core.model.actions import (
 )
 from swarmpy.core.model.events import port_name, service_event
 from swarmpy.core.model.node import is_down
-from swarmpy.core.model.service import desired_replicas, ignores_data_changes, runs_to_completion
+from swarmpy.core.model.service import desired_replicas, runs_to_completion
 from swarmpy.core.model.task import (
     fails_check,
     has_node,
@@ -183,12 +183,8 @@ class Handover:
 
     @cached_property
     def writers(self) -> list[Task]:
-        """The successors that write to its data, and whose file does not allow a rollback."""
-        return [
-            task
-            for task in self.successors
-            if self._written_by(task) and not ignores_data_changes(self.stack[task.service_id])
-        ]
+        """The successors that write to its data."""
+        return [task for task in self.successors if self._written_by(task)]
 
     @cached_property
     def fallback(self) -> Fallback:

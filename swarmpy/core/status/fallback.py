@@ -12,7 +12,7 @@ from swarmpy.core.findings.catalogue.fallback import KEEPS_RUNNING, STAYS_DOWN
 from swarmpy.core.model.actions import CompareData
 from swarmpy.core.model.node import is_down
 from swarmpy.core.model.pod import follows_kubernetes_rules
-from swarmpy.core.model.service import awaits_health, ignores_data_changes, is_current_version
+from swarmpy.core.model.service import awaits_health, is_current_version
 from swarmpy.core.model.slots import oldest_first
 from swarmpy.core.model.task import (
     is_being_stopped,
@@ -53,8 +53,6 @@ class Fallback(NamedTuple):
 
 def assess(service: Service, tasks: Iterable[Task], nodes: Mapping[str, Node]) -> Fallback:
     """Assess the versions of a service after the proven one. `tasks` are all its tasks."""
-    if ignores_data_changes(service):
-        return Fallback()
     if service.data_changed_version > service.proven_version:
         return Fallback(service.data_changes)
     return assess_tasks([x for x in tasks if x.spec_version > service.proven_version], nodes.get)
@@ -86,6 +84,13 @@ def may_still_write(service: Service, tasks: Iterable[Task]) -> bool:
     """Return whether a task of a version after the proven one can yet change the data."""
     unproven = (task for task in tasks if task.spec_version > service.proven_version)
     return any(not is_terminated(task) and writes_data(task) for task in unproven)
+
+
+def has_untouched_data(
+    service: Service, tasks: Collection[Task], nodes: Mapping[str, Node]
+) -> bool:
+    """Return whether the data is certain to stay as the proven version has left it."""
+    return not may_still_write(service, tasks) and assess(service, tasks, nodes).is_allowed
 
 
 def final_changes(task: Task) -> DataChanges | None:

@@ -25,7 +25,7 @@ from swarmpy.core.storage.model import data_of, writes_data
 from swarmpy.core.update.responses import Window, total
 from swarmpy.core.update.update import DEFAULT_PROGRESS_DEADLINE_S
 from swarmpy.pb.objects_pb2 import Revision, Service, Task, Verdict
-from swarmpy.pb.types_pb2 import FAILURE_ACTION_ROLLBACK, PULL_POLICY_NEVER
+from swarmpy.pb.types_pb2 import PULL_POLICY_NEVER
 
 BUILT_IMAGE_TIME_S: Final = 120.0
 """Less than for a pulled image: if a user's own build does not start, a mistake is more likely."""
@@ -89,8 +89,6 @@ def migration_time_s(service: Service, task: Task, *, is_built: bool) -> float:
 
     An explicit progress deadline takes precedence, and is read when it is needed.
     """
-    if service.spec.update.failure_action == FAILURE_ACTION_ROLLBACK:
-        return 0
     previous = task.previous_listening
     expected_ports = task.awaited_ports or previous.other_ports
     if not previous.found or not expected_ports:

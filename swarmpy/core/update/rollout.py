@@ -68,6 +68,7 @@ from swarmpy.core.update.status import (
     end_stall,
     fail_update,
     has_recovered,
+    postponed_rollback,
     review_stall,
 )
 from swarmpy.core.update.strategies import (
@@ -183,6 +184,8 @@ def _hold(
             cleanup = (*cleanup, *_record_status(_with_obstacle(update, "")))
     if has_recovered(update):
         return batch_steps((*cleanup, (end_stall(update),)))
+    if rollback := postponed_rollback(update):
+        return batch_steps((*cleanup, rollback))
     has_superseded = any(entry.superseded for entry in update.progress.slots)
     is_watched = has_superseded or awaits_health(service)
     return batch_steps(cleanup, update.progress.next_ms if is_watched else None)

@@ -49,7 +49,7 @@ from swarmpy.pb.objects_pb2 import (
     Task,
     Verdict,
 )
-from swarmpy.pb.types_pb2 import FAILURE_ACTION_CONTINUE, FAILURE_ACTION_ROLLBACK
+from swarmpy.pb.types_pb2 import FAILURE_ACTION_CONTINUE
 
 _LATE = f"not ready within the progress deadline; {DEADLINE_REMEDY}"
 
@@ -123,6 +123,7 @@ def fail_update(
 ) -> tuple[Action, ...]:
     """Roll back if that is the failure action and a good revision exists; otherwise pause.
 
+    An update whose tasks may have changed data pauses first; see `postponed_rollback`.
     A rollback's target is itself the last good revision, so rollbacks cannot alternate.
     Without a `cause`, the message describes the failed tasks.
     """
@@ -135,9 +136,25 @@ def fail_update(
     if is_tolerant and lacks_node and not must_roll_back:
         message += "; the update continues when a node can run it"
         return pause_update(update, message, stalled_at_ms=update.now_ms)
-    wants_rollback = must_roll_back or update.config.failure_action == FAILURE_ACTION_ROLLBACK
-    if not wants_rollback or service.proven_revision in {0, service.revision}:
+    if not (must_roll_back or update.may_roll_back) or not _has_good_revision(service):
         return pause_update(update, message)
+    return _roll_back(update, message)
+
+
+def postponed_rollback(update: Update) -> tuple[Action, ...]:
+    """Roll back an update that was paused until its data was known to be unchanged, if it is."""
+    is_paused = update.status.state == ROLLOUT_STATE_PAUSED and not update.service.paused
+    if is_paused and update.may_roll_back and _has_good_revision(update.service):
+        return _roll_back(update, update.status.message)
+    return ()
+
+
+def _has_good_revision(service: Service) -> bool:
+    return service.proven_revision not in {0, service.revision}
+
+
+def _roll_back(update: Update, message: str) -> tuple[Action, ...]:
+    service = update.service
     status = RolloutStatus(
         state=ROLLOUT_STATE_ROLLING_BACK,
         message=message,

@@ -1,6 +1,6 @@
 """A snapshot of one service's update: its status, configuration and progress."""
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 
 from swarmpy.core.model.node import is_closed_for_reboot, is_down
@@ -14,6 +14,7 @@ from swarmpy.core.model.service import (
 )
 from swarmpy.core.model.slots import Slot, slot_key
 from swarmpy.core.model.task import is_working, readiness_since_ms
+from swarmpy.core.status.fallback import has_untouched_data
 from swarmpy.core.storage.model import data_keys
 from swarmpy.core.update.progress import (
     DEFAULT_MONITOR_MS,
@@ -34,6 +35,7 @@ from swarmpy.pb.objects_pb2 import (
 from swarmpy.pb.types_pb2 import (
     AVAILABILITY_PAUSE,
     FAILURE_ACTION_CONTINUE,
+    FAILURE_ACTION_ROLLBACK,
     UPDATE_ORDER_START_FIRST,
     UpdateConfig,
 )
@@ -56,6 +58,8 @@ class Update:
     progress: UpdateProgress
     outdated: tuple[Slot, ...]
     now_ms: int
+    may_roll_back: bool = False
+    """Whether its failure action is a rollback, and no new task can have changed the data."""
 
     @property
     def ordered_slots(self) -> list[Slot]:
@@ -134,7 +138,7 @@ class Update:
 
 def current_update(
     service: Service,
-    tasks: Iterable[Task],
+    tasks: Collection[Task],
     nodes: Mapping[str, Node],
     now_ms: int,
     calm_since_ms: float = 0,
@@ -164,7 +168,10 @@ def current_update(
         for slot in progress.at(UpdateStage.OUTDATED)
         if not _is_paused(slot, nodes) and not is_exempt_from_updates(service, slot.number)
     )
-    return Update(service, status, config, progress, outdated, now_ms)
+    may_roll_back = config.failure_action == FAILURE_ACTION_ROLLBACK and (
+        not rules_of(service.spec).reverts_failures or has_untouched_data(service, tasks, nodes)
+    )
+    return Update(service, status, config, progress, outdated, now_ms, may_roll_back)
 
 
 def waits_for_pods(service: Service, config: UpdateConfig) -> bool:

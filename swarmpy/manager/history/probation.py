@@ -13,7 +13,6 @@ from swarmpy.core.container.images import digests_for
 from swarmpy.core.model.actions import JoinRelease, ProveRevision, SetVerdict
 from swarmpy.core.model.file_versions import following_references
 from swarmpy.core.model.service import (
-    ignores_data_changes,
     is_job,
     is_restored,
     rules_of,
@@ -202,7 +201,7 @@ def _target_before(
     if service.proven_version < version:
         return next((row for row in history if row.number == service.proven_revision), Revision())
     has_data = any(map(writes_data, view.tasks.by("service_id", service.id)))
-    if has_data and not ignores_data_changes(service):
+    if has_data:
         return None  # that version's changes to the data are unknown
     if version == 1:
         return Revision()

@@ -5,7 +5,7 @@ A removed service returns as retiring, so core/stack/retirement.py decides wheth
 
 from collections.abc import Iterator
 
-from swarmpy.core.model.service import ignores_data_changes, is_one_off, phase
+from swarmpy.core.model.service import is_one_off, phase
 from swarmpy.core.model.volumes import mounted_volumes
 from swarmpy.core.stack.retirement import claims_of, needed_claim
 from swarmpy.core.stack.rollback.target import RollbackTarget
@@ -83,8 +83,7 @@ def retirement_of(view: View, target: RollbackTarget, old: ServiceSpec) -> Retir
         if row is None or phase(row).is_leaving:
             raise InUse(f"{spec.name} took over from {old.name}, and has been removed")
         state.successors[row.id] = row.spec_version
-        if not ignores_data_changes(row):
-            state.replaced |= bool(shared_source(state.claims, written_keys(spec.task, find)))
+        state.replaced |= bool(shared_source(state.claims, written_keys(spec.task, find)))
     state.stopped = bool(state.successors)
     for row in view.services:
         if row.id in state.successors or row.cron_job_id or not is_user(row.spec):

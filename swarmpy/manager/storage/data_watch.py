@@ -2,7 +2,6 @@
 
 from swarmpy.core.container.restarts.offline_restart import runs_once
 from swarmpy.core.model.pod import follows_kubernetes_rules
-from swarmpy.core.model.service import ignores_data_changes
 from swarmpy.core.status.fallback import final_changes
 from swarmpy.core.storage.model import written_keys
 from swarmpy.core.update.verdict import is_open, start_of
@@ -16,7 +15,7 @@ from swarmpy.store.view import View
 def watch_data(view: View, task: Task, now_ms: int) -> None:
     """Have a new task observed if its version can still fail, and another one could return."""
     service = _unproven_service(view, task)
-    if service is None or ignores_data_changes(service):
+    if service is None:
         return
     revision = current_revision(view, service)
     if revision is None or not is_open(revision.verdict, now_ms):

@@ -1,7 +1,7 @@
 """Promises 1 and 2: the previous version returns only if the failed one has left its data alone.
 
 A flawed version converts data by writing to it while no working version does. Only a later
-command, or `failure_action: rollback`, may then start an earlier version on it. After
+command may then start an earlier version on it. After
 `StaysDown` or `KeepsRunning`, that command must report a risk.
 """
 
@@ -44,7 +44,7 @@ def _returns(history: History, old: Use, failed: Use) -> bool:
         wanted = period.after.file and period.after.file.service(old.service.key)
         if not (wanted and period.after.is_certain) or period.step.action.endswith("rollback"):
             return False
-        if wanted.failure_action == "rollback" or not period.after.flaw(wanted):
+        if not period.after.flaw(wanted):
             return False
     return True
 

@@ -17,12 +17,6 @@ REMOVED_AT_ONCE = note(
     "{objects} will be removed at once, even if this deployment fails",
     "swarmpy stack rollback undoes that",
 )
-ROLLBACK_WITHOUT_DATA_PROTECTION = note(
-    "RollbackWithoutDataProtection",
-    "failure_action: rollback turns off the protection of data for {objects}: after a failure, the "
-    "previous version starts even on data that the new one has converted or is migrating",
-    "without that setting, a failed deployment is rolled back only where that is safe",
-)
 PAUSE_DISABLES_STACK_ROLLBACK = note(
     "PauseDisablesStackRollback",
     "failure_action: {action} on {objects} turns off the automatic rollback of the whole stack: "

@@ -25,7 +25,6 @@ from swarmpy.core.model.service import (
     PROBATION_MS,
     awaits_health,
     dependency_wait,
-    ignores_data_changes,
     is_job,
     is_restored,
     phase,
@@ -253,8 +252,6 @@ class Rollback:
 
     def _has_data(self, service: Service) -> bool:
         """Return whether the service has data that a rollback must protect."""
-        if ignores_data_changes(service):
-            return False
         return any(map(writes_data, self._state.tasks[service.id]))
 
     def _versions_since(self, service: Service) -> int:
@@ -448,7 +445,7 @@ class Rollback:
         """Name a service that keeps its new version, and calls this one or shares its data."""
         leaves_network = networks_of([service.spec]) - networks_of([target])
         dependents = {entry.name for entry, _ in self._dependents(service)}
-        data = set() if ignores_data_changes(service) else written_keys(target.task, self._find)
+        data = written_keys(target.task, self._find)
         for entry, row in self._changed:
             keeps_update = entry.kept_because and row.proven_version
             if not keeps_update or runs_to_completion(row):
@@ -494,7 +491,7 @@ class Rollback:
                 return
             if not cause and self._new_tasks(service):
                 entry.was_healthy = True
-            if may_still_write(service, tasks) and not ignores_data_changes(service):
+            if may_still_write(service, tasks):
                 yield from self._stop_writers(entry, service, cause)
                 return
         verdict = deepcopy(self._stored(service, service.spec_version).verdict)

@@ -27,7 +27,7 @@ from swarmpy.manager.queries.volumes import volume_finder
 from swarmpy.pb.findings_pb2 import Finding
 from swarmpy.pb.objects_pb2 import Retirement, Route, Service
 from swarmpy.pb.specs_pb2 import StackSpec
-from swarmpy.pb.types_pb2 import FAILURE_ACTION_ROLLBACK, PortConfig
+from swarmpy.pb.types_pb2 import PortConfig
 from swarmpy.rpc.call_warnings import warn
 from swarmpy.store.ids import IdSource
 from swarmpy.store.transaction import Transaction
@@ -236,10 +236,7 @@ class Deferral:
         self, old: Service, state: Retirement, new: Service, claim: str
     ) -> Finding:
         before, after = old.spec.name, new.spec.name
-        is_rolled_back = new.spec.update.failure_action == FAILURE_ACTION_ROLLBACK
-        if is_rolled_back or not shared_source(
-            state.claims, written_keys(new.spec.task, self._find)
-        ):
+        if not shared_source(state.claims, written_keys(new.spec.task, self._find)):
             return rollout.STOPS_BEFORE_SUCCESSOR(before, successor=after, claim=claim)
         return rollout.SUCCESSOR_TAKES_DATA(before, successor=after, claim=claim)
 

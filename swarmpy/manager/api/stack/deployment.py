@@ -430,7 +430,7 @@ def _apply(
         *missing_trusted_proxy(view, spec),
         *concurrent_deployment(request, revisions, planned),
         *broken_calls(view, planned),
-        *failure_actions(view, whole, planned),
+        *failure_actions(whole, planned),
         *(() if request.remove_now else immediate_removals(request, planned)),
         *hidden_ipv6_clients(view, planned),
     ):

@@ -23,7 +23,6 @@ from swarmpy.core.stack.origin import describe_deployer
 from swarmpy.core.stack.plan import StackPlan
 from swarmpy.core.stack.reruns import is_running_migration
 from swarmpy.core.stack.rollback.restrictions import with_restrictions
-from swarmpy.core.storage.model import data_of, writes_data
 from swarmpy.errors import InUse, StateConflict
 from swarmpy.manager.api.lookup import caller_may
 from swarmpy.manager.auth.namespaces import Namespaces
@@ -35,8 +34,8 @@ from swarmpy.pb.control_pb2 import DeployStackRequest
 from swarmpy.pb.findings_pb2 import Finding
 from swarmpy.pb.http_pb2 import RouteSpec
 from swarmpy.pb.objects_pb2 import Route, StackRevision
-from swarmpy.pb.specs_pb2 import ServiceSpec, StackSpec
-from swarmpy.pb.types_pb2 import FAILURE_ACTION_CONTINUE, FAILURE_ACTION_ROLLBACK
+from swarmpy.pb.specs_pb2 import StackSpec
+from swarmpy.pb.types_pb2 import FAILURE_ACTION_CONTINUE
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
 
@@ -245,34 +244,17 @@ def immediate_removals(request: DeployStackRequest, planned: StackPlan) -> Itera
         yield rollout.REMOVED_AT_ONCE(*names)
 
 
-def failure_actions(view: View, spec: StackSpec, planned: StackPlan) -> Iterator[Finding]:
+def failure_actions(spec: StackSpec, planned: StackPlan) -> Iterator[Finding]:
     """Name the failure actions that turn off a safeguard, if a deployment changes a service."""
-    changed = {row.spec.name for row in planned.create_services}
-    changed.update(new.name for _, new in planned.update_services)
-    if not changed:
+    if len(spec.services) == 1 or not (planned.create_services or planned.update_services):
         return
-    with_data = {one.name for one in spec.services if _has_data(view, one)}
     for one in spec.services:
-        action = one.update.failure_action
         if rules_of(one).is_kubernetes:
-            continue
-        used = {one.name, *(dependency.service for dependency in one.depends_on)}
-        if action == FAILURE_ACTION_ROLLBACK and one.name in changed and used & with_data:
-            yield rollout.ROLLBACK_WITHOUT_DATA_PROTECTION(one.name)
-        if len(spec.services) == 1:
             continue
         if one.name in spec.pausing:
             yield rollout.PAUSE_DISABLES_STACK_ROLLBACK(one.name, action="pause")
-        elif action == FAILURE_ACTION_CONTINUE:
+        elif one.update.failure_action == FAILURE_ACTION_CONTINUE:
             yield rollout.PAUSE_DISABLES_STACK_ROLLBACK(one.name, action="continue")
-
-
-def _has_data(view: View, spec: ServiceSpec) -> bool:
-    """Only its tasks show the volumes of its image."""
-    if any(data.is_written for data in data_of(spec.task)):
-        return True
-    rows = view.services.by("name", spec.name)
-    return any(writes_data(task) for row in rows for task in view.tasks.by("service_id", row.id))
 
 
 def encrypted_values(request: DeployStackRequest) -> Iterator[Finding]:
