@@ -92,10 +92,11 @@ def _warn_of_writers(
     keys = written_keys(new.spec.task, find)
     if not keys or (old and old.spec == new.spec):
         return
-    existing = {row.id: row for key in keys for row in view.services.by("volume", key)}
-    # No index has the users of a host path. Those of other stacks are refused elsewhere.
-    if any(key.startswith("/") for key in keys):
-        existing.update((row.id, row) for row in stack())
+    existing = {row.id: row for row in stack()}
+    # The plan of a file refuses the data of other stacks, unless the file allows sharing it.
+    is_from_file = new.stack_id and not (new.standalone or rules_of(new.spec).is_docker)
+    if not is_from_file:
+        existing.update((row.id, row) for key in keys for row in view.services.by("volume", key))
     others = []
     for before in existing.values():
         after = changed.get(before.id, before)

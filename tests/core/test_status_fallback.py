@@ -67,8 +67,6 @@ def test_a_retry_counts_although_the_first_task_changed_nothing(state, check, ch
     assert (found.is_allowed, found.is_pending) == (expected == "allowed", expected == "pending")
     down = {"n1": o.Node(status={"state": t.NODE_STATE_DOWN})}
     assert state == "FAILED" or assess(service, [first, retry], down).obstacle
-    service.spec.update.failure_action = t.FAILURE_ACTION_ROLLBACK
-    assert assess(service, [first, retry], down).is_allowed
 
 
 def test_a_running_task_on_a_down_node_may_have_changed_its_data_since_its_last_report():

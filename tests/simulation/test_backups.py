@@ -367,7 +367,7 @@ def test_new_data_gets_its_first_backup_within_minutes():
         await site.swarm.run_for(310)
         assert len(site.saved()) == 1
 
-    simulate(scenario, workers=0)
+    simulate(scenario)
 
 
 @pytest.mark.slow
