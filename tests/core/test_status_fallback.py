@@ -3,8 +3,8 @@
 import pytest
 
 from swarmpy.client.watch.progress import progress_of
-from swarmpy.core.status.fallback import assess, assess_tasks
 from swarmpy.core.status.replicas import Replicas
+from swarmpy.core.storage.changed_data import assess, assess_tasks
 from swarmpy.pb import objects_pb2 as o
 from swarmpy.pb import types_pb2 as t
 from swarmpy.pb.objects_pb2 import ROLLOUT_STATE_PAUSED, Service, Task

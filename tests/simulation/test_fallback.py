@@ -7,8 +7,8 @@ import pytest
 
 from swarmpy.core.findings.finding import is_risk
 from swarmpy.core.model.task import is_live
-from swarmpy.core.status import fallback
-from swarmpy.core.status.fallback import assess
+from swarmpy.core.storage import changed_data
+from swarmpy.core.storage.changed_data import assess
 from swarmpy.errors import StateConflict, Unhealthy
 from swarmpy.pb.objects_pb2 import DATA_CHECK_PENDING
 from swarmpy.pb.types_pb2 import FAILURE_ACTION_ROLLBACK
@@ -169,7 +169,7 @@ async def test_a_restarted_daemon_knows_the_changes(client, swarm, event, conver
 
 
 def test_the_operator_notices_an_old_version_on_converted_data(monkeypatch):
-    monkeypatch.setattr(fallback, "writes_data", lambda _task: False)
+    monkeypatch.setattr(changed_data, "writes_data", lambda _task: False)
     good = Service("web", published=8080, mounts=(Mount("/mnt/data", "data"),))
     steps = (Step("deploy", file=File((one,))) for one in (good, replace(good, flaw="crash")))
     run = simulate(with_versions(Scenario(tuple(steps))))

@@ -1,4 +1,4 @@
-"""Observes whether a task of a new version changes its data (core/status/fallback.py)."""
+"""Observes whether a task of a new version changes its data (core/storage/changed_data.py)."""
 
 import asyncio
 from collections.abc import Iterable

@@ -23,7 +23,7 @@ from swarmpy.core.model.slots import oldest_first
 from swarmpy.core.model.task import is_serving, occupies_slot, should_run
 from swarmpy.core.orchestrator.stop_first import hold_for_predecessors
 from swarmpy.core.orchestrator.task_factory import is_current, successor
-from swarmpy.core.status.fallback import assess
+from swarmpy.core.storage.changed_data import assess
 from swarmpy.pb.objects_pb2 import (
     ROLLOUT_STATE_PAUSED,
     ImagePins,

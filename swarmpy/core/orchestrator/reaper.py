@@ -42,8 +42,8 @@ from swarmpy.core.orchestrator.previous_version import previous_task
 from swarmpy.core.orchestrator.restart import BACKOFF_RESET_MS, history_needed
 from swarmpy.core.orchestrator.stop_first import is_at_most_one
 from swarmpy.core.stack.objects import StackObject
-from swarmpy.core.status.fallback import last_started
 from swarmpy.core.status.migrated_database import failed_migrating_task
+from swarmpy.core.storage.changed_data import last_started
 from swarmpy.pb.objects_pb2 import (
     Config,
     CronJob,

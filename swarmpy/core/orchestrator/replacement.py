@@ -7,8 +7,8 @@ not run at all.
 If a failed update leaves a service without a ready task, or with tasks that crash while they get
 traffic, those slots get the previous version again and the update stays paused. With the failure
 action rollback, all updated slots do, and the rollback follows. The data must be unchanged
-(status/fallback.py), both before the new tasks are stopped and after they have exited. A Kubernetes
-workload is left to its operator, because its clients expect its failing pod to stay.
+(storage/changed_data.py), both before the new tasks are stopped and after they have exited. A
+Kubernetes workload is left to its operator, because its clients expect its failing pod to stay.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -67,7 +67,7 @@ from swarmpy.core.orchestrator.task_factory import (
     near_data_of,
     new_task,
 )
-from swarmpy.core.status.fallback import assess, may_still_write
+from swarmpy.core.storage.changed_data import assess, may_still_write
 from swarmpy.core.update.progress import SHORT_MONITOR_MS
 from swarmpy.pb.objects_pb2 import (
     ROLLOUT_STATE_PAUSED,

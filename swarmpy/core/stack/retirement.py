@@ -41,7 +41,7 @@ from swarmpy.core.model.volumes import VolumeLookup, mount_sources
 from swarmpy.core.scheduler.place import Placement
 from swarmpy.core.stack.outcome import Verdicts
 from swarmpy.core.status.crashes import is_from_outside
-from swarmpy.core.status.fallback import Fallback, assess_tasks, describe_changes
+from swarmpy.core.storage.changed_data import Fallback, assess_tasks, describe_changes
 from swarmpy.core.storage.model import data_keys, written_keys
 from swarmpy.core.storage.writers import shared_source
 from swarmpy.pb.causes_pb2 import CAUSE_HANDOVER

@@ -1,7 +1,7 @@
 """Decides whether a new version of a service may migrate a database as it starts.
 
 Most applications do, and their previous version may not work on the new schema. The database is
-another service, so the comparison of a task's own files (status/fallback.py) does not show it.
+another service, so the comparison of a task's own files (storage/changed_data.py) does not show it.
 
     starts │ no port, or only 502: it may be migrating │ judged like any other version
            └─────────────── for its migration time, or until an explicit progress deadline

@@ -14,7 +14,7 @@ from swarmpy.core.model.service import (
 )
 from swarmpy.core.model.slots import Slot, slot_key
 from swarmpy.core.model.task import is_working, readiness_since_ms
-from swarmpy.core.status.fallback import has_untouched_data
+from swarmpy.core.storage.changed_data import has_untouched_data
 from swarmpy.core.storage.model import data_keys
 from swarmpy.core.update.progress import (
     DEFAULT_MONITOR_MS,

@@ -29,7 +29,7 @@ from swarmpy.core.stack.route_succession import (
     rewrites,
     routes_to,
 )
-from swarmpy.core.status.fallback import assess
+from swarmpy.core.storage.changed_data import assess
 from swarmpy.core.update.status import version_after_rollback
 from swarmpy.manager.history.probation import is_same_release
 from swarmpy.pb.http_pb2 import RouteSpec, TaskPrefixes

@@ -2,7 +2,7 @@
 
 from swarmpy.core.container.restarts.offline_restart import runs_once
 from swarmpy.core.model.pod import follows_kubernetes_rules
-from swarmpy.core.status.fallback import final_changes
+from swarmpy.core.storage.changed_data import final_changes
 from swarmpy.core.storage.model import written_keys
 from swarmpy.core.update.verdict import is_open, start_of
 from swarmpy.manager.history.removed_services import writes_removed_data

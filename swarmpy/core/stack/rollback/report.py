@@ -35,9 +35,10 @@ from swarmpy.core.stack.rollback.running import (
 from swarmpy.core.stack.rollback.summary import not_restored
 from swarmpy.core.stack.rollback.target import rollback_spec
 from swarmpy.core.status.failed_version import describe_failure
-from swarmpy.core.status.fallback import aftermath, blocking_changes, describe_changes
+from swarmpy.core.status.fallback import aftermath, blocking_changes
 from swarmpy.core.status.replicas import Replicas
 from swarmpy.core.status.restore_point import way_back
+from swarmpy.core.storage.changed_data import describe_changes
 from swarmpy.pb.deployment_report_pb2 import (
     RUNNING_VERSION_BOTH,
     RUNNING_VERSION_LATER,

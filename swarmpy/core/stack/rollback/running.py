@@ -12,7 +12,7 @@ from swarmpy.core.model.task import is_serving, may_have_started, should_run
 from swarmpy.core.stack.history import rollback_target
 from swarmpy.core.stack.outcome import StackState
 from swarmpy.core.stack.rollback.release import reported_release
-from swarmpy.core.status.fallback import assess
+from swarmpy.core.storage.changed_data import assess
 from swarmpy.core.update.verdict import is_same_version
 from swarmpy.pb.deployment_report_pb2 import (
     RUNNING_VERSION_BOTH,

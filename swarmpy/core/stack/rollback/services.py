@@ -6,8 +6,8 @@
 
 Each service gets its proven revision again, so no later restart, scale or start runs the failed
 version. A rollback must not enlarge the failure. A service therefore keeps its new version if its
-data forbids the previous one (status/fallback.py), or if that one would lack something. A healthy
-version comes back if its predecessor fails. Migrations are not undone.
+data forbids the previous one (storage/changed_data.py), or if that one would lack something. A
+healthy version comes back if its predecessor fails. Migrations are not undone.
 
 If the failed services, updated or new, all keep running and may yet become healthy, the working
 ones stay too, so that the deployment can still succeed.
@@ -46,7 +46,7 @@ from swarmpy.core.orchestrator.replacement import start_previous
 from swarmpy.core.stack.outcome import StackState
 from swarmpy.core.stack.retirement import claims_of, takes_unserved_port
 from swarmpy.core.stack.rollback.target import NO_SERVICE, RollbackTarget, has_rolled_back
-from swarmpy.core.status.fallback import assess, describe_changes, may_still_write
+from swarmpy.core.storage.changed_data import assess, describe_changes, may_still_write
 from swarmpy.core.storage.model import writes_data, written_keys
 from swarmpy.core.storage.writers import shared_source
 from swarmpy.core.update.migrations import accepts_connections
