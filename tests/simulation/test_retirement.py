@@ -78,7 +78,7 @@ def test_a_good_deployment_fails_no_request(base, change):
         ({}, {"published": 0, "host": ""}),
         ({}, RENAMED),
         ({}, RENAMED | {"published": 8180, "host": "new.example"}),
-        (WITH_DATA | {"failure_action": "rollback"}, RENAMED),
+        (WITH_DATA | {"failure_action": "rollback"}, RENAMED | {"only_reads": True}),
         (WITH_DATA, RENAMED | {"only_reads": True}),
     ],
 )

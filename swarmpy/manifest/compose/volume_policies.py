@@ -122,7 +122,8 @@ def _backup(section: Reader, stored_name: Callable[[str], str]) -> BackupPolicy:
         keep.done()
     if section.has("command"):
         policy.command.SetInParent()
-        policy.command.args.extend(read_argv(section, "command"))
+        advice = "remove it: a pipe hides a failed dump, and the repository compresses the output"
+        policy.command.args.extend(read_argv(section, "command", advice))
     if service := section.text("service"):
         policy.command.service = stored_name(service)
     section.done()

@@ -32,7 +32,7 @@ from swarmpy.pb.types_pb2 import (
 )
 
 
-def read_argv(section: Reader, key: str) -> list[str]:
+def read_argv(section: Reader, key: str, advice: str = "use sh -c '...' or quote it") -> list[str]:
     """Return the arguments under `key`: a list, or a string that is split into words."""
     if isinstance(section.value(key), SequenceNode):
         return section.texts(key)
@@ -49,7 +49,7 @@ def read_argv(section: Reader, key: str) -> list[str]:
                 section.position_of(key), section.path_of(key), what, POSSIBLE_TYPO
             )
     if ignored:
-        what = f"no shell runs this command, so {ignored!r} is ignored; use sh -c '...' or quote it"
+        what = f"no shell runs this command, so {ignored!r} is ignored; {advice}"
         section.problems.warn(section.position_of(key), section.path_of(key), what, POSSIBLE_TYPO)
     return words
 
