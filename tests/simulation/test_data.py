@@ -490,7 +490,7 @@ async def test_overlapping_versions_each_restart_on_their_own_anonymous_volume(s
 async def test_a_failed_start_first_update_leaves_the_older_anonymous_volume_in_use(scene, case):
     crashing, wait_s = case.split()
     await scene.apply(user(ANONYMOUS))
-    runtime = scene.runtime(scene.fill())
+    runtime, files = scene.runtime(scene.nodes("db")[0]), scene.files()
     images = {"new": {"demo:2"}, "both": {"demo:1", "demo:2"}}[crashing]
     crash = {"exit_after_s": 0.5, "exit_code": 1}
     runtime.settings_of = lambda spec: crash if spec.image in images else {}
@@ -500,9 +500,9 @@ async def test_a_failed_start_first_update_leaves_the_older_anonymous_volume_in_
     update = user(ANONYMOUS, version=2)
     update.update.order = t.UPDATE_ORDER_START_FIRST
     update.update.failure_action = t.FAILURE_ACTION_PAUSE
+    files.update(ROW)  # the node has not reported this yet, so the update starts first
     await scene.apply(update, wait_s=int(wait_s))
-    # With only the new version crashing, it starts before the node has reported the files.
-    assert len(scene.anonymous()) == (2 if crashing == "new" else 1)
+    assert len(scene.anonymous()) == 2
     await scene.apply(user(ANONYMOUS, version=3), wait_s=30)
     assert scene.files() == ROW
 

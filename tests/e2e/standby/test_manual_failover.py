@@ -17,10 +17,10 @@ STANDBY = "{standby: {every: 2s, pool_size: 512m}}"
 
 
 class StandbySite(Site):
-    def deploy(self, settings):
+    def deploy(self, settings, *flags):
         file = self.directory / "stack.yml"
         file.write_text(STACK.format(uid=UID).replace("{scope: pinned}", settings))
-        return self.swarmpy("stack", "deploy", "-c", str(file), "pg")
+        return self.swarmpy("stack", "deploy", "-c", str(file), "pg", *flags)
 
     def until_at_rest(self, *, has_standby):
         def is_at_rest():
@@ -133,7 +133,7 @@ def check_promoted_copy_survives_a_reboot(site):
 
 def remove_the_standby_setting(site):
     with site.losing_nothing():
-        site.deploy("{}")
+        site.deploy("{}", "--accept", "LessProtection")
         site.until_at_rest(has_standby=False)
     for host in site.workers:
         assert host.exec("find", str(host.root), "-name", "pool.img", check=False) == ""
