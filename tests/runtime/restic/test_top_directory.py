@@ -11,7 +11,12 @@ from swarmpy.pb.objects_pb2 import Volume
 from swarmpy.runtime.storage.restic.top_directory import apply_tags, directory_tags
 
 GOLDEN = json.loads((Path(__file__).parents[1] / "golden" / "root-xattr.v1.json").read_text())
-TAGS = GOLDEN | {"root": f"{os.getuid()}:{os.getgid()}:770"}
+ACL = "root-xattr.v1.system.posix_acl_access"
+# In a user namespace, only the own ids exist. The golden ACL names the user 33.
+TAGS = GOLDEN | {
+    "root": f"{os.getuid()}:{os.getgid()}:770",
+    ACL: GOLDEN[ACL].replace("21000000", os.getuid().to_bytes(4, "little").hex()),
+}
 
 
 def test_version_1_of_the_tags_stays_readable(tmp_path):
