@@ -88,7 +88,7 @@ services open{} - The stack's services: &service
     hold: duration - How long requests wait for a replacement task.
     replace_unhealthy: duration|enum(never,immediately) - How long a task that was healthy may be unhealthy before it is replaced. The default is 2m, or 10m with data. With immediately, every unhealthy task is replaced at once, as in Docker Swarm.
     wait_for_node: duration - How long a task on a node that is down is not replaced. The default is 1m for a single replica that takes no traffic and for a cron run with forbid, and otherwise 0s.
-    after_reboot: enum(reuse,replace) - Whether tasks start in their own containers after a reboot or a restart of the engine, or are replaced. The default is reuse.
+    after_reboot: enum(reuse,replace) - Whether tasks keep their containers after a crash, a stop or a reboot, or get new ones. The default is reuse.
     revisions_kept: integer - Earlier revisions to keep. The default is 10.
     autoscale closed - Adjusts the replica count to CPU or memory usage:
       min: integer - The fewest replicas. The default is 1.

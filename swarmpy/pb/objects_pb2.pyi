@@ -2452,7 +2452,7 @@ class OfflineRestarts(_message.Message):
     exited_at_ms: _builtins.int
     """when that run exited"""
     is_on_trial: _builtins.bool
-    """The latest restart followed a reboot, with a leader, and the task has not stayed ready since."""
+    """It has not stayed ready since a reboot, or since its start if `Task.is_on_trial` is set."""
     @_builtins.property
     def attempts_ms(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
         """the latest exits that led to a restart; only with max_attempts"""
@@ -2514,6 +2514,36 @@ class EarlierRun(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___EarlierRun: _TypeAlias = EarlierRun  # noqa: Y015
+
+@_typing.final
+class KeptContainers(_message.Message):
+    """The containers of an earlier task of a slot, with the files outside their volumes."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    TASK_ID_FIELD_NUMBER: _builtins.int
+    NODE_ID_FIELD_NUMBER: _builtins.int
+    ADDRESSES_FIELD_NUMBER: _builtins.int
+    task_id: _builtins.str
+    node_id: _builtins.str
+    @_builtins.property
+    def addresses(self) -> _containers.RepeatedCompositeFieldContainer[Global___NetworkAddress]:
+        """a container cannot change them"""
+
+    def __init__(
+        self,
+        *,
+        task_id: _builtins.str = ...,
+        node_id: _builtins.str = ...,
+        addresses: _abc.Iterable[Global___NetworkAddress] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["addresses", b"addresses", "node_id", b"node_id", "task_id", b"task_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___KeptContainers: _TypeAlias = KeptContainers  # noqa: Y015
 
 @_typing.final
 class PreviousAttempt(_message.Message):
@@ -3035,6 +3065,10 @@ class Task(_message.Message):
     LOG_OWNER_ID_FIELD_NUMBER: _builtins.int
     OFFLINE_RESTART_BAN_FIELD_NUMBER: _builtins.int
     REUSE_FROM_MS_FIELD_NUMBER: _builtins.int
+    REUSES_FIELD_NUMBER: _builtins.int
+    SET_ASIDE_FIELD_NUMBER: _builtins.int
+    IS_ON_TRIAL_FIELD_NUMBER: _builtins.int
+    MAY_BE_SCRIPT_FIELD_NUMBER: _builtins.int
     MAY_FORCE_START_FIELD_NUMBER: _builtins.int
     LOOPBACK_PORTS_FIELD_NUMBER: _builtins.int
     METADATA_FIELD_NUMBER: _builtins.int
@@ -3117,6 +3151,10 @@ class Task(_message.Message):
     """why its agent must not restart it without a leader; empty: it may. Set only in assignments"""
     reuse_from_ms: _builtins.int
     """From then on, it starts in its own container after a reboot; unset: never. Only in assignments"""
+    is_on_trial: _builtins.bool
+    """if it does not work, its slot tries other containers"""
+    may_be_script: _builtins.bool
+    """as in its service's spec; set only in assignments"""
     may_force_start: _builtins.bool
     """an operator may override that ban. Set only in assignments"""
     workload: _builtins.str
@@ -3196,6 +3234,14 @@ class Task(_message.Message):
     @_builtins.property
     def one_off(self) -> Global___OneOff:
         """copied from its service at creation"""
+
+    @_builtins.property
+    def reuses(self) -> Global___KeptContainers:
+        """it takes these over if its node still has them"""
+
+    @_builtins.property
+    def set_aside(self) -> Global___KeptContainers:
+        """a trial has replaced these; they stay until the next update"""
 
     @_builtins.property
     def loopback_ports(self) -> _containers.RepeatedCompositeFieldContainer[Global___LoopbackClaim]: ...
@@ -3299,6 +3345,10 @@ class Task(_message.Message):
         log_owner_id: _builtins.str = ...,
         offline_restart_ban: _builtins.str | None = ...,
         reuse_from_ms: _builtins.int | None = ...,
+        reuses: Global___KeptContainers | None = ...,
+        set_aside: Global___KeptContainers | None = ...,
+        is_on_trial: _builtins.bool = ...,
+        may_be_script: _builtins.bool = ...,
         may_force_start: _builtins.bool = ...,
         loopback_ports: _abc.Iterable[Global___LoopbackClaim] | None = ...,
         metadata: Global___PodMetadata | None = ...,
@@ -3319,9 +3369,9 @@ class Task(_message.Message):
         migration_time_s: _builtins.float = ...,
         fallback_port: _builtins.int | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_drain_timeout_s", b"_drain_timeout_s", "_fallback_port", b"_fallback_port", "_offline_restart_ban", b"_offline_restart_ban", "_reuse_from_ms", b"_reuse_from_ms", "data_watch", b"data_watch", "drain_timeout_s", b"drain_timeout_s", "eviction", b"eviction", "fallback_port", b"fallback_port", "health_rule", b"health_rule", "metadata", b"metadata", "offline_restart_ban", b"offline_restart_ban", "one_off", b"one_off", "pod", b"pod", "previous", b"previous", "previous_listening", b"previous_listening", "reuse_from_ms", b"reuse_from_ms", "spec", b"spec", "status", b"status"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_drain_timeout_s", b"_drain_timeout_s", "_fallback_port", b"_fallback_port", "_offline_restart_ban", b"_offline_restart_ban", "_reuse_from_ms", b"_reuse_from_ms", "data_watch", b"data_watch", "drain_timeout_s", b"drain_timeout_s", "eviction", b"eviction", "fallback_port", b"fallback_port", "health_rule", b"health_rule", "metadata", b"metadata", "offline_restart_ban", b"offline_restart_ban", "one_off", b"one_off", "pod", b"pod", "previous", b"previous", "previous_listening", b"previous_listening", "reuse_from_ms", b"reuse_from_ms", "reuses", b"reuses", "set_aside", b"set_aside", "spec", b"spec", "status", b"status"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_drain_timeout_s", b"_drain_timeout_s", "_fallback_port", b"_fallback_port", "_offline_restart_ban", b"_offline_restart_ban", "_reuse_from_ms", b"_reuse_from_ms", "addresses", b"addresses", "anonymous_volumes", b"anonymous_volumes", "awaited_ports", b"awaited_ports", "bound_by", b"bound_by", "container_dependencies", b"container_dependencies", "created_at_ms", b"created_at_ms", "data_watch", b"data_watch", "desired_state", b"desired_state", "displaced_from_node_id", b"displaced_from_node_id", "drain_s", b"drain_s", "drain_timeout_s", b"drain_timeout_s", "engine_names", b"engine_names", "environment", b"environment", "eviction", b"eviction", "fallback_port", b"fallback_port", "health_rule", b"health_rule", "hostname", b"hostname", "id", b"id", "image_digests", b"image_digests", "image_node_ids", b"image_node_ids", "image_platforms", b"image_platforms", "job_iteration", b"job_iteration", "last_node_id", b"last_node_id", "learns_ports", b"learns_ports", "log_owner_id", b"log_owner_id", "loopback_ports", b"loopback_ports", "may_force_start", b"may_force_start", "may_migrate", b"may_migrate", "metadata", b"metadata", "migration_time_s", b"migration_time_s", "name", b"name", "needs", b"needs", "needs_policies", b"needs_policies", "needs_snapshots", b"needs_snapshots", "node_id", b"node_id", "nominated_node_id", b"nominated_node_id", "offline_restart_ban", b"offline_restart_ban", "one_off", b"one_off", "pending_cause", b"pending_cause", "pending_reason", b"pending_reason", "pod", b"pod", "pod_security", b"pod_security", "ports", b"ports", "predecessor_node_id", b"predecessor_node_id", "preferred_node_ids", b"preferred_node_ids", "previous", b"previous", "previous_listening", b"previous_listening", "pushed_images", b"pushed_images", "required_volumes", b"required_volumes", "resumes_on_node", b"resumes_on_node", "reuse_from_ms", b"reuse_from_ms", "sequence", b"sequence", "service_id", b"service_id", "service_labels", b"service_labels", "service_name", b"service_name", "skips_image_health_check", b"skips_image_health_check", "slot", b"slot", "spec", b"spec", "spec_version", b"spec_version", "stack_name", b"stack_name", "start_after_ms", b"start_after_ms", "status", b"status", "stop_first", b"stop_first", "unready_since_ms", b"unready_since_ms", "updated_at_ms", b"updated_at_ms", "version", b"version", "volume_constraints", b"volume_constraints", "volume_drivers", b"volume_drivers", "volumes", b"volumes", "workload", b"workload"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_drain_timeout_s", b"_drain_timeout_s", "_fallback_port", b"_fallback_port", "_offline_restart_ban", b"_offline_restart_ban", "_reuse_from_ms", b"_reuse_from_ms", "addresses", b"addresses", "anonymous_volumes", b"anonymous_volumes", "awaited_ports", b"awaited_ports", "bound_by", b"bound_by", "container_dependencies", b"container_dependencies", "created_at_ms", b"created_at_ms", "data_watch", b"data_watch", "desired_state", b"desired_state", "displaced_from_node_id", b"displaced_from_node_id", "drain_s", b"drain_s", "drain_timeout_s", b"drain_timeout_s", "engine_names", b"engine_names", "environment", b"environment", "eviction", b"eviction", "fallback_port", b"fallback_port", "health_rule", b"health_rule", "hostname", b"hostname", "id", b"id", "image_digests", b"image_digests", "image_node_ids", b"image_node_ids", "image_platforms", b"image_platforms", "is_on_trial", b"is_on_trial", "job_iteration", b"job_iteration", "last_node_id", b"last_node_id", "learns_ports", b"learns_ports", "log_owner_id", b"log_owner_id", "loopback_ports", b"loopback_ports", "may_be_script", b"may_be_script", "may_force_start", b"may_force_start", "may_migrate", b"may_migrate", "metadata", b"metadata", "migration_time_s", b"migration_time_s", "name", b"name", "needs", b"needs", "needs_policies", b"needs_policies", "needs_snapshots", b"needs_snapshots", "node_id", b"node_id", "nominated_node_id", b"nominated_node_id", "offline_restart_ban", b"offline_restart_ban", "one_off", b"one_off", "pending_cause", b"pending_cause", "pending_reason", b"pending_reason", "pod", b"pod", "pod_security", b"pod_security", "ports", b"ports", "predecessor_node_id", b"predecessor_node_id", "preferred_node_ids", b"preferred_node_ids", "previous", b"previous", "previous_listening", b"previous_listening", "pushed_images", b"pushed_images", "required_volumes", b"required_volumes", "resumes_on_node", b"resumes_on_node", "reuse_from_ms", b"reuse_from_ms", "reuses", b"reuses", "sequence", b"sequence", "service_id", b"service_id", "service_labels", b"service_labels", "service_name", b"service_name", "set_aside", b"set_aside", "skips_image_health_check", b"skips_image_health_check", "slot", b"slot", "spec", b"spec", "spec_version", b"spec_version", "stack_name", b"stack_name", "start_after_ms", b"start_after_ms", "status", b"status", "stop_first", b"stop_first", "unready_since_ms", b"unready_since_ms", "updated_at_ms", b"updated_at_ms", "version", b"version", "volume_constraints", b"volume_constraints", "volume_drivers", b"volume_drivers", "volumes", b"volumes", "workload", b"workload"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__drain_timeout_s: _TypeAlias = _typing.Literal["drain_timeout_s"]  # noqa: Y015
     _WhichOneofArgType__drain_timeout_s: _TypeAlias = _typing.Literal["_drain_timeout_s", b"_drain_timeout_s"]  # noqa: Y015

@@ -1656,6 +1656,7 @@ class ServiceSpec(_message.Message):
     ENGINE_NAMES_FIELD_NUMBER: _builtins.int
     WAIT_FOR_NODE_S_FIELD_NUMBER: _builtins.int
     NO_CONTAINER_REUSE_FIELD_NUMBER: _builtins.int
+    MAY_BE_SCRIPT_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """unique; in a stack "stack_service" """
     revisions_kept: _builtins.int
@@ -1671,7 +1672,9 @@ class ServiceSpec(_message.Message):
     Compose file that takes no traffic and for a cron run that forbids overlaps, otherwise 0.
     """
     no_container_reuse: _builtins.bool
-    """After a reboot, its tasks get new containers. A change replaces no task."""
+    """After a crash, a stop or a reboot, its tasks get new containers. A change replaces no task."""
+    may_be_script: _builtins.bool
+    """Exit code 0 completes it, unless it has listened on a port. A change replaces no task."""
     @_builtins.property
     def labels(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
     @_builtins.property
@@ -1755,10 +1758,11 @@ class ServiceSpec(_message.Message):
         engine_names: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         wait_for_node_s: _builtins.float | None = ...,
         no_container_reuse: _builtins.bool = ...,
+        may_be_script: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_revisions_kept", b"_revisions_kept", "_wait_for_node_s", b"_wait_for_node_s", "autoscale", b"autoscale", "bare", b"bare", "disruption", b"disruption", "docker", b"docker", "endpoint", b"endpoint", "global", b"global", "global_job", b"global_job", "job", b"job", "mode", b"mode", "replace_unhealthy", b"replace_unhealthy", "replicated", b"replicated", "replicated_job", b"replicated_job", "revisions_kept", b"revisions_kept", "rollback", b"rollback", "stateful", b"stateful", "task", b"task", "update", b"update", "wait_for_node_s", b"wait_for_node_s"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_revisions_kept", b"_revisions_kept", "_wait_for_node_s", b"_wait_for_node_s", "annotations", b"annotations", "autoscale", b"autoscale", "bare", b"bare", "container_dependencies", b"container_dependencies", "container_name", b"container_name", "depends_on", b"depends_on", "disruption", b"disruption", "docker", b"docker", "endpoint", b"endpoint", "engine_names", b"engine_names", "global", b"global", "global_job", b"global_job", "job", b"job", "kind", b"kind", "labels", b"labels", "mode", b"mode", "name", b"name", "no_container_reuse", b"no_container_reuse", "no_resolve_image", b"no_resolve_image", "replace_unhealthy", b"replace_unhealthy", "replicated", b"replicated", "replicated_job", b"replicated_job", "revisions_kept", b"revisions_kept", "rollback", b"rollback", "stateful", b"stateful", "task", b"task", "update", b"update", "wait_for_node_s", b"wait_for_node_s"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_revisions_kept", b"_revisions_kept", "_wait_for_node_s", b"_wait_for_node_s", "annotations", b"annotations", "autoscale", b"autoscale", "bare", b"bare", "container_dependencies", b"container_dependencies", "container_name", b"container_name", "depends_on", b"depends_on", "disruption", b"disruption", "docker", b"docker", "endpoint", b"endpoint", "engine_names", b"engine_names", "global", b"global", "global_job", b"global_job", "job", b"job", "kind", b"kind", "labels", b"labels", "may_be_script", b"may_be_script", "mode", b"mode", "name", b"name", "no_container_reuse", b"no_container_reuse", "no_resolve_image", b"no_resolve_image", "replace_unhealthy", b"replace_unhealthy", "replicated", b"replicated", "replicated_job", b"replicated_job", "revisions_kept", b"revisions_kept", "rollback", b"rollback", "stateful", b"stateful", "task", b"task", "update", b"update", "wait_for_node_s", b"wait_for_node_s"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__revisions_kept: _TypeAlias = _typing.Literal["revisions_kept"]  # noqa: Y015
     _WhichOneofArgType__revisions_kept: _TypeAlias = _typing.Literal["_revisions_kept", b"_revisions_kept"]  # noqa: Y015

@@ -29,6 +29,12 @@ SAFE_TO_IGNORE: dict[str, str] = {
     "DeployStackRequest.kept_images": "the client keeps those digests itself",
     "BackupStatus.before_shrinkage": "its retention treats that snapshot like any other",
     "BackupStatus.is_on_same_host": "it only leads to a note",
+    **{
+        f"Task.{name}": "it creates a new container for each task"
+        for name in ("reuses", "set_aside", "is_on_trial")
+    },
+    "Task.may_be_script": "it is only in assignments",
+    "ServiceSpec.may_be_script": "it restarts the service after exit code 0, as it always has",
     "StackInputs.set_variables": "only clients read it",
     "DeploymentOrigin.unread_files": "only clients read it",
 }

@@ -35,6 +35,8 @@ DELIBERATE_BREAKS = {
     "UndeclaredObjectsRemoved: removed": "UndeclaredObjectsRemoved",
     "VolumesDeleted: removed": "VolumesDeleted",
     "RollbackWithoutDataProtection: removed": "RollbackWithoutDataProtection",
+    "RestartedAfterSuccess: removed": "RestartedAfterSuccess",
+    "WritableLayerReset: removed": "WritableLayerReset",
     "RestorePointUploading: removed": "RestorePointUploading",
     **{f"{code}: removed": code for code in NOW_CAUSES},
 }

@@ -1,4 +1,4 @@
-"""After a reboot or a restart of the engine, the tasks of a Compose file keep their containers."""
+"""After a crash, a stop, a reboot or an engine restart, a Compose file keeps its containers."""
 
 import asyncio
 import contextlib
@@ -10,6 +10,7 @@ from swarmpy.core.container.restarts.offline_restart import OFFLINE_AFTER_MS
 from swarmpy.core.model.service import PROBATION_MS
 from swarmpy.core.model.task import is_live, restart_count
 from swarmpy.core.storage.writers import MountConflict
+from swarmpy.errors import SwarmPyError
 from swarmpy.pb.control_pb2 import CreateServiceRequest
 from tests.simulation.test_health import DATA, PORT, WRONG_CHECK, Scene
 from tests.support.builders import service_spec
@@ -56,6 +57,26 @@ class Host(Scene):
 
     def reasons(self):
         return [event.reason for event in self.swarm.newest_view().events]
+
+    async def crash(self):
+        self.host.runtime.kill(self.container().task.id, code=1)
+        await self.run_for(5)
+
+    async def stop_and_start(self):
+        await self.client.stop_services(stack="shop")
+        await self.run_for(30)
+        await self.client.start_services(stack="shop")
+        await self.run_for(5)
+
+    async def stop_engine_cleanly(self):
+        self.host.runtime.interrupt(self.container().task.id)
+        await self.run_for(5)
+
+    def newest_task(self):
+        return max(self.swarm.newest_view().tasks, key=lambda task: task.sequence)
+
+    def exists(self, container):
+        return container in self.host.runtime._containers.values()
 
     async def power_cut(self):
         await self.swarm.crash("m1")
@@ -138,6 +159,7 @@ async def test_a_container_that_exits_again_is_replaced_without_an_attempt(
     [replacement] = scene.served()
     assert replacement not in before
 
+    await scene.run_for(60)
     scene.host.runtime.kill(replacement)
     await scene.run_for(5)
     [last] = scene.served()
@@ -158,7 +180,7 @@ async def test_a_container_that_has_stayed_ready_may_complete(scene):
 
 @pytest.mark.parametrize(("keys", "wait_s"), [({}, 15), (DATA, 610)], ids=["no data", "data"])
 @simulated
-async def test_an_unhealthy_container_is_replaced_once(scene, keys, wait_s):
+async def test_an_unhealthy_container_returns_if_a_new_one_is_no_better(scene, keys, wait_s):
     await scene.deploy(web=web(**keys))
     container = scene.container()
     container._configure(WRONG_CHECK)
@@ -169,8 +191,10 @@ async def test_an_unhealthy_container_is_replaced_once(scene, keys, wait_s):
     await scene.run_for(15)
     [replacement] = scene.running()
     assert replacement is not container
+    await scene.run_for(wait_s + 15)
+    assert scene.running() == [container]
     await scene.run_for(500)
-    assert scene.running() == [replacement]
+    assert scene.running() == [container]
 
 
 @pytest.mark.parametrize("policy", ["never", None])
@@ -210,7 +234,7 @@ async def test_a_container_that_has_lost_a_port_is_replaced(scene, keys, open_po
     assert not scene.served()
     if wait_s > 60:
         [problem] = scene.problems().values()
-        assert "not listening on port 80 since a reboot" in problem.cause
+        assert "not listening on port 80 since its restart" in problem.cause
     await scene.run_for(15)
     assert scene.container() is not container
 
@@ -264,17 +288,137 @@ async def test_the_setting_restores_new_containers_without_replacing_a_task(scen
     before = scene.served()
     await scene.deploy(web=web(**{"x-swarmpy": {"after_reboot": "replace"}}))
     assert scene.served() == before
+    container = scene.container()
     await scene.restart_engine()
-    assert len(scene.served() - before) == 1
+    assert scene.container() is not container
+    container = scene.container()
+    await scene.crash()
+    assert scene.container() is not container
+
+
+@pytest.mark.parametrize("how", ["crash", "stop_and_start", "stop_engine_cleanly"])
+@pytest.mark.parametrize("keys", [{}, {"deploy": {"mode": "global"}}, {"volumes": ["/data"]}])
+@simulated
+async def test_the_next_task_takes_over_the_container(scene, how, keys):
+    await scene.deploy(web=web(**keys))
+    container = scene.container()
+    addresses = list(container.task.addresses)
+    for _ in range(8):
+        await scene.run_for(60)
+        await getattr(scene, how)()
+        assert (scene.running(), len(scene.served())) == ([container], 1)
+        assert list(container.task.addresses) == addresses
+    assert restart_count(scene.newest_task()) == (0 if how == "stop_and_start" else 8)
+    assert ("TaskFailed" in scene.reasons()) == (how != "stop_and_start")
 
 
 @simulated
-async def test_a_crash_gets_a_new_container(scene):
+async def test_a_stopped_container_keeps_its_address_and_is_not_pruned(scene):
     await scene.deploy(web=web())
-    [before] = scene.served()
-    scene.host.runtime.kill(before)
+    container = scene.container()
+    await scene.client.stop_services("shop_web")
+    await scene.run_for(30)
+    await scene.deploy(web=web(), other={"image": "other", "restart": "always", "scale": 3})
+    await scene.client.prune()
+    await scene.client.start_services("shop_web")
     await scene.run_for(5)
-    assert len(scene.served() - {before}) == 1
+    assert scene.running() == [container]
+
+
+@pytest.mark.parametrize(
+    "flaw",
+    [{"exit_after_s": 0, "exit_code": 1}, {"exit_after_s": 0}, {"ports": "9"}],
+    ids=["fails", "exits with 0", "does not listen"],
+)
+@simulated
+async def test_a_container_whose_files_prevent_its_start_is_set_aside(scene, flaw):
+    await scene.deploy(web=web(healthcheck=None, restart=None))
+    old = scene.container()
+    old._configure(flaw)
+    await scene.crash()
+    await scene.run_for(70)
+    new = scene.container()
+    assert (new is old, len(scene.served())) == (False, 1)
+    assert scene.reasons().count("ContainerReplaced") == 1
+    for _ in range(8):
+        await scene.run_for(60)
+        await scene.crash()
+    await scene.client.prune()
+    assert (scene.running(), scene.exists(old)) == ([new], True)
+
+
+@pytest.mark.parametrize("how", ["crash", "power_cut"])
+@simulated
+async def test_it_returns_to_its_container_if_a_new_one_fails_too(scene, how):
+    await scene.deploy(web=web(healthcheck=None))
+    await scene.run_for(60)
+    container = scene.container()
+    scene.script({"exit_after_s": 1, "exit_code": 1})  # as if its database were down
+    container._image_settings = scene.host.runtime.settings_of(container.spec)
+    container._configure(container._image_settings)
+    await getattr(scene, how)()
+    await scene.run_for(600)
+    scene.script({})
+    await scene.run_for(65)
+    assert scene.running() == [container]
+    assert [scene.reasons().count(x) for x in ("ContainerReplaced", "ContainerReturned")] == [1, 1]
+
+
+@simulated
+async def test_a_crash_during_a_probation_gets_a_new_container_and_a_stop_does_not(scene):
+    await scene.deploy(web=web())
+    await scene.deploy(web=web("web:2"))
+    container = scene.container()
+    await scene.stop_and_start()
+    assert scene.running() == [container]
+    await scene.crash()
+    assert scene.container() is not container
+
+
+SCRIPT = {"image": "seed", "environment": {"fake.exit_after_s": "8"}}
+
+
+@pytest.mark.parametrize(
+    ("keys", "runs_once"),
+    [
+        ({}, True),
+        ({"deploy": {"resources": {"limits": {"memory": "1G"}}}}, True),
+        ({"restart": "always"}, False),
+        ({"deploy": {"labels": {"team": "shop"}}}, False),
+        ({"environment": {"fake.exit_after_s": "8", "fake.ports": "80"}}, False),
+        ({"environment": {"fake.exit_after_s": "8", "fake.exit_code": "1"}}, False),
+    ],
+)
+@simulated
+async def test_a_script_without_a_restart_key_runs_once(scene, keys, runs_once):
+    with contextlib.suppress(SwarmPyError):
+        await scene.deploy(seed=SCRIPT | keys)
+    await scene.run_for(120)
+    assert (scene.host.runtime.starts.total() == 1) == runs_once
+    assert not (runs_once and scene.problems())
+    await scene.client.stop_services(stack="shop")
+    await scene.run_for(30)
+
+
+@simulated
+async def test_a_script_that_a_reboot_has_interrupted_runs_only_once_more(scene):
+    await scene.deploy(seed=SCRIPT | {"environment": {"fake.exit_after_s": "50"}})
+    await scene.power_cut()
+    await scene.run_for(200)
+    assert (scene.host.runtime.starts.total(), scene.running("seed")) == (2, [])
+
+
+@simulated
+async def test_status_reports_a_service_that_is_no_longer_restarted(scene):
+    worker = SCRIPT | {"environment": {"fake.exit_after_s": "100"}}
+    await scene.deploy(seed=worker | {"restart": "always"})
+    await scene.run_for(150)
+    before = scene.running("seed")[0].task.id
+    await scene.deploy(seed=worker)
+    assert scene.running("seed")[0].task.id == before
+    await scene.run_for(150)
+    [problem] = scene.problems().values()
+    assert (problem.reason, "restart: always" in problem.remedy) == ("ServiceCompleted", True)
 
 
 @simulated

@@ -20,6 +20,7 @@ from swarmpy.core.container.messages import describe_exit, describe_stop
 from swarmpy.core.container.pod_container import is_done
 from swarmpy.core.container.port_readiness import describe_ports, record_check
 from swarmpy.core.container.restarts.offline_restart import (
+    is_script,
     record_exit,
     record_restart,
     restart_due_ms,
@@ -87,17 +88,24 @@ def next_step(task: Task, observed: ObservedState, now_ms: int) -> Step:
         return Wait(observed.retry_at_ms)
     step = _with_anonymous_volumes(task, observed, _with_memory_kill(observed, step))
     if isinstance(step, Report) and observed.status.offline_restarts.is_on_trial:
-        _judge_trial(task, observed.status, step.status, now_ms)
+        _judge_trial(task, observed, step.status, now_ms)
     return step
 
 
-def _judge_trial(task: Task, before: TaskStatus, status: TaskStatus, now_ms: int) -> None:
-    """Amend the next status of a task whose reused container is on trial."""
-    if has_passed_trial(task, before, now_ms):
+def _judge_trial(task: Task, observed: ObservedState, status: TaskStatus, now_ms: int) -> None:
+    """Amend the next status of a task whose container is on trial."""
+    before = observed.status
+    if before.state > TASK_STATE_RUNNING:
+        return
+    is_done_script = status.state == TASK_STATE_COMPLETE and is_script(task, status)
+    if is_done_script or has_passed_trial(task, before, now_ms):
         status.offline_restarts.is_on_trial = False
         return
-    was_stopped = should_stop(task) or status.cause == CAUSE_INTERRUPTED
-    if was_stopped or before.state > TASK_STATE_RUNNING:
+    if not before.offline_restarts.count:  # it follows a crash or a stop, and not a reboot
+        if status.state > TASK_STATE_RUNNING and not _was_stopped_by_node(observed):
+            status.offline_restarts.is_on_trial = False
+        return
+    if should_stop(task) or status.cause == CAUSE_INTERRUPTED:
         return
     if status.state in {TASK_STATE_FAILED, TASK_STATE_COMPLETE}:
         fail_trial(status, status.error or status.message, now_ms)
@@ -107,6 +115,10 @@ def _judge_trial(task: Task, before: TaskStatus, status: TaskStatus, now_ms: int
         if entry.state == CONTAINER_STATE_ENDED and not is_done(task.spec, entry):
             fail_trial(status, f"container {entry.name} has exited", now_ms)
             return
+
+
+def _was_stopped_by_node(observed: ObservedState) -> bool:
+    return bool(observed.failed or (observed.container and observed.container.unhealthy_reason))
 
 
 def _with_memory_kill(observed: ObservedState, step: Step) -> Step:
@@ -185,7 +197,12 @@ def _before_start(task: Task, observed: ObservedState, now_ms: int) -> Step:
     if state >= TASK_STATE_STARTING:
         return _report(observed, TASK_STATE_FAILED, now_ms, error="the container no longer exists")
     if state < TASK_STATE_READY:
-        return _report(observed, TASK_STATE_READY, now_ms)
+        report = _report(observed, TASK_STATE_READY, now_ms)
+        if task.is_on_trial:
+            begin_trial(
+                report.status.offline_restarts, TaskStatus(listening=task.previous_listening)
+            )
+        return report
     if task.desired_state < TASK_STATE_RUNNING:
         return Idle()
     if is_delayed(task, now_ms):
@@ -210,7 +227,7 @@ def _while_running(task: Task, observed: ObservedState, container: Container, no
     targets = loopback_targets(task, container)
     message = ""
     if status.offline_restarts.is_on_trial and check.closed_ports:
-        message = f"not listening on {describe_ports(check.closed_ports)} since a reboot"
+        message = f"not listening on {describe_ports(check.closed_ports)} since its restart"
     has_changed = (
         tuple(status.ports) != container.ports
         or tuple(status.loopback_targets) != targets

@@ -3,7 +3,9 @@
 import ipaddress
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterable, Iterator
+from typing import NamedTuple
 
+from swarmpy.core.model.slots import SlotKey, slot_key
 from swarmpy.core.model.task import is_live
 from swarmpy.pb.objects_pb2 import NetworkAddress, Task
 
@@ -42,6 +44,7 @@ class AddressPool:
         self._taken = {*held, *map(to_int, taken)}
         # The last address is the gateway, or the gateway was moved for a task that requests it.
         self._reserved = {*map(to_int, reserved), self._gateway, self._last}
+        self._spared: list[int] = []
         unavailable = sorted(self._taken | self._reserved)
         within = bisect_right(unavailable, self._last) - bisect_left(unavailable, self._first)
         self._free_count = self._last - self._first + 1 - within
@@ -52,17 +55,25 @@ class AddressPool:
         """The total number of addresses that tasks can use: all hosts except the gateway."""
         return self._last - self._first
 
+    def spare(self, addresses: Iterable[int]) -> None:
+        """Allocate these addresses only on request, or when no other one is free."""
+        spared = set(addresses) - self._taken - self._reserved
+        self._spared += sorted(spared)
+        self._reserved |= spared
+        self._free_count -= len(spared)
+
     def allocate(self) -> str | None:
         """Allocate a free address and return it in CIDR form, or None if there is none."""
         if self._free_count <= 0:
-            return None
+            spared = next((one for one in self._spared if one not in self._taken), None)
+            return None if spared is None else self.allocate_specific(to_text(spared))
         address = max(self._next, self._first)
         while address in self._taken or address in self._reserved or address > self._last:
             address = self._first if address >= self._last else address + 1
         self._taken.add(address)
         self._free_count -= 1
         self._next = address + 1
-        return f"{ipaddress.IPv4Address(address)}/{self._subnet.prefixlen}"
+        return f"{to_text(address)}/{self._subnet.prefixlen}"
 
     def unavailable_reason(self, address: str) -> str:
         """Return why a requested address cannot be allocated, or "" if it can."""
@@ -83,6 +94,11 @@ class AddressPool:
         self._free_count += to_int(address) not in self._reserved
 
 
+class _EndedTask(NamedTuple):
+    sequence: int
+    address: int
+
+
 class HeldAddresses:
     """The addresses that tasks hold in each network: loaded once, then updated incrementally."""
 
@@ -91,17 +107,25 @@ class HeldAddresses:
         self._tasks_in = tasks_in
         self._numbers: dict[str, dict[tuple[str, str], int]] = {}
         """Network id -> (task id, address) -> the address as an integer."""
+        self._ended: dict[str, dict[tuple[str, SlotKey], _EndedTask]] = {}
+        """Network id -> (service id, slot) -> its latest task that has terminated."""
 
     def of(self, network_id: str) -> Iterable[int]:
         if network_id not in self._numbers:
-            self._numbers[network_id] = {}
+            self._numbers[network_id], self._ended[network_id] = {}, {}
             for task in self._tasks_in(network_id):
                 self.apply_change(None, task)
         return self._numbers[network_id].values()
 
+    def last_used(self, network_id: str) -> Iterator[int]:
+        """Yield the address that each slot used last. A container that is kept needs it again."""
+        self.of(network_id)
+        return (ended.address for ended in self._ended[network_id].values())
+
     def forget(self, network_id: str) -> None:
         """Drop a network's addresses. They are loaded again if it still exists."""
         self._numbers.pop(network_id, None)
+        self._ended.pop(network_id, None)
 
     def apply_change(self, old: Task | None, new: Task | None) -> None:
         """Apply one task change. Changes must arrive in order."""
@@ -114,6 +138,19 @@ class HeldAddresses:
             for held in held_addresses((new,)):
                 if held.network_id in self._numbers:
                     self._numbers[held.network_id][new.id, held.address] = to_int(held.address)
+        if (task := new or old) is not None and not is_live(task):
+            self._record_end(task, is_deleted=new is None)
+
+    def _record_end(self, task: Task, *, is_deleted: bool) -> None:
+        key = task.service_id, slot_key(task)
+        for used in task.addresses:
+            ended = self._ended.get(used.network_id, {})
+            if key in ended and ended[key].sequence > task.sequence:
+                continue
+            if is_deleted:
+                ended.pop(key, None)
+            else:
+                ended[key] = _EndedTask(task.sequence, to_int(used.address))
 
 
 def held_addresses(tasks: Iterable[Task]) -> Iterator[NetworkAddress]:
@@ -125,3 +162,7 @@ def held_addresses(tasks: Iterable[Task]) -> Iterator[NetworkAddress]:
 
 def to_int(address: str) -> int:
     return int.from_bytes(map(int, address.partition("/")[0].split(".")))
+
+
+def to_text(address: int) -> str:
+    return str(ipaddress.IPv4Address(address))

@@ -95,6 +95,7 @@ class AddressPools:
             self._free[network_id] = AddressPool(
                 network.subnet, (), reserved, held, gateway=gateway_of(network)
             )
+            self._free[network_id].spare(self._held.last_used(network_id))
         return self._free[network_id]
 
     def conflict(self, task: Task, networks: NetworkIndex) -> str:
@@ -142,6 +143,15 @@ def allocate_tasks(
             yield SetPendingReason(task.id, reason)
 
 
+def _kept_address(task: Task, network: Network, free: AddressPool) -> str:
+    """Return the address of the containers that a task takes over, or "" if it cannot have it."""
+    for kept in task.reuses.addresses:
+        address = kept.address.partition("/")[0]
+        if kept.network_id == network.id and not free.unavailable_reason(address):
+            return address
+    return ""
+
+
 def _allocate_addresses(
     task: Task, networks: NetworkIndex, addresses: AddressPools
 ) -> tuple[tuple[NetworkAddress, ...], Network | None]:
@@ -153,9 +163,8 @@ def _allocate_addresses(
         if not needs_subnet(network):
             continue
         free = addresses.of(network.id)
-        address = (
-            free.allocate_specific(attachment.address) if attachment.address else free.allocate()
-        )
+        requested = attachment.address or _kept_address(task, network, free)
+        address = free.allocate_specific(requested) if requested else free.allocate()
         if address is None:
             for entry in allocated:
                 addresses.of(entry.network_id).release(entry.address)

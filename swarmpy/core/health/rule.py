@@ -3,9 +3,8 @@
 from collections.abc import Sequence
 from copy import deepcopy
 
-from swarmpy.core.container.restarts.offline_restart import runs_once
 from swarmpy.core.health.decision import is_being_replaced
-from swarmpy.core.model.service import is_restored, is_stateful, phase
+from swarmpy.core.model.service import is_restored, is_stateful, phase, runs_once
 from swarmpy.core.model.slots import occupied_slots, oldest_first
 from swarmpy.core.model.task import has_passed_check, is_serving
 from swarmpy.core.network.task_names import are_peers, named_services

@@ -19,7 +19,7 @@ from typing import NamedTuple
 
 from swarmpy.core.findings.causes import cause_of, coded
 from swarmpy.core.model.pod import follows_kubernetes_rules
-from swarmpy.core.model.task import is_terminated
+from swarmpy.core.model.task import has_listened, is_terminated
 from swarmpy.pb.causes_pb2 import CAUSE_MANUAL_ROLLBACK, CAUSE_UNHEALTHY
 from swarmpy.pb.objects_pb2 import (
     JOB_STATE_COMPLETE,
@@ -294,8 +294,10 @@ def set_stateful_identity(task: Task, service: Service) -> None:
 
 def may_complete(service: Service, task: Task) -> bool:
     """Return whether exit code 0 completes this task, as opposed to causing a restart."""
-    runs_once = is_job(service) or is_bare(service)
-    return runs_once or task.spec.restart.condition != RESTART_CONDITION_ANY
+    if is_job(service) or is_bare(service):
+        return True
+    is_script = service.spec.may_be_script and not has_listened(task, task.status)
+    return is_script or task.spec.restart.condition != RESTART_CONDITION_ANY
 
 
 def run_once_hint(service: Service, task: Task) -> str:
@@ -397,6 +399,11 @@ def runs_to_completion(service: Service) -> bool:
     return is_job(service) or is_bare(service) or not is_restarted
 
 
+def runs_once(service: Service) -> bool:
+    """Return whether this is a job, a bare task or a migration."""
+    return is_job(service) or is_bare(service) or runs_to_completion(service)
+
+
 def is_skipped(service: Service) -> bool:
     """Return whether this is a migration that a rollback restored. It counts as completed."""
     return is_restored(service) and runs_to_completion(service)
@@ -454,8 +461,7 @@ def resolve_budget(budget: Budget, size: int, *, rounds_up: bool) -> int:
 
 def can_restart(service: Service) -> bool:
     """Return whether a restart of several services includes this one: it is to keep running."""
-    runs_once = is_job(service) or is_bare(service) or runs_to_completion(service)
-    return phase(service).is_active and not runs_once
+    return phase(service).is_active and not runs_once(service)
 
 
 def restarted_with(names: Iterable[str], specs: Sequence[ServiceSpec]) -> dict[str, str]:

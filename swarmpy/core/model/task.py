@@ -20,7 +20,7 @@ from swarmpy.core.findings.causes import cause_of
 from swarmpy.core.model.node import is_down, is_rebooting
 from swarmpy.core.model.pod import follows_kubernetes_rules, needs_sandbox, restarts_of
 from swarmpy.pb.causes_pb2 import CAUSE_HANDOVER
-from swarmpy.pb.objects_pb2 import Node, Task
+from swarmpy.pb.objects_pb2 import Node, Task, TaskStatus
 from swarmpy.pb.types_pb2 import (
     TASK_STATE_ASSIGNED,
     TASK_STATE_COMPLETE,
@@ -182,6 +182,11 @@ def has_failed(task: Task) -> bool:
 def has_completed(task: Task) -> bool:
     """Return whether the task exited on its own with code 0."""
     return task.status.state == TASK_STATE_COMPLETE
+
+
+def has_listened(task: Task, status: TaskStatus) -> bool:
+    """Return whether a task with this status, or its predecessor, has listened on a port."""
+    return status.listening.found or task.previous_listening.found
 
 
 def has_node(task: Task) -> bool:

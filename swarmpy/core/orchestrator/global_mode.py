@@ -24,8 +24,9 @@ from swarmpy.core.orchestrator.eviction import (
     is_eligible_node,
     next_taint_eviction_ms,
 )
+from swarmpy.core.orchestrator.kept_containers import reuse_after_stop
 from swarmpy.core.orchestrator.stop_first import stop_deadline_ms
-from swarmpy.core.orchestrator.task_factory import can_create_tasks, new_task
+from swarmpy.core.orchestrator.task_factory import can_create_tasks, is_current, new_task
 from swarmpy.pb.objects_pb2 import Node, Service, Task
 from swarmpy.pb.types_pb2 import TASK_STATE_SHUTDOWN
 
@@ -77,6 +78,8 @@ def fill_node_slots(
         )
         if slot and slot.tasks[-1].spec_version == task.spec_version and not is_job(service):
             task.last_node_id = last_node_id(slot.tasks[-1])
+        if slot and is_current(service, slot.tasks[-1]):
+            reuse_after_stop(service, slot.tasks[-1], task)
         yield (CreateTask(task),)
 
 

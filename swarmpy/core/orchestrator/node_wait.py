@@ -11,7 +11,6 @@ from collections.abc import Iterable, Mapping
 from typing import Final
 
 from swarmpy.core.container.port_readiness import latest_listening
-from swarmpy.core.container.restarts.reuse import reuse_from_ms
 from swarmpy.core.model.clock_steps import is_in_future
 from swarmpy.core.model.node import is_down
 from swarmpy.core.model.service import (
@@ -22,6 +21,7 @@ from swarmpy.core.model.service import (
     rules_of,
 )
 from swarmpy.core.model.task import is_live
+from swarmpy.core.orchestrator.kept_containers import reuse_from_ms
 from swarmpy.pb.objects_pb2 import CronJob, Node, Service, Task
 from swarmpy.pb.specs_pb2 import CONCURRENCY_POLICY_FORBID
 

@@ -38,6 +38,7 @@ from swarmpy.core.model.slots import Slot, slots_of
 from swarmpy.core.model.standby import standby_holder_ids
 from swarmpy.core.model.task import has_failed, has_node, is_terminated, occupies_slot, ran_ms
 from swarmpy.core.model.volumes import data_kind, is_slot_volume
+from swarmpy.core.orchestrator.kept_containers import reusable_task_ids
 from swarmpy.core.orchestrator.previous_version import previous_task
 from swarmpy.core.orchestrator.restart import BACKOFF_RESET_MS, history_needed
 from swarmpy.core.orchestrator.stop_first import is_at_most_one
@@ -176,7 +177,8 @@ def reap(
         needed = [failed_migrating_task(service, all_tasks)]
         if _may_fall_back(service, all_tasks):
             needed += (previous_task(service, all_tasks), last_started(service, all_tasks))
-        excess = [task for task in excess if task not in needed]
+        kept_ids = reusable_task_ids(service, all_tasks)
+        excess = [task for task in excess if task not in needed and task.id not in kept_ids]
     return batch_steps(
         (
             *((DeleteTask(task.id),) for task in (*deletable, *excess)),

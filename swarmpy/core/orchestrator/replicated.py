@@ -27,8 +27,14 @@ from swarmpy.core.orchestrator.eviction import (
     next_surge_deadline_ms,
     next_taint_eviction_ms,
 )
+from swarmpy.core.orchestrator.kept_containers import reuse_after_stop
 from swarmpy.core.orchestrator.node_wait import next_wait_end_ms
-from swarmpy.core.orchestrator.task_factory import can_create_tasks, near_data_of, new_tasks
+from swarmpy.core.orchestrator.task_factory import (
+    can_create_tasks,
+    is_current,
+    near_data_of,
+    new_tasks,
+)
 from swarmpy.pb.objects_pb2 import Node, Service, Task
 from swarmpy.pb.types_pb2 import TASK_STATE_SHUTDOWN
 
@@ -87,7 +93,11 @@ def _fill(
     numbers = chain(last, (number for number in count(1) if number not in last))
     free = (number for number in numbers if (number, "") not in occupied)
     for task in new_tasks(service, islice(free, max(0, missing))):
-        yield (CreateTask(near_data_of(task, last[task.slot]) if task.slot in last else task),)
+        if (stopped := last.get(task.slot)) is not None:
+            near_data_of(task, stopped)
+            if is_current(service, stopped):
+                reuse_after_stop(service, stopped, task)
+        yield (CreateTask(task),)
 
 
 def _surplus(occupied: Iterable[Slot], number: int) -> list[Slot]:

@@ -15,6 +15,7 @@
 All state is derived from the slot's tasks of the same service version: a delay is the
 replacement's `start_after_ms`, and a count is a number of stored tasks. A new leader therefore
 continues where the previous one stopped. The reaper keeps the tasks needed (`history_needed`).
+kept_containers.py decides whether the replacement gets a new container.
 An agent without a leader applies the same policy in place (container/restarts/offline_restart.py).
 
 A terminated task either gets a replacement and the desired state SHUTDOWN, or gets COMPLETE. In
@@ -41,6 +42,7 @@ from swarmpy.core.model.task import (
     should_run,
     since_ms,
 )
+from swarmpy.core.orchestrator.kept_containers import is_replacement, reuse_after_exit
 from swarmpy.core.orchestrator.stop_first import hold_for_predecessors
 from swarmpy.core.orchestrator.task_factory import successor
 from swarmpy.pb.objects_pb2 import PreviousAttempt, Service, Task, TaskStatus
@@ -167,15 +169,23 @@ def _decide_restart(
         return (SetDesiredState(task.id, TASK_STATE_COMPLETE), event)
     waited = task.status.state == TASK_STATE_REJECTED
     wait_ms = 0 if waited else delay_ms(task.spec.restart, failures)
-    replacement = successor(task, start_after_ms=now_ms + wait_ms)
+    replacement = successor(task)
     replacement.last_node_id = node_id = last_node_id(task)
     if task.slot and (failures == 1 or task.node_id != node_id):
         replacement.predecessor_node_id = node_id  # that node has the images
+    has_stayed_up = ran_ms(task) >= BACKOFF_RESET_MS
+    container_events = reuse_after_exit(
+        service, task, replacement, failures=failures, has_stayed_up=has_stayed_up, now_ms=now_ms
+    )
+    if is_replacement(replacement):
+        wait_ms = 0
+    replacement.start_after_ms = replacement.start_after_ms or now_ms + wait_ms  # unless it is held
     replacement.previous.CopyFrom(_as_previous_attempt(terminated, wait_ms))
     return (
         SetDesiredState(task.id, TASK_STATE_SHUTDOWN),
         CreateTask(hold_for_predecessors(replacement, terminated.slot_tasks)),
         _restart_event(task, wait_ms, failures),
+        *container_events,
         *_run_once_event(service, task),
     )
 

@@ -14,7 +14,7 @@ it may still be running.
 Source: Kubernetes, StatefulSet, deployment and scaling guarantees.
 """
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 
 from swarmpy.core.model.actions import (
     Action,
@@ -36,6 +36,7 @@ from swarmpy.core.model.slots import Slot, slots_of
 from swarmpy.core.model.task import has_completed, is_live, occupies_slot
 from swarmpy.core.model.volumes import VolumeById, no_volume
 from swarmpy.core.orchestrator.eviction import eviction_steps, next_taint_eviction_ms
+from swarmpy.core.orchestrator.kept_containers import reuse_after_stop
 from swarmpy.core.orchestrator.node_wait import next_wait_end_ms
 from swarmpy.core.orchestrator.stop_first import hold_for_predecessors
 from swarmpy.core.orchestrator.task_factory import can_create_tasks, is_current, new_task, successor
@@ -98,7 +99,7 @@ def _fill(service: Service, slots: Mapping[int, Slot]) -> Iterator[tuple[Action,
             return
 
 
-def _task_for(service: Service, number: int, slots: Iterable[Slot]) -> Task:
+def _task_for(service: Service, number: int, slots: Collection[Slot]) -> Task:
     """Return a new task for the slot. Below the partition it copies the older version's spec."""
     if is_below_partition(service, number):
         for task in (task for slot in slots for task in slot.holders):
@@ -107,7 +108,11 @@ def _task_for(service: Service, number: int, slots: Iterable[Slot]) -> Task:
                 older.slot = number
                 set_stateful_identity(older, service)
                 return older
-    return new_task(service, slot=number)
+    task = new_task(service, slot=number)
+    for slot in slots:
+        if slot.number == number and is_current(service, slot.tasks[-1]):
+            reuse_after_stop(service, slot.tasks[-1], task)
+    return task
 
 
 def _waiting_to_stop(

@@ -57,6 +57,7 @@ from swarmpy.pb.objects_pb2 import (
     Verdict,
 )
 from swarmpy.pb.specs_pb2 import CONTAINER_RESTART_NEVER
+from swarmpy.pb.types_pb2 import TASK_STATE_COMPLETE
 
 STARTUP_GRACE_MS: Final = 120_000
 """A task that has not failed is reported only after it has been starting for this long."""
@@ -235,7 +236,20 @@ def _problems(replicas: Replicas, now_ms: int, dependency_delay: str = "") -> li
         problems.append(Problem(severity, "TasksNotReady", f"{counts}; {delay}", remedy))
     else:
         problems += _port_problems(replicas, now_ms)
-    return [*problems, *_rollout_problems(replicas)]
+    return [*problems, *_completion_problems(replicas), *_rollout_problems(replicas)]
+
+
+def _completion_problems(replicas: Replicas) -> Iterator[Problem]:
+    """Yield a problem if a service has completed that used to be restarted after exit code 0."""
+    service = replicas.service
+    if not (service.spec.may_be_script and replicas.completed):
+        return
+    if any(task.previous.state == TASK_STATE_COMPLETE for task in replicas.all_tasks):
+        cause = (
+            "it has exited with code 0, and is no longer restarted, because it has no restart key"
+        )
+        remedy = 'set restart: always to keep it running, or restart: "no" if it is a script'
+        yield Problem(SEVERITY_WARNING, "ServiceCompleted", cause, remedy)
 
 
 def _port_problems(replicas: Replicas, now_ms: int) -> Iterator[Problem]:

@@ -14,9 +14,8 @@ from typing import Final
 
 from swarmpy.core.container.images import new_images
 from swarmpy.core.container.port_readiness import listen_limit_ms
-from swarmpy.core.container.restarts.offline_restart import runs_once
 from swarmpy.core.model.references import networks_of
-from swarmpy.core.model.service import is_restored, rules_of
+from swarmpy.core.model.service import is_restored, rules_of, runs_once
 from swarmpy.core.model.task import is_running, since_ms
 from swarmpy.core.orchestrator.depends_on import ServiceByName, TasksOf, dependencies_of
 from swarmpy.core.status.migrations import migration_deadline_ms

@@ -18,6 +18,7 @@ from swarmpy.core.container.images import is_digest
 from swarmpy.core.model.events import node_display_name
 from swarmpy.core.model.node import is_ready
 from swarmpy.core.model.task import is_terminated
+from swarmpy.core.orchestrator.kept_containers import reusable_task_ids
 from swarmpy.core.storage.survey import Survey
 from swarmpy.core.storage.volumes.sizes import (
     MEASURE_TIMEOUT_S,
@@ -277,9 +278,13 @@ class StorageBroker:
     def _select(
         self, storage: NodeStorage, protected: Collection[str], *, keep_containers: bool = False
     ) -> Selection:
-        tasks = (self._ctx.store.view.tasks.find(item.task_id) for item in storage.containers)
-        terminated = {task.id for task in tasks if task is not None and is_terminated(task)}
-        containers = [] if keep_containers else prunable_containers(storage, terminated)
+        view = self._ctx.store.view
+        tasks = filter(None, (view.tasks.find(item.task_id) for item in storage.containers))
+        terminated = {task.id: task.service_id for task in tasks if is_terminated(task)}
+        unused = set(terminated)
+        for service in filter(None, map(view.services.find, set(terminated.values()))):
+            unused -= reusable_task_ids(service, view.tasks.by("service_id", service.id))
+        containers = [] if keep_containers else prunable_containers(storage, unused)
         return containers, unused_images(storage, protected, containers)
 
     async def _list(

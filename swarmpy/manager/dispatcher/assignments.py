@@ -10,8 +10,7 @@ from typing import NamedTuple
 
 from swarmpy.core.container.logins import logins_of_task
 from swarmpy.core.container.logs.retention import log_owner
-from swarmpy.core.container.restarts.offline_restart import offline_restart_ban, runs_once
-from swarmpy.core.container.restarts.reuse import reuse_from_ms
+from swarmpy.core.container.restarts.offline_restart import offline_restart_ban
 from swarmpy.core.model.file_versions import (
     config_references,
     is_live,
@@ -26,10 +25,12 @@ from swarmpy.core.model.service import (
     is_current_version,
     is_job,
     is_one_off,
+    runs_once,
     runs_to_completion,
 )
 from swarmpy.core.model.volumes import data_kind, engine_name, has_identity
 from swarmpy.core.orchestrator.depends_on import dependencies_of
+from swarmpy.core.orchestrator.kept_containers import reuse_from_ms
 from swarmpy.core.routes.role import is_ingress_node
 from swarmpy.core.storage.volumes.identity import with_discarded
 from swarmpy.manager.auth.pod_security import enforced_level
@@ -153,6 +154,7 @@ def _as_assigned(task: Task, view: View) -> Task:
     if service is not None:
         if service.spec.engine_names and not _has_pod_security(view, service):
             copy.engine_names.update(engine_names(service))
+        copy.may_be_script = service.spec.may_be_script
         copy.container_dependencies.extend(service.spec.container_dependencies)
         # The rest is for a host shutdown.
         copy.needs[:] = sorted(
@@ -189,7 +191,8 @@ def _has_agent_settings(service: Service) -> bool:
     """Return whether agents need settings of a service that its tasks do not store."""
     spec = service.spec
     has_drain = spec.endpoint.HasField("drain_timeout_s")
-    return has_drain or bool(spec.depends_on or spec.container_dependencies or spec.engine_names)
+    has_order = bool(spec.depends_on or spec.container_dependencies)
+    return has_drain or has_order or spec.may_be_script or bool(spec.engine_names)
 
 
 def _without_host_paths(task: Task) -> Task:

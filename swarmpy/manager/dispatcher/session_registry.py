@@ -4,9 +4,9 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 
 from swarmpy.concurrency.ticks import next_tick
-from swarmpy.core.container.restarts.reuse import reuse_from_ms
 from swarmpy.core.model.file_versions import family_of
 from swarmpy.core.model.service import engine_names
+from swarmpy.core.orchestrator.kept_containers import reuse_from_ms
 from swarmpy.errors import PermissionDenied, Unavailable, WrongState
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.dispatcher.assignments import config_assignment_keys

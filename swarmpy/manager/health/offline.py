@@ -2,9 +2,9 @@
 
 from collections.abc import Callable, Iterator
 
-from swarmpy.core.container.restarts.offline_restart import runs_once
 from swarmpy.core.container.restarts.offline_start import stores_secrets
 from swarmpy.core.model.file_versions import secret_references
+from swarmpy.core.model.service import runs_once
 from swarmpy.core.model.task import should_run
 from swarmpy.core.routes.role import is_ingress_node
 from swarmpy.manager.queries.selectors import cluster_settings

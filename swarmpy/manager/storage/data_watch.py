@@ -1,7 +1,7 @@
 """Selects the tasks whose data is observed, and keeps the results of deleted tasks."""
 
-from swarmpy.core.container.restarts.offline_restart import runs_once
 from swarmpy.core.model.pod import follows_kubernetes_rules
+from swarmpy.core.model.service import runs_once
 from swarmpy.core.storage.changed_data import final_changes
 from swarmpy.core.storage.model import written_keys
 from swarmpy.core.update.verdict import is_open, start_of

@@ -27,7 +27,7 @@ from swarmpy.core.status.file_access import is_unreadable
 from swarmpy.manifest.compose.files import DeclaredFile
 from swarmpy.manifest.compose.service.container import Declarations
 from swarmpy.manifest.compose.service.dependencies import read_links
-from swarmpy.manifest.compose.service.deploy import JOB_MODES
+from swarmpy.manifest.compose.service.deploy import JOB_MODES, SWARM_KEYS
 from swarmpy.manifest.compose.service.shared_namespaces import joined_services
 from swarmpy.manifest.compose.service.volumes_from import has_several_tasks
 from swarmpy.manifest.problems import located
@@ -47,19 +47,7 @@ from swarmpy.pb.types_pb2 import (
     PortConfig,
 )
 
-SWARM_KEYS = ("mode", "placement", "labels", "update_config", "rollback_config", "endpoint_mode")
-"""The keys of `deploy` that only a swarm acts on."""
 _ONE_NODE = re.compile(r"node\.(hostname|id)==[^|]+")
-_ONE_SHOT_NAME = re.compile(
-    r"(?i)(?<![a-z])(?:(?:db)?migrat(?:e|or|ions?)|seed(?:er)?|init(?:db|ializer?)?|setup|bootstrap"
-    r"|fixtures|flyway|liquibase|collectstatic|create(?:_?buckets?|db)?)(?![a-z])"
-)
-_ONE_SHOT_PROGRAMS = frozenset({"true", "echo", "chown", "chmod", "mkdir", "cp"})
-_SERVER_WORD = re.compile(
-    r"(?i)(?<![a-z])(?:worker|celery|sidekiq|scheduler|beat|crond?|queue|consumer|listener|bot"
-    r"|agent|daemon|exporter|proxy|serve|(?:run)?server|infinity|tail|while|watch)s?(?![a-z])"
-)
-_SERVER_PROGRAM = re.compile(r"postgres|mysql|mariadb|mongo|redis|nginx|fpm")
 
 
 @dataclass(frozen=True)
@@ -123,20 +111,6 @@ class Project:
         )
 
     @cached_property
-    def used(self) -> set[str]:
-        """The swarm-wide names of the services that another one depends on or names."""
-        users: dict[str, set[str]] = {}
-        for service in self.services.values():
-            for word in (*service.words, *(one.service for one in service.spec.depends_on)):
-                users.setdefault(word, set()).add(service.name)
-        return {
-            service.spec.name
-            for service in self.services.values()
-            for name in (service.name, service.spec.name, service.spec.container_name)
-            if any(user != service.name for user in users.get(name, ()))
-        }
-
-    @cached_property
     def name_owners(self) -> dict[tuple[str, str], set[str]]:
         """(network, DNS name) -> the services that have this name or alias there."""
         owners: dict[tuple[str, str], set[str]] = {}
@@ -192,14 +166,6 @@ def _health_check(service: Service, project: Project) -> Iterator[Finding]:
         yield service.finding("healthcheck", codes.HEALTH_CHECK_ENFORCED)
 
 
-def _writable_layer(service: Service, project: Project) -> Iterator[Finding]:
-    container = service.container
-    restarts = service.spec.task.restart.condition != RESTART_CONDITION_NONE
-    has_state = container.read_only or container.mounts
-    if service.section.has("restart") and restarts and not has_state and not project.is_for_swarm:
-        yield service.finding("restart", codes.WRITABLE_LAYER_RESET)
-
-
 def _postgres_data(service: Service, _project: Project) -> Iterator[Finding]:
     """The image's own VOLUME covers only the default directory."""
     path = PurePosixPath(service.container.environment.get("PGDATA", ""))
@@ -212,35 +178,6 @@ def _finished_service(service: Service, project: Project) -> Iterator[Finding]:
     is_final = service.spec.task.restart.condition == RESTART_CONDITION_NONE
     if is_final and service.section.has("restart") and not project.is_for_swarm:
         yield service.finding("restart", codes.NOT_RUN_AGAIN, service=service.spec.name)
-
-
-def _one_shot_service(service: Service, project: Project) -> Iterator[Finding]:
-    """Whether a command ends is known only at run time, so this is a guess from the file."""
-    spec, deploy = service.spec, service.section.section("deploy")
-    has_policy = service.section.has("restart") or (deploy and deploy.has("restart_policy"))
-    runs_once = spec.task.restart.condition == RESTART_CONDITION_NONE
-    is_job = spec.WhichOneof("mode") in JOB_MODES
-    has_ports = spec.endpoint.ports or spec.endpoint.loopback_ports
-    if has_policy or runs_once or is_job or has_ports or service.container.health_check.test:
-        return
-    if _ONE_SHOT_NAME.search(service.name) or _may_be_script(service, project):
-        yield service.finding("restart", codes.RESTARTED_AFTER_SUCCESS)
-
-
-def _may_be_script(service: Service, project: Project) -> bool:
-    """Return whether a service without ports runs its own code, and nothing suggests a server."""
-    container, has = service.container, service.section.has
-    command = (*container.command, *container.args)
-    program = command[0] if command and not command[0].startswith("-") else container.image
-    if PurePosixPath(program).name in _ONE_SHOT_PROGRAMS:
-        return True
-    is_routed = any(label.startswith("traefik.") for label in container.labels)
-    if project.is_for_swarm or service.spec.name in project.used or has("expose") or is_routed:
-        return False
-    if not (command or has("build") or service.spec.depends_on) or container.tty:
-        return False
-    texts = (service.name, container.image, *command)
-    return not (_SERVER_PROGRAM.search(program) or any(map(_SERVER_WORD.search, texts)))
 
 
 def _shared_network_namespace(service: Service, project: Project) -> Iterator[Finding]:
@@ -409,10 +346,8 @@ def _memory_reservation(service: Service, _project: Project) -> Iterator[Finding
 
 CHECKS: Sequence[Callable[[Service, Project], Iterator[Finding]]] = (
     _health_check,
-    _writable_layer,
     _postgres_data,
     _finished_service,
-    _one_shot_service,
     _shared_network_namespace,
     _ambiguous_links,
     _generated_names,

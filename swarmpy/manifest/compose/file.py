@@ -37,7 +37,7 @@ from swarmpy.manifest.compose.service.container_names import (
 from swarmpy.manifest.compose.service.dependencies import (
     apply_links,
     check_dependencies,
-    default_awaited_restart_policy,
+    default_restart_policy,
 )
 from swarmpy.manifest.compose.service.jobs import read_job
 from swarmpy.manifest.compose.service.service import read_service
@@ -184,7 +184,7 @@ def read_stack(file: Reader, context: Context) -> StackSpec:
     for name, profiles in inactive.items():
         _warn_inactive(sections[name], profiles, context)
         del specs[name], sections[name]
-    default_awaited_restart_policy(specs, sections)
+    default_restart_policy(specs, sections)
     check_addresses(specs, networks.specs, sections)
     services = {name: Service(name, spec, sections[name]) for name, spec in specs.items()}
     warn_of_differences(Project(context.stack, services, networks.specs, declarations))

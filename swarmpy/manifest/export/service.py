@@ -10,7 +10,13 @@ from swarmpy.core.scheduler.score import STRATEGIES
 from swarmpy.core.scheduler.taint import EFFECTS
 from swarmpy.manifest.compose.service.cron import POLICIES
 from swarmpy.manifest.compose.service.dependencies import CONDITIONS as DEPENDENCY_CONDITIONS
-from swarmpy.manifest.compose.service.deploy import ACTIONS, CONDITIONS, ENDPOINT_MODES, ORDERS
+from swarmpy.manifest.compose.service.deploy import (
+    ACTIONS,
+    CONDITIONS,
+    ENDPOINT_MODES,
+    ORDERS,
+    SWARM_KEYS,
+)
 from swarmpy.manifest.compose.service.extension import OPERATORS
 from swarmpy.manifest.compose.service.pods import RESTARTS
 from swarmpy.manifest.compose.service.ports import MODES
@@ -76,6 +82,9 @@ def export_service(spec: ServiceSpec, short: ShortName) -> tuple[dict[str, Any],
             }
         ),
     }
+    has_policy = any(deploy[key] for key in ("restart_policy", *SWARM_KEYS))
+    needs_restart_key = not (take(rest, "may_be_script") or has_policy)
+    needs_restart_key &= spec.HasField("replicated")
     platforms = [f"{item.os}/{item.architecture}" for item in take(placement, "platforms")]
     if len(platforms) > 1:
         missing.append(f"{name}.task.placement.platforms")
@@ -96,6 +105,7 @@ def export_service(spec: ServiceSpec, short: ShortName) -> tuple[dict[str, Any],
     keys |= non_empty(
         {
             "container_name": take(rest, "container_name"),
+            "restart": "always" if needs_restart_key else "",
             "ports": [*map(_port, (*endpoint.ports, *endpoint.loopback_ports) if endpoint else ())],
             "networks": _networks(take(task, "networks"), short),
             "depends_on": {

@@ -32,6 +32,7 @@ from requests.exceptions import RequestException, Timeout
 from swarmpy.concurrency.task_group import shielded, uninterrupted
 from swarmpy.errors import EngineUnavailable, SwarmPyError, TaskRefused
 from swarmpy.runtime.docker.repeated_errors import RepeatedErrors
+from swarmpy.runtime.docker.takeovers import Takeovers
 from swarmpy.runtime.engine_address import engine_address
 from swarmpy.runtime.id_mapping import UNMAPPED, IdMapping, engine_mapping
 from swarmpy.security.private_cas import default_context
@@ -53,9 +54,21 @@ class _DirectClient(APIClient):
     It ignores proxy variables and .netrc, also for the request that its constructor sends.
     """
 
-    def __init__(self, base_url: str, **options: Any) -> None:
+    def __init__(self, base_url: str, takeovers: Takeovers | None = None, **options: Any) -> None:
         self._tls_context = engine_tls(base_url)
+        self._takeovers = takeovers or Takeovers()
         super().__init__(base_url, **options)
+
+    def containers(self, *args: Any, **options: Any) -> list[Any]:
+        listed: list[Any] = super().containers(*args, **options)
+        for container in listed:
+            self._takeovers.amend_labels(container["Id"], container.get("Labels"))
+        return listed
+
+    def inspect_container(self, container: Any) -> Any:
+        inspected = super().inspect_container(container)
+        self._takeovers.amend_inspection(inspected)
+        return inspected
 
     def mount(self, prefix: str, adapter: BaseAdapter) -> None:
         if isinstance(adapter, UnixHTTPAdapter):
@@ -254,8 +267,14 @@ def engine_tls(url: str) -> ssl.SSLContext | None:
 class Engine:
     """A client for one Docker Engine. It connects on first use."""
 
-    def __init__(self, docker_host: str | None, errors: RepeatedErrors | None = None) -> None:
+    def __init__(
+        self,
+        docker_host: str | None,
+        errors: RepeatedErrors | None = None,
+        takeovers: Takeovers | None = None,
+    ) -> None:
         """`docker_host` is as for `engine_address`. `errors` records each `call` and `change`."""
+        self.takeovers = takeovers or Takeovers()
         self._errors = errors
         self.url = engine_address(docker_host)
         self.is_local = self.url.startswith("unix://")
@@ -278,7 +297,10 @@ class Engine:
             if self._client is None:
                 threads = MAX_CONCURRENT_CALLS + MAX_CONCURRENT_REMOVALS + MAX_CONCURRENT_PULLS
                 self._client = _open_client(
-                    self.url, timeout=CALL_TIMEOUT_S, max_pool_size=threads + 2
+                    self.url,
+                    takeovers=self.takeovers,
+                    timeout=CALL_TIMEOUT_S,
+                    max_pool_size=threads + 2,
                 )
             return self._client
 

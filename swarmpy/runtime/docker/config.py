@@ -139,6 +139,8 @@ TASK_LABEL = "swarmpy.task"
 SERVICE_LABEL = "swarmpy.service"
 SERVICE_ID_LABEL = "com.docker.swarm.service.id"
 TASK_NAME_LABEL = "com.docker.swarm.task.name"
+FIRST_TASK_LABEL = "com.docker.swarm.task.id"
+"""Unlike TASK_LABEL, it is not amended when another task takes the container over."""
 SLOT_LABEL = "swarmpy.slot"
 FALLBACK_PORT_LABEL = "swarmpy.fallback_port"
 PORTS_LABEL = "swarmpy.ports"
@@ -288,7 +290,7 @@ def swarm_labels(task: Task, node_id: str) -> dict[str, str]:
         SERVICE_ID_LABEL: task.service_id,
         "com.docker.swarm.service.name": task.service_name,
         "com.docker.swarm.task": "",
-        "com.docker.swarm.task.id": task.id,
+        FIRST_TASK_LABEL: task.id,
         TASK_NAME_LABEL: container_name(task),
     } | ({STACK_LABEL: task.stack_name} if task.stack_name else {})
 

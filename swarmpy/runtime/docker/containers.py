@@ -35,7 +35,7 @@ from swarmpy.errors import EngineUnavailable, TaskRefused
 from swarmpy.interfaces import Clock, Dependencies, NameServer
 from swarmpy.pb.objects_pb2 import Task
 from swarmpy.pb.specs_pb2 import ContainerSpec
-from swarmpy.runtime.docker import selinux
+from swarmpy.runtime.docker import reuse, selinux
 from swarmpy.runtime.docker.anonymous_volumes.engine import (
     DockerVolumeEngine,
     find_targets,
@@ -433,6 +433,7 @@ class Containers:
         return False
 
     async def _start(self, inspected: Json) -> Json:
+        reuse.link_files(self._files, inspected)
         if not (_stack_sources(inspected) and self._engine.is_local):
             return await self._start_unchecked(inspected)
         async with self._mounting:
@@ -478,6 +479,9 @@ class Containers:
             await self._pod_volumes.remove(task_id)
             await self._pods.remove_volumes(task_id)
         self.remove_files(task_id)
+        if self._engine.takeovers.earlier_task_ids(task_id):
+            reuse.remove_dangling_links(self._files)
+            await self._engine.takeovers.forget(task_id)
 
     def remove_files(self, task_id: str) -> None:
         remove_trees(self._files / task_id)
@@ -600,7 +604,7 @@ class Containers:
                 selinux.label_mounts, plan.body["HostConfig"], task, self._files
             )
         if spec is None:
-            created_id = await self._create(task, name, plan, [])
+            created_id = await self._reuse_or_create(task, name, plan, [])
         else:
             created_id = await self._create_in_slot(task, name, plan, dependencies)
         if created_id is None:
@@ -632,7 +636,39 @@ class Containers:
             task, name, targets, dependencies.concurrent_task_ids
         ) as inherited:
             mount_inherited(plan.body, inherited.volumes)
-            return await self._create(task, name, plan, inherited.warnings)
+            return await self._reuse_or_create(task, name, plan, inherited.warnings)
+
+    async def _reuse_or_create(
+        self, task: Task, name: str, plan: ContainerPlan, warnings: list[str]
+    ) -> str | None:
+        """Like `_create`, but take over the container that the task names, if it still fits."""
+        kept = await self._kept_container(task.reuses.task_id, name)
+        if kept is None or kept["State"]["Running"]:
+            return await self._create(task, name, plan, warnings)
+        sandbox_id = (await self.ids(task.id)).get(SANDBOX, "")
+        if changed := reuse.difference(kept, plan, sandbox_id):
+            warnings.append(
+                f"it has a new container, because its {changed} has changed; the files outside its "
+                f"volumes are in container {kept['Id'][:12]}"
+            )
+            return await self._create(task, name, plan, warnings)
+        container_id: str = kept["Id"]
+        if kept["Name"] != f"/{plan.name}":
+            await self._engine.call(
+                "rename a container", lambda c: c.rename(container_id, plan.name)
+            )
+        await self._engine.takeovers.add(kept, name, task.id, int(self._clock.now() * 1000))
+        self._forget(kept["Config"]["Labels"][TASK_LABEL], name)
+        (await self._container_ids()).setdefault(task.id, {})[name] = container_id
+        return container_id
+
+    async def _kept_container(self, task_id: str, name: str) -> Json | None:
+        """Inspect the container of an earlier task, also if another task has had it since."""
+        tenure = self._engine.takeovers.tenure(task_id, name)
+        container_id = tenure.container_id if tenure else (await self.ids(task_id)).get(name)
+        if container_id is None:
+            return None
+        return await self._engine.call("inspect a container", lambda c: inspect(c, container_id))
 
     async def _create(
         self, task: Task, name: str, plan: ContainerPlan, warnings: list[str]

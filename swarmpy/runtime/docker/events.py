@@ -151,6 +151,7 @@ class EventWatch:
 
     def _handle(self, event: dict[str, Any]) -> None:
         attributes = event["Actor"]["Attributes"]
+        self._engine.takeovers.amend_labels(event["Actor"].get("ID", ""), attributes)
         if event["Action"] == "oom" and (loop := self._loop):
             kill = attributes.get(TASK_LABEL, ""), event["Actor"]["ID"], event["timeNano"] // 10**6
             record = partial(self._record_memory_kill, *kill)

@@ -5,6 +5,7 @@ Source: https://docs.docker.com/reference/api/engine/version/v1.41/#operation/Co
 
 import asyncio
 import struct
+from collections import deque
 from collections.abc import AsyncGenerator, Iterator
 from contextlib import aclosing
 from datetime import datetime
@@ -14,6 +15,7 @@ from urllib.parse import urlencode
 from swarmpy.errors import EngineUnavailable, SwarmPyError, TaskRefused
 from swarmpy.pb.dispatcher_pb2 import LogLine, LogOptions
 from swarmpy.runtime.docker.client import CHUNK_BYTES, open_stream
+from swarmpy.runtime.docker.takeovers import Tenure
 
 HEADER_BYTES = 8
 STDERR = 2
@@ -130,6 +132,30 @@ async def read_runs(
         async with aclosing(read_logs(url, run_id, selected, tty=tty)) as lines:
             async for line in lines:
                 yield line
+
+
+async def read_between(
+    url: str, tenure: Tenure, options: LogOptions, *, tty: bool
+) -> AsyncGenerator[LogLine]:
+    """Like `read_logs`, for the lines of one of the tasks that have run in a container."""
+    selected = LogOptions()
+    selected.CopyFrom(options)
+    selected.since_ms = max(options.since_ms, tenure.since_ms)
+    last: deque[LogLine] = deque(maxlen=max(options.tail, 0))
+    if tenure.until_ms:
+        selected.follow = False
+    if tenure.until_ms and options.tail >= 0:
+        selected.tail = -1  # the engine would count from the end of all lines
+    async with aclosing(read_logs(url, tenure.container_id, selected, tty=tty)) as lines:
+        async for line in lines:
+            if 0 < tenure.until_ms <= line.at_ms:
+                break
+            if selected.tail == options.tail:
+                yield line
+            else:
+                last.append(line)
+    for line in last:
+        yield line
 
 
 async def _read(reader: asyncio.StreamReader) -> bytes:

@@ -62,7 +62,7 @@ from swarmpy.runtime.docker.exec import attach, exec_body, kill_exec, run_exec
 from swarmpy.runtime.docker.exits import ExitCauses, parse_time_s
 from swarmpy.runtime.docker.foreign_containers import ForeignContainers
 from swarmpy.runtime.docker.images.store import DockerImageStore
-from swarmpy.runtime.docker.logs import parse_timestamp_ms, read_logs, read_runs
+from swarmpy.runtime.docker.logs import parse_timestamp_ms, read_between, read_logs, read_runs
 from swarmpy.runtime.docker.mounts import (
     compose_volumes,
     find_mount_conflicts,
@@ -81,6 +81,7 @@ from swarmpy.runtime.docker.state import (
     was_started,
 )
 from swarmpy.runtime.docker.storage import EngineStorage
+from swarmpy.runtime.docker.takeovers import Takeovers
 from swarmpy.runtime.docker.usage import UsageSampler
 from swarmpy.runtime.docker.volume_directories import EngineVolumeDirectories
 from swarmpy.runtime.docker.volumes import (
@@ -130,7 +131,7 @@ class DockerRuntime:
         self._node_id = node_id
         self._clock = clock
         self._errors = RepeatedErrors(clock.monotonic)
-        self._engine = Engine(docker_host, self._errors)
+        self._engine = Engine(docker_host, self._errors, Takeovers(directory / "takeovers.json"))
         self._containers = Containers(self._engine, node_id, address, directory, clock, dns_server)
         self._storage = EngineStorage(self._engine, node_id, self._containers.pull_records, clock)
         self.image_store = DockerImageStore(self._engine)
@@ -450,7 +451,8 @@ class DockerRuntime:
 
     async def remove(self, task_id: str) -> None:
         if self.before_remove is not None:
-            await self.before_remove(task_id)
+            with_logs = (task_id, *self._engine.takeovers.earlier_task_ids(task_id))
+            await asyncio.gather(*map(self.before_remove, with_logs))
         await self._containers.remove(task_id)
         self._pauses.forget(task_id)
         self._exits.forget(task_id)
@@ -540,13 +542,22 @@ class DockerRuntime:
     # --- logs, usage and exec
 
     async def logs(self, task_id: str, options: LogOptions) -> AsyncGenerator[LogLine]:
-        inspected = await self._containers.inspect_existing(task_id, options.container)
+        url, tenure = self._engine.url, self._engine.takeovers.tenure(task_id, options.container)
+        if tenure is None:
+            inspected = await self._containers.inspect_existing(task_id, options.container)
+        else:
+            container_id = tenure.container_id
+            inspected = await self._engine.call(
+                "inspect a container", lambda client: client.inspect_container(container_id)
+            )
         name = inspected["Config"]["Labels"].get(CONTAINER_LABEL, "")
         tty = bool(inspected["Config"]["Tty"])
-        earlier = await self._containers.replaced_ids(inspected)
-        async with aclosing(
-            read_runs(self._engine.url, next(iter(earlier), ""), inspected["Id"], options, tty=tty)
-        ) as lines:
+        if tenure is None:
+            earlier = next(iter(await self._containers.replaced_ids(inspected)), "")
+            found = read_runs(url, earlier, inspected["Id"], options, tty=tty)
+        else:
+            found = read_between(url, tenure, options, tty=tty)
+        async with aclosing(found) as lines:
             async for line in lines:
                 line.task_id, line.node_id, line.container = task_id, self._node_id, name
                 yield line

@@ -24,6 +24,7 @@ from swarmpy.runtime.docker.config import (
     TASK_LABEL,
 )
 from swarmpy.runtime.docker.pod.pods import CONTAINER_LABEL
+from swarmpy.runtime.docker.takeovers import NEVER
 
 SAMPLE_TIMEOUT_S = 10.0
 """An engine samples once a second."""
@@ -67,7 +68,6 @@ def _stats_error(_: int, message: str) -> EngineUnavailable:
     return EngineUnavailable(f"could not read statistics: {message}")
 
 
-NEVER = "0001-01-01"
 """The date of Go's zero time."""
 HOST_KERNEL_RUNTIMES = ("runc", "crun", "nvidia", "youki")
 HEALTH_OUTPUT_MAX_CHARS = 200

@@ -417,7 +417,7 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
             "replicated global replicated_job global_job stateful bare task update rollback "
             "endpoint job revisions_kept autoscale depends_on disruption no_resolve_image "
             "replace_unhealthy container_dependencies engine_names wait_for_node_s"
-            " no_container_reuse"
+            " no_container_reuse may_be_script"
         ),
         "UnhealthyPolicy": "wait_s never immediately",
         "StackSpec": (

@@ -16,7 +16,8 @@ from collections.abc import Iterable, Sequence
 
 from swarmpy.core.model.binds import sources_only_on
 from swarmpy.core.model.pod import all_containers
-from swarmpy.core.model.service import is_bare, is_job, runs_to_completion
+from swarmpy.core.model.service import runs_once
+from swarmpy.core.model.task import has_listened
 from swarmpy.core.model.volumes import (
     bound_path,
     data_kind,
@@ -70,11 +71,6 @@ def offline_restart_ban(task: Task, service: Service, volumes: Iterable[Volume])
     return "other nodes may share its host path, and it may be replaced on one of them"
 
 
-def runs_once(service: Service) -> bool:
-    """Return whether this is a job, a bare task or a migration."""
-    return is_job(service) or is_bare(service) or runs_to_completion(service)
-
-
 def _may_be_shared(volume: Volume) -> bool:
     is_local = data_kind(volume).is_host_path or volume.spec.options.get("type") == "tmpfs"
     return has_external_storage(volume) and not (is_local or bound_path(volume.spec))
@@ -110,13 +106,19 @@ def may_restart_offline(task: Task) -> bool:
     return task.HasField("offline_restart_ban") and not task.offline_restart_ban
 
 
+def is_script(task: Task, status: TaskStatus) -> bool:
+    """Return whether exit code 0 completes an assigned task, whatever its restart condition."""
+    return task.may_be_script and not has_listened(task, status)
+
+
 def record_exit(
     task: Task, status: TaskStatus, run_id: str, reason: str, *, failed: bool, now_ms: int
 ) -> OfflineRestarts | None:
     """Return the record of a run's exit; None if the restart policy allows no further restart."""
     policy, before = task.spec.restart, status.offline_restarts
     attempts_ms = [] if status.host_shutdown else [*task.previous.attempts_ms, *before.attempts_ms]
-    is_complete = not failed and policy.condition != RESTART_CONDITION_ANY
+    may_complete = is_script(task, status) or policy.condition != RESTART_CONDITION_ANY
+    is_complete = may_complete and not failed
     if is_complete or policy_refusal(policy, attempts_ms, now_ms):
         return None
     started_ms = before.restarted_at_ms or status.started_at_ms or now_ms

@@ -1,13 +1,15 @@
-"""Decides when a task starts again in its own container after its host or its engine has restarted.
+"""Decides when a task starts again in its own container after a reboot, and judges trials.
 
     container  runs ── interrupted │ boot, a leader's full assignments │ starts ── ready ── 60 s ──
     task       RUNNING ────────────  unready ──────────────────────────  on trial ─────────────────│
 
 As with Docker Compose, the files outside its volumes are then still there. They can also keep it
-from starting, as a stale pid file does. A task that fails on trial is therefore replaced, whatever
-its exit code, and that uses up no restart attempt. The new container has no trial.
+from starting, as a stale pid file does. The task fails its trial if it exits, or if the node stops
+it for its health check or its ports. That uses up no restart attempt. The exit and the start are
+recorded as those of a restart without a leader (offline_restart.py).
 
-The exit and the start are recorded as those of a restart without a leader (offline_restart.py).
+After a crash or a stop, the leader puts a new task on trial (orchestrator/kept_containers.py). Its
+exits are ordinary ones, which the leader counts.
 """
 
 from dataclasses import replace
@@ -20,39 +22,20 @@ from swarmpy.core.container.port_readiness import (
     keep_waiting,
     listen_limit_ms,
 )
-from swarmpy.core.container.restarts.offline_restart import runs_once
 from swarmpy.core.container.state import Container, Exit, Listeners
 from swarmpy.core.container.step import ObservedState, should_stop
 from swarmpy.core.findings.causes import coded, set_message
 from swarmpy.core.health.decision import DATA_WAIT_MS
-from swarmpy.core.model.service import (
-    PROBATION_MS,
-    SETTLED_ROLLOUT_STATES,
-    is_from_compose,
-)
 from swarmpy.core.orchestrator.restart import BACKOFF_RESET_MS
 from swarmpy.core.storage.model import writes_data
 from swarmpy.pb.causes_pb2 import CAUSE_INTERRUPTED
-from swarmpy.pb.objects_pb2 import OfflineRestarts, Service, Task, TaskStatus
+from swarmpy.pb.objects_pb2 import OfflineRestarts, Task, TaskStatus
 from swarmpy.pb.types_pb2 import (
     TASK_STATE_COMPLETE,
     TASK_STATE_FAILED,
     TASK_STATE_RUNNING,
+    TASK_STATE_STARTING,
 )
-
-
-def reuse_from_ms(service: Service) -> int | None:
-    """Return from when the containers of a service's current version may be reused; None: never.
-
-    The rules of an update and its probation judge whole tasks, so reuse begins after those.
-    """
-    if not is_from_compose(service) or runs_once(service) or service.spec.no_container_reuse:
-        return None
-    if service.rollout.state not in SETTLED_ROLLOUT_STATES:
-        return None
-    if not service.rollout.completed_at_ms:
-        return 0  # it has had no update
-    return service.rollout.completed_at_ms + PROBATION_MS
 
 
 def may_reuse(task: Task, observed: ObservedState, now_ms: int) -> bool:
@@ -73,13 +56,14 @@ def was_interrupted(ended: Exit) -> bool:
 def has_passed_trial(task: Task, status: TaskStatus, now_ms: int) -> bool:
     """Return whether a reused container has stayed ready. A check that never passed is ignored."""
     is_unhealthy = status.failing_checks and task.health_rule.version_was_healthy
-    if status.unready or is_unhealthy or status.offline_restarts.closed_ports:
+    is_ready = status.started_at_ms and not status.unready
+    if not is_ready or is_unhealthy or status.offline_restarts.closed_ports:
         return False
-    return now_ms - status.readiness_since_ms >= BACKOFF_RESET_MS
+    return now_ms - max(status.readiness_since_ms, status.started_at_ms) >= BACKOFF_RESET_MS
 
 
 def begin_trial(record: OfflineRestarts, before: TaskStatus) -> None:
-    """Mark the record of a restart. `before` is the status of the interrupted run."""
+    """Mark the record of a restart. `before` is the status of the previous run."""
     listening = before.listening
     ports = listening.open_ports if listening.awaited_ports else listening.other_ports
     record.is_on_trial = True
@@ -106,7 +90,7 @@ def check_earlier_ports(
     # Ports that no route or published port names are a guess, which any sign of life overrides.
     if not closed or (not task.awaited_ports and (has_any or container.healthy)):
         return replace(check, has_earlier_ports=True)
-    waited_ms = now_ms - record.restarted_at_ms
+    waited_ms = now_ms - _run_start_ms(status, now_ms)
     limit_ms = listen_limit_ms(status.listening, has_started=False)
     if writes_data(task):
         limit_ms = DATA_WAIT_MS
@@ -116,6 +100,13 @@ def check_earlier_ports(
     if has_any:
         return replace(check, next_s=check.next_s or LATE_POLL_S)
     return replace(keep_waiting(waited_ms), closed_ports=closed)
+
+
+def _run_start_ms(status: TaskStatus, now_ms: int) -> int:
+    """Return when the current run of a running container began."""
+    if status.state < TASK_STATE_STARTING:
+        return now_ms
+    return status.offline_restarts.restarted_at_ms or status.started_at_ms or status.since_ms
 
 
 def fail_trial(status: TaskStatus, reason: str, now_ms: int) -> None:

@@ -11,26 +11,15 @@ HEALTH_CHECK_ENFORCED = _detail(
     "{objects}: a starting container gets no traffic, and an unhealthy one can be replaced",
     "to keep it running, set x-swarmpy.replace_unhealthy: never",
 )
-WRITABLE_LAYER_RESET = _detail(
-    "WritableLayerReset",
-    "{objects}: a crash or an update creates a new container, without the files that the old one "
-    "wrote",
-    "keep them in a volume",
-)
 PGDATA_OUTSIDE_VOLUME = warning(
     "PgdataOutsideVolume",
-    "{objects}: a crash or an update creates a new container, without the files in PGDATA",
+    "{objects}: an update or a move creates a new container, without the files in PGDATA",
     "keep them in a volume",
 )
 NOT_RUN_AGAIN = _detail(
     "NotRunAgain",
     "{objects}: once it has completed, deploying it unchanged does not run it again",
     "run swarmpy service update --force {service}",
-)
-RESTARTED_AFTER_SUCCESS = _detail(
-    "RestartedAfterSuccess",
-    "{objects}: the service is restarted even after exit code 0",
-    'set restart: "no" to run it once, or restart: always if it keeps running',
 )
 CONTAINER_NAME_ONLY_DNS = _detail(
     "ContainerNameOnlyDns",

@@ -119,6 +119,8 @@ REASONS: Final = {one.code: one for one in (
         "but [listens](../guides/published-ports.md#when-a-task-gets-traffic) on none of the "
         "ports to which they lead, or lacks one that its predecessor had.",
         stage_of="TasksFailing"),
+    Reason("ServiceCompleted", "warning", "A service without `restart` has exited with code 0 "
+        "and [stays stopped](deployment-rules.md#restarts), although it used to be restarted."),
     Reason("MigrationUndone", "warning", "A restore or failover has taken the data back to "
         "before this [migration](../guides/releases.md#migrations). Deploy again."),
     Reason("RemovalWaiting", "warning", "A service that its file no longer has "

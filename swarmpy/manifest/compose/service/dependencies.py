@@ -5,6 +5,7 @@ from graphlib import CycleError, TopologicalSorter
 
 from swarmpy.manifest.compose.context import Context
 from swarmpy.manifest.compose.service.container_names import SERVICE_PREFIX, unknown_container
+from swarmpy.manifest.compose.service.deploy import SWARM_KEYS
 from swarmpy.manifest.problems import suggest_name
 from swarmpy.manifest.reader import EXTENSION, Reader, as_text
 from swarmpy.manifest.tree import SequenceNode
@@ -108,12 +109,13 @@ def _read_external_links(service: Reader) -> Iterator[tuple[str, str]]:
             service.problems.warn(item.place, path, what)
 
 
-def default_awaited_restart_policy(
+def default_restart_policy(
     specs: Mapping[str, ServiceSpec], sections: Mapping[str, Reader]
 ) -> None:
-    """Default to no restart, as Compose does, for services whose completion others wait for.
+    """Let services without a restart policy run once where their author expects that.
 
-    Both mappings are keyed by the names in the file.
+    One whose completion others wait for is never restarted. Any other may be a script, unless it
+    was written for a swarm. Both mappings are keyed by the names in the file.
     """
     awaited = {
         dependency.service
@@ -123,9 +125,12 @@ def default_awaited_restart_policy(
     }
     for name, spec in specs.items():
         deploy = sections[name].section("deploy")
-        has_policy = sections[name].has("restart") or (deploy and deploy.has("restart_policy"))
-        if spec.name in awaited and not has_policy:
+        if sections[name].has("restart") or (deploy and deploy.has("restart_policy")):
+            continue
+        if spec.name in awaited:
             spec.task.restart.condition = RESTART_CONDITION_NONE
+        elif spec.HasField("replicated"):
+            spec.may_be_script = not (deploy and any(map(deploy.has, SWARM_KEYS)))
 
 
 def apply_links(specs: Mapping[str, ServiceSpec], sections: Mapping[str, Reader]) -> None:

@@ -97,6 +97,8 @@ ACTIONS = {
 ORDERS = {"stop-first": UPDATE_ORDER_STOP_FIRST, "start-first": UPDATE_ORDER_START_FIRST}
 JOB_MODES = {"replicated_job", "global_job"}
 """The values of ServiceSpec.mode for jobs."""
+SWARM_KEYS = ("mode", "placement", "labels", "update_config", "rollback_config", "endpoint_mode")
+"""The keys of `deploy` that only a swarm acts on."""
 ENDPOINT_MODES = {"vip": ENDPOINT_MODE_VIRTUAL_ADDRESS, "dnsrr": ENDPOINT_MODE_DNS}
 
 

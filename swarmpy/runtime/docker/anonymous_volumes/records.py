@@ -10,7 +10,7 @@ import structlog
 
 from swarmpy.core.model.volumes import GENERATED_NAME
 from swarmpy.runtime.docker.config import Json
-from swarmpy.runtime.docker.images.records import replace_json
+from swarmpy.runtime.json_file import replace_json
 from swarmpy.runtime.storage.anonymous_volumes import VolumeRecord
 
 log = structlog.get_logger()

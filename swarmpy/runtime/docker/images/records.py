@@ -6,7 +6,6 @@ removed, and every namespace may run it.
 """
 
 import json
-import os
 import threading
 from collections.abc import Collection, Iterable
 from dataclasses import asdict, dataclass, replace
@@ -15,6 +14,7 @@ from pathlib import Path
 import structlog
 
 from swarmpy.interfaces import Clock
+from swarmpy.runtime.json_file import replace_json
 
 log = structlog.get_logger()
 
@@ -102,17 +102,6 @@ class PullRecords:
             log.warning("image_records_not_saved", path=str(self._path), error=str(error))
         else:
             self._saved_at_s = self._clock.now()
-
-
-def replace_json(path: Path, content: object) -> None:
-    """Replace a file atomically. Raises OSError."""
-    temporary = path.with_suffix(".new")
-    path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
-    with temporary.open("w") as file:
-        json.dump(content, file, sort_keys=True)
-        file.flush()
-        os.fsync(file.fileno())
-    temporary.replace(path)
 
 
 def _decode(data: bytes) -> dict[str, PullRecord]:

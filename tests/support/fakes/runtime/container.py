@@ -73,8 +73,23 @@ class FakeContainer:
     _warnings: tuple[str, ...] = field(default=(), init=False)
     _id_suffix: str = field(default="", init=False)
 
+    _image_settings: Mapping[str, str] | None = field(default=None, init=False)
+    """The same as `_settings`, unless a test has scripted this container alone."""
+    task_ids: list[str] = field(default_factory=list, init=False)
+    """The tasks that have had it, oldest first."""
+
     def __post_init__(self) -> None:
         self._configure({})
+        self.task_ids.append(self.task.id)
+
+    def _move_to(self, planned: FakeContainer) -> None:
+        """Take the place of a container that a later task would get."""
+        self.task, self.spec, self.ports = planned.task, planned.spec, planned.ports
+        self.task_ids.append(self.task.id)
+        self.started_at, self.ended_at, self.exit, self.runs = None, math.inf, None, 0
+        if self._settings is self._image_settings:
+            self._image_settings = planned._settings
+            self._configure(planned._settings)
 
     def _configure(self, settings: Mapping[str, str]) -> None:
         """Apply the settings of the image. Another mount at a path replaces the image's VOLUME."""
@@ -143,7 +158,7 @@ class FakeContainer:
         obstacle = self.label("check_obstacle") if unhealthy else ""
         return Container(
             task_id=self.task.id,
-            container_id=f"fake-{self.task.id}{self.name and '-'}{self.name}{self._id_suffix}",
+            container_id=f"fake-{self.task_ids[0]}{self.name and '-'}{self.name}{self._id_suffix}",
             running=running,
             exit=self.exit if self.started_at is not None and not running else None,
             healthy=healthy,

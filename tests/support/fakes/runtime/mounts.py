@@ -173,9 +173,16 @@ class FakeMounts:
         async with self.anonymous_volumes.creating(
             fake.task, fake.name, find_targets, concurrent_ids
         ) as inherited:
+            if fake in self._containers:
+                return  # it was taken over
             names = {path: inherited.volumes.get(path) or self._new_volume() for path in targets}
             self._containers[fake] = ContainerStorage(self._clock.now(), names)
             fake._warnings = tuple(inherited.warnings)
+
+    def has_volumes(self, fakes, task):
+        """Return whether containers mount the anonymous volumes that a task names."""
+        mounted = {name for fake in fakes for name in self._containers[fake].anonymous.values()}
+        return set(task.anonymous_volumes.values()) <= {*mounted, ""}
 
     def start(self, fake: FakeContainer) -> None:
         """Mount a container's storage. Raises TaskRefused if a host path is missing."""

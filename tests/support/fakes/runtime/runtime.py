@@ -17,6 +17,7 @@ from collections.abc import (
     Sequence,
 )
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from copy import copy
 from dataclasses import replace
 from functools import partial
 
@@ -94,6 +95,8 @@ class FakeRuntime(EngineState):
             self, host_paths, self.volume_data, node_id, clock, self._check_available
         )
         self._ports = FakePorts()
+        self._earlier_runs = {}
+        """The containers of tasks as they were when another task took them over."""
         self.pauses: Counter[str] = Counter()
         """Pause count per task id."""
         self._pauses = Pauses(self._hold, self._volumes_of)
@@ -232,11 +235,30 @@ class FakeRuntime(EngineState):
             self._mounts.check_sources(fake)
             await self._mounts.check_required(task, fake.spec)
         self.volume_data.create_for(task, needs.volumes)
+        if await self._take_over(task, needs, created):
+            return
         self._containers.update({(task.id, fake.name): fake for fake in created})
         self.prepared[task.id] = needs
         self.made[task.id] = task
         for fake in created:
             await self._mounts.create(fake, needs.concurrent_task_ids)
+
+    async def _take_over(self, task, needs, planned):
+        """Move the exited containers that a task names to it. Return whether there are any."""
+        kept = [x for x in self._containers.values() if task.reuses.task_id in x.task_ids]
+        if not kept or any(fake.is_running(self._clock.monotonic()) for fake in kept):
+            return False
+        if kept[0].task.addresses != task.addresses or not self._mounts.has_volumes(kept, task):
+            return False
+        self.prepared.pop(kept[0].task.id, None)
+        self.prepared[task.id], self.made[task.id] = needs, task
+        for fake, new in zip(kept, planned, strict=True):
+            self._earlier_runs[fake.task.id, fake.name] = copy(fake)
+            self._containers[task.id, fake.name] = self._containers.pop((fake.task.id, fake.name))
+            fake._move_to(new)
+        for fake in kept:
+            await self._mounts.create(fake, needs.concurrent_task_ids)
+        return True
 
     async def ensure_images(self, task: Task, needs: Dependencies) -> None:
         self._check_available()
@@ -451,7 +473,9 @@ class FakeRuntime(EngineState):
             await self._mounts.anonymous_volumes.remove_all()
 
     async def logs(self, task_id: str, options: LogOptions) -> AsyncGenerator[LogLine]:
-        container, at_ms = self._require(task_id, options.container), int(self._clock.now() * 1000)
+        earlier = self._earlier_runs.get((task_id, options.container))
+        container = earlier or self._require(task_id, options.container)
+        at_ms = int(self._clock.now() * 1000)
         origin = LogLine(task_id=task_id, node_id=self._node_id, at_ms=at_ms)
         for line in container.printed(options):
             line.MergeFrom(origin)
@@ -570,7 +594,8 @@ class FakeRuntime(EngineState):
             for index, spec in enumerate([*task.spec.containers, *task.spec.init_containers])
         ]
         for fake in created:
-            fake._configure(self.settings_of(fake.spec))
+            fake._image_settings = self.settings_of(fake.spec)
+            fake._configure(fake._image_settings)
         return created
 
     async def _start_container(self, task_id: str, name: str) -> None:
