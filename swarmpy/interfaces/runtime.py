@@ -40,7 +40,7 @@ from swarmpy.pb.objects_pb2 import (
     Volume,
 )
 from swarmpy.pb.specs_pb2 import ConfigSpec, SecretSpec
-from swarmpy.pb.storage_pb2 import DataFacts, NodeStorage
+from swarmpy.pb.storage_pb2 import DataFacts, EngineOptions, NodeStorage
 from swarmpy.pb.types_pb2 import FileReference
 
 
@@ -60,6 +60,8 @@ class StoredVolume:
     """Its data is a directory of the engine: it has no driver and no driver options."""
     is_subvolume: bool = False
     """Its data is in a pool, whatever `Volume.storage` says. It then counts as local."""
+    options: EngineOptions | None = field(default=None, compare=False)
+    """None in a pool, and if the runtime has no drivers."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -148,6 +150,19 @@ class DataBaseline(Protocol):
         """
 
 
+class WrittenSources(Protocol):
+    """Remembers on which disks the host paths are that tasks write to."""
+
+    async def check(self, paths: Sequence[str]) -> dict[str, str]:
+        """Return the paths that may not have their data, each with why. Record the others."""
+
+    async def refresh(self) -> None:
+        """Record the files of the checked paths that had none."""
+
+    async def accept(self, path: str) -> bool:
+        """Record what is at and below a path now. Return whether `check` had refused any of it."""
+
+
 class Runtime(Protocol):
     """Runs the containers of tasks.
 
@@ -166,6 +181,9 @@ class Runtime(Protocol):
     @property
     def volume_snapshots(self) -> VolumeSnapshots:
         """The snapshots of those that are stored in btrfs subvolumes."""
+
+    @property
+    def written_sources(self) -> WrittenSources: ...
 
     async def describe(self) -> NodeDescription:
         """Describe the engine and its host.

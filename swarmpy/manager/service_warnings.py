@@ -30,7 +30,7 @@ from swarmpy.core.storage.changed_data import describe_changes
 from swarmpy.core.storage.changes import programs_of
 from swarmpy.core.storage.model import Location, data_of, written_keys
 from swarmpy.core.storage.sharing import concurrent_writers, second_writers
-from swarmpy.core.storage.volumes.binding import concurrency
+from swarmpy.core.storage.volumes.binding import concurrency, expects_copies_per_node
 from swarmpy.core.update.strategies import starts_first
 from swarmpy.manager.auth.admission import RPC
 from swarmpy.manager.queries.volumes import unretained_volumes, volume_finder
@@ -66,7 +66,7 @@ def warn_of_service_changes(tx: Transaction) -> None:
         _warn_of_exposed_ports(tx, old, new, removed)
         if old is None or old.spec.task != new.spec.task:
             tasks = tx.view.tasks.by("service_id", new.id)
-            if rules_of(new.spec).is_docker and concurrency(new):
+            if expects_copies_per_node(new) and concurrency(new):
                 _warn_of_unbound_data(tx, new, find)
             serving = list(filter(is_serving, tasks))
             if serving and not (is_job(new) or runs_to_completion(new)):
@@ -183,7 +183,7 @@ def _restores(revision: Revision, failed: Service, new: Service) -> bool:
 
 
 def _warn_of_unbound_data(tx: Transaction, service: Service, find: VolumeLookup) -> None:
-    """The volumes and host paths of the Docker API keep Swarm's model: they bind no task."""
+    """Several replicas from the Docker API keep Swarm's model: their data binds no task."""
     name, task, stored = service.spec.name, service.spec.task, volume_finder(tx.view)
     keys = [
         data.key

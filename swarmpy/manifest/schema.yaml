@@ -238,7 +238,8 @@ x-swarmpy closed - SwarmPy's settings for this stack:
   backup boolean|closed - Backs up the stack's volumes and project directories:
     <<: *backup
     before_deploy: enum(upgrade,always,never) - Which deployments first make a restore point. The default, upgrade, means those that change a pulled image.
-    paths: text[] - Other host paths to include. It needs an administrator.
+    exclude: text[] - The host paths, project directories and external volumes to leave out.
+    paths: text[] - Host paths to include although another stack writes to them too. It needs an administrator.
   accept open[] - Risks that this version of the file takes on purpose. A refused deployment prints the entry, which also has the risk's facts:
     code: text - The code of the risk.
     object: text - The service, volume or other object that it applies to.

@@ -1149,6 +1149,7 @@ class StackBackup(_message.Message):
 
     POLICY_FIELD_NUMBER: _builtins.int
     PATHS_FIELD_NUMBER: _builtins.int
+    EXCLUDE_FIELD_NUMBER: _builtins.int
     BEFORE_DEPLOY_FIELD_NUMBER: _builtins.int
     before_deploy: Global___BeforeDeploy.ValueType
     @_builtins.property
@@ -1157,18 +1158,23 @@ class StackBackup(_message.Message):
 
     @_builtins.property
     def paths(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """other host paths that the stack writes to"""
+        """host paths that it covers although another stack writes to them too"""
+
+    @_builtins.property
+    def exclude(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """host paths, project directories and external volumes"""
 
     def __init__(
         self,
         *,
         policy: Global___BackupPolicy | None = ...,
         paths: _abc.Iterable[_builtins.str] | None = ...,
+        exclude: _abc.Iterable[_builtins.str] | None = ...,
         before_deploy: Global___BeforeDeploy.ValueType = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["policy", b"policy"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["before_deploy", b"before_deploy", "paths", b"paths", "policy", b"policy"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["before_deploy", b"before_deploy", "exclude", b"exclude", "paths", b"paths", "policy", b"policy"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

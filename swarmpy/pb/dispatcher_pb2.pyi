@@ -371,6 +371,26 @@ class VolumeInventory(_message.Message):
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
+    @_typing.final
+    class OtherOptionsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     VOLUME_IDS_FIELD_NUMBER: _builtins.int
     IDENTITIES_FIELD_NUMBER: _builtins.int
     USED_ELSEWHERE_FIELD_NUMBER: _builtins.int
@@ -378,6 +398,7 @@ class VolumeInventory(_message.Message):
     EXTERNAL_STORAGE_FIELD_NUMBER: _builtins.int
     SUBVOLUMES_FIELD_NUMBER: _builtins.int
     ANONYMOUS_FIELD_NUMBER: _builtins.int
+    OTHER_OPTIONS_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def volume_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
@@ -404,6 +425,10 @@ class VolumeInventory(_message.Message):
     def anonymous(self) -> _containers.RepeatedCompositeFieldContainer[Global___AnonymousVolumeReport]:
         """their identities are in `identities`"""
 
+    @_builtins.property
+    def other_options(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """volume id -> as in Volume, of the assigned ones"""
+
     def __init__(
         self,
         *,
@@ -414,10 +439,11 @@ class VolumeInventory(_message.Message):
         external_storage: _abc.Iterable[_builtins.str] | None = ...,
         subvolumes: _abc.Iterable[_builtins.str] | None = ...,
         anonymous: _abc.Iterable[Global___AnonymousVolumeReport] | None = ...,
+        other_options: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["anonymous", b"anonymous", "expected", b"expected", "external_storage", b"external_storage", "identities", b"identities", "subvolumes", b"subvolumes", "used_elsewhere", b"used_elsewhere", "volume_ids", b"volume_ids"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["anonymous", b"anonymous", "expected", b"expected", "external_storage", b"external_storage", "identities", b"identities", "other_options", b"other_options", "subvolumes", b"subvolumes", "used_elsewhere", b"used_elsewhere", "volume_ids", b"volume_ids"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -2211,6 +2211,26 @@ class TaskStatus(_message.Message):
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
+    @_typing.final
+    class ChangedSourcesEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     STATE_FIELD_NUMBER: _builtins.int
     SINCE_MS_FIELD_NUMBER: _builtins.int
     MESSAGE_FIELD_NUMBER: _builtins.int
@@ -2231,6 +2251,7 @@ class TaskStatus(_message.Message):
     WARNING_CAUSES_FIELD_NUMBER: _builtins.int
     VOLUME_IDENTITIES_FIELD_NUMBER: _builtins.int
     VOLUME_ERROR_FIELD_NUMBER: _builtins.int
+    CHANGED_SOURCES_FIELD_NUMBER: _builtins.int
     HAS_ANONYMOUS_VOLUMES_FIELD_NUMBER: _builtins.int
     OFFLINE_RESTARTS_FIELD_NUMBER: _builtins.int
     LOOPBACK_TARGETS_FIELD_NUMBER: _builtins.int
@@ -2306,6 +2327,10 @@ class TaskStatus(_message.Message):
         """engine name -> identity, of its bound volumes"""
 
     @_builtins.property
+    def changed_sources(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """Host path -> why it may not be the one with the data, such as a disk that is not mounted"""
+
+    @_builtins.property
     def offline_restarts(self) -> Global___OfflineRestarts:
         """unset unless it has restarted in place, or will"""
 
@@ -2350,6 +2375,7 @@ class TaskStatus(_message.Message):
         warning_causes: _abc.Mapping[_builtins.str, _causes_pb2.Cause.ValueType] | None = ...,
         volume_identities: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         volume_error: _builtins.str = ...,
+        changed_sources: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         has_anonymous_volumes: _builtins.bool = ...,
         offline_restarts: Global___OfflineRestarts | None = ...,
         loopback_targets: _abc.Iterable[_types_pb2.PortBinding] | None = ...,
@@ -2366,7 +2392,7 @@ class TaskStatus(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["data_changes", b"data_changes", "listening", b"listening", "offline_restarts", b"offline_restarts"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["accepted_at_ms", b"accepted_at_ms", "cause", b"cause", "check_time_s", b"check_time_s", "container_id", b"container_id", "containers", b"containers", "data_changes", b"data_changes", "data_check", b"data_check", "error", b"error", "exit_code", b"exit_code", "exited", b"exited", "failing_checks", b"failing_checks", "has_anonymous_volumes", b"has_anonymous_volumes", "has_health_check", b"has_health_check", "host_shutdown", b"host_shutdown", "image_digests", b"image_digests", "listening", b"listening", "loopback_targets", b"loopback_targets", "may_be_migrating", b"may_be_migrating", "memory_kill_container", b"memory_kill_container", "memory_kill_ms", b"memory_kill_ms", "message", b"message", "offline_restarts", b"offline_restarts", "ports", b"ports", "readiness_since_ms", b"readiness_since_ms", "sandbox_id", b"sandbox_id", "since_ms", b"since_ms", "started_at_ms", b"started_at_ms", "state", b"state", "unready", b"unready", "volume_error", b"volume_error", "volume_identities", b"volume_identities", "warning_causes", b"warning_causes", "warnings", b"warnings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["accepted_at_ms", b"accepted_at_ms", "cause", b"cause", "changed_sources", b"changed_sources", "check_time_s", b"check_time_s", "container_id", b"container_id", "containers", b"containers", "data_changes", b"data_changes", "data_check", b"data_check", "error", b"error", "exit_code", b"exit_code", "exited", b"exited", "failing_checks", b"failing_checks", "has_anonymous_volumes", b"has_anonymous_volumes", "has_health_check", b"has_health_check", "host_shutdown", b"host_shutdown", "image_digests", b"image_digests", "listening", b"listening", "loopback_targets", b"loopback_targets", "may_be_migrating", b"may_be_migrating", "memory_kill_container", b"memory_kill_container", "memory_kill_ms", b"memory_kill_ms", "message", b"message", "offline_restarts", b"offline_restarts", "ports", b"ports", "readiness_since_ms", b"readiness_since_ms", "sandbox_id", b"sandbox_id", "since_ms", b"since_ms", "started_at_ms", b"started_at_ms", "state", b"state", "unready", b"unready", "volume_error", b"volume_error", "volume_identities", b"volume_identities", "warning_causes", b"warning_causes", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -4364,7 +4390,7 @@ class Stack(_message.Message):
     def backup(self) -> _backups_pb2.StackBackup: ...
     @_builtins.property
     def backup_directories(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """the host paths that `backup` covers"""
+        """the host paths and external volumes that `backup` covers"""
 
     @_builtins.property
     def backup_status(self) -> _backups_pb2.BackupStatus:
@@ -4643,6 +4669,26 @@ class Volume(_message.Message):
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
+    @_typing.final
+    class OtherOptionsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     ID_FIELD_NUMBER: _builtins.int
     VERSION_FIELD_NUMBER: _builtins.int
     CREATED_AT_MS_FIELD_NUMBER: _builtins.int
@@ -4683,6 +4729,8 @@ class Volume(_message.Message):
     ORIGIN_STACK_FIELD_NUMBER: _builtins.int
     TASK_HOSTNAMES_FIELD_NUMBER: _builtins.int
     LAST_IMAGES_FIELD_NUMBER: _builtins.int
+    OTHER_OPTIONS_FIELD_NUMBER: _builtins.int
+    BACKUP_STACK_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     version: _builtins.int
     created_at_ms: _builtins.int
@@ -4721,6 +4769,8 @@ class Volume(_message.Message):
     """Its namespace while `stack_id` matches no stack: the name of its removed stack, or of the stack
     whose snapshot it was created from.
     """
+    backup_stack: _builtins.str
+    """the stack whose backup setting this external volume has"""
     @_builtins.property
     def spec(self) -> _specs_pb2.VolumeSpec: ...
     @_builtins.property
@@ -4787,6 +4837,10 @@ class Volume(_message.Message):
     def last_images(self) -> _containers.MessageMap[_builtins.str, Global___LastImages]:
         """by the name of a removed service that mounted it"""
 
+    @_builtins.property
+    def other_options(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """Node id -> how its engine's volume differs from the driver and options in the spec"""
+
     def __init__(
         self,
         *,
@@ -4830,10 +4884,12 @@ class Volume(_message.Message):
         origin_stack: _builtins.str = ...,
         task_hostnames: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         last_images: _abc.Mapping[_builtins.str, Global___LastImages] | None = ...,
+        other_options: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        backup_stack: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["anonymous", b"anonymous", "backup", b"backup", "claim", b"claim", "copy_check", b"copy_check", "hold", b"hold", "host_path", b"host_path", "last_restore", b"last_restore", "move", b"move", "restore", b"restore", "spec", b"spec", "standby", b"standby"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["anonymous", b"anonymous", "backup", b"backup", "binding", b"binding", "candidate_node_ids", b"candidate_node_ids", "claim", b"claim", "confirmed_at_ms", b"confirmed_at_ms", "copies", b"copies", "copy_check", b"copy_check", "created_at_ms", b"created_at_ms", "discarded_identities", b"discarded_identities", "engine_name", b"engine_name", "found_engine_names", b"found_engine_names", "found_identities", b"found_identities", "has_sub_paths", b"has_sub_paths", "hold", b"hold", "host_path", b"host_path", "id", b"id", "identity", b"identity", "implicit", b"implicit", "last_images", b"last_images", "last_restore", b"last_restore", "made_like", b"made_like", "missing", b"missing", "missing_cause", b"missing_cause", "move", b"move", "node_ids", b"node_ids", "origin_stack", b"origin_stack", "removing", b"removing", "restore", b"restore", "rewinds", b"rewinds", "service_id", b"service_id", "slot", b"slot", "spec", b"spec", "stack_id", b"stack_id", "standalone", b"standalone", "standby", b"standby", "storage", b"storage", "task_hostnames", b"task_hostnames", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["anonymous", b"anonymous", "backup", b"backup", "backup_stack", b"backup_stack", "binding", b"binding", "candidate_node_ids", b"candidate_node_ids", "claim", b"claim", "confirmed_at_ms", b"confirmed_at_ms", "copies", b"copies", "copy_check", b"copy_check", "created_at_ms", b"created_at_ms", "discarded_identities", b"discarded_identities", "engine_name", b"engine_name", "found_engine_names", b"found_engine_names", "found_identities", b"found_identities", "has_sub_paths", b"has_sub_paths", "hold", b"hold", "host_path", b"host_path", "id", b"id", "identity", b"identity", "implicit", b"implicit", "last_images", b"last_images", "last_restore", b"last_restore", "made_like", b"made_like", "missing", b"missing", "missing_cause", b"missing_cause", "move", b"move", "node_ids", b"node_ids", "origin_stack", b"origin_stack", "other_options", b"other_options", "removing", b"removing", "restore", b"restore", "rewinds", b"rewinds", "service_id", b"service_id", "slot", b"slot", "spec", b"spec", "stack_id", b"stack_id", "standalone", b"standalone", "standby", b"standby", "storage", b"storage", "task_hostnames", b"task_hostnames", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

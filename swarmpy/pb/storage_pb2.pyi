@@ -257,6 +257,7 @@ class StorageRequest(_message.Message):
     MEASURE_DATA_FIELD_NUMBER: _builtins.int
     MEASURE_VOLUMES_FIELD_NUMBER: _builtins.int
     SURVEY_FIELD_NUMBER: _builtins.int
+    ACCEPT_SOURCE_FIELD_NUMBER: _builtins.int
     LIST_POOLS_FIELD_NUMBER: _builtins.int
     REMOVE_POOL_FIELD_NUMBER: _builtins.int
     INSPECT_IMAGES_FIELD_NUMBER: _builtins.int
@@ -264,6 +265,8 @@ class StorageRequest(_message.Message):
     id: _builtins.str
     measure: _builtins.bool
     """also determine sizes, which reads every volume and writable layer"""
+    accept_source: _builtins.str
+    """a host path whose tasks may start on what it has now"""
     list_pools: _builtins.bool
     image_namespace: _builtins.str
     """the one that would run them"""
@@ -310,6 +313,7 @@ class StorageRequest(_message.Message):
         measure_data: _abc.Iterable[_builtins.str] | None = ...,
         measure_volumes: _abc.Iterable[_volume_sizes_pb2.SizeQuery] | None = ...,
         survey: _abc.Iterable[_builtins.str] | None = ...,
+        accept_source: _builtins.str = ...,
         list_pools: _builtins.bool = ...,
         remove_pool: Global___StoredPool | None = ...,
         inspect_images: _abc.Iterable[_builtins.str] | None = ...,
@@ -317,7 +321,7 @@ class StorageRequest(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["remove_pool", b"remove_pool"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["compare_files", b"compare_files", "create_paths", b"create_paths", "id", b"id", "image_namespace", b"image_namespace", "inspect_images", b"inspect_images", "inspect_paths", b"inspect_paths", "list_pools", b"list_pools", "measure", b"measure", "measure_data", b"measure_data", "measure_volumes", b"measure_volumes", "remove_image_ids", b"remove_image_ids", "remove_pool", b"remove_pool", "remove_task_ids", b"remove_task_ids", "survey", b"survey"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["accept_source", b"accept_source", "compare_files", b"compare_files", "create_paths", b"create_paths", "id", b"id", "image_namespace", b"image_namespace", "inspect_images", b"inspect_images", "inspect_paths", b"inspect_paths", "list_pools", b"list_pools", "measure", b"measure", "measure_data", b"measure_data", "measure_volumes", b"measure_volumes", "remove_image_ids", b"remove_image_ids", "remove_pool", b"remove_pool", "remove_task_ids", b"remove_task_ids", "survey", b"survey"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -357,6 +361,7 @@ class DataFacts(_message.Message):
     WRITERS_FIELD_NUMBER: _builtins.int
     COMPOSE_VOLUMES_FIELD_NUMBER: _builtins.int
     ONLY_DIRECTORIES_FIELD_NUMBER: _builtins.int
+    OPTIONS_FIELD_NUMBER: _builtins.int
     state: _binds_pb2.PathState.ValueType
     shared: _builtins.bool
     """it is, or would be created, on a network file system or by a volume driver"""
@@ -376,6 +381,10 @@ class DataFacts(_message.Message):
     def compose_volumes(self) -> _containers.RepeatedCompositeFieldContainer[Global___ComposeVolume]:
         """of the projects in writers"""
 
+    @_builtins.property
+    def options(self) -> Global___EngineOptions:
+        """of a volume; unset in a pool, and before release 0.8"""
+
     def __init__(
         self,
         *,
@@ -387,14 +396,60 @@ class DataFacts(_message.Message):
         writers: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         compose_volumes: _abc.Iterable[Global___ComposeVolume] | None = ...,
         only_directories: _builtins.bool = ...,
+        options: Global___EngineOptions | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["options", b"options"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["compose_volumes", b"compose_volumes", "fingerprint", b"fingerprint", "identity", b"identity", "only_directories", b"only_directories", "shared", b"shared", "special", b"special", "state", b"state", "writers", b"writers"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["compose_volumes", b"compose_volumes", "fingerprint", b"fingerprint", "identity", b"identity", "only_directories", b"only_directories", "options", b"options", "shared", b"shared", "special", b"special", "state", b"state", "writers", b"writers"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___DataFacts: _TypeAlias = DataFacts  # noqa: Y015
+
+@_typing.final
+class EngineOptions(_message.Message):
+    """What an engine has created a volume with. It ignores those that a later container asks for."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class OptionsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    DRIVER_FIELD_NUMBER: _builtins.int
+    OPTIONS_FIELD_NUMBER: _builtins.int
+    driver: _builtins.str
+    @_builtins.property
+    def options(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
+    def __init__(
+        self,
+        *,
+        driver: _builtins.str = ...,
+        options: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["driver", b"driver", "options", b"options"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___EngineOptions: _TypeAlias = EngineOptions  # noqa: Y015
 
 @_typing.final
 class ComposeVolume(_message.Message):
@@ -545,6 +600,7 @@ class StorageReport(_message.Message):
     DATA_BYTES_FIELD_NUMBER: _builtins.int
     VOLUME_SIZES_FIELD_NUMBER: _builtins.int
     SURVEY_FIELD_NUMBER: _builtins.int
+    HAS_ACCEPTED_SOURCE_FIELD_NUMBER: _builtins.int
     POOLS_FIELD_NUMBER: _builtins.int
     IMAGE_DIGESTS_FIELD_NUMBER: _builtins.int
     request_id: _builtins.str
@@ -552,6 +608,8 @@ class StorageReport(_message.Message):
     """the time limit ended the removal early"""
     data_bytes: _builtins.int
     """what measure_data occupies; less if the node ran out of time"""
+    has_accepted_source: _builtins.bool
+    """for accept_source: its tasks had to wait"""
     @_builtins.property
     def storage(self) -> Global___NodeStorage:
         """unset after a removal, and if the engine failed"""
@@ -598,12 +656,13 @@ class StorageReport(_message.Message):
         data_bytes: _builtins.int = ...,
         volume_sizes: _abc.Mapping[_builtins.str, _volume_sizes_pb2.VolumeSize] | None = ...,
         survey: _abc.Mapping[_builtins.str, Global___DataFacts] | None = ...,
+        has_accepted_source: _builtins.bool = ...,
         pools: _abc.Iterable[Global___StoredPool] | None = ...,
         image_digests: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["storage", b"storage"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["compared_files", b"compared_files", "data_bytes", b"data_bytes", "errors", b"errors", "image_digests", b"image_digests", "incomplete", b"incomplete", "paths", b"paths", "pools", b"pools", "removed_image_ids", b"removed_image_ids", "removed_task_ids", b"removed_task_ids", "request_id", b"request_id", "storage", b"storage", "survey", b"survey", "volume_sizes", b"volume_sizes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["compared_files", b"compared_files", "data_bytes", b"data_bytes", "errors", b"errors", "has_accepted_source", b"has_accepted_source", "image_digests", b"image_digests", "incomplete", b"incomplete", "paths", b"paths", "pools", b"pools", "removed_image_ids", b"removed_image_ids", "removed_task_ids", b"removed_task_ids", "request_id", b"request_id", "storage", b"storage", "survey", b"survey", "volume_sizes", b"volume_sizes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

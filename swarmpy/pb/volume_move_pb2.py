@@ -25,7 +25,7 @@ _sym_db = _symbol_database.Default()
 from swarmpy.pb import standby_pb2 as swarmpy_dot_pb_dot_standby__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1cswarmpy/pb/volume_move.proto\x12\nswarmpy.v1\x1a\x18swarmpy/pb/standby.proto\"e\n\nVolumeHold\x12\x10\n\x08owner_id\x18\x01 \x01(\t\x12\x0f\n\x07purpose\x18\x02 \x01(\t\x12\x15\n\rexpires_at_ms\x18\x03 \x01(\x03\x12\x0f\n\x07node_id\x18\x04 \x01(\t\x12\x0c\n\x04live\x18\x05 \x01(\x08\"\xa1\x04\n\nVolumeMove\x12\n\n\x02id\x18\x01 \x01(\t\x12\x12\n\nvolume_ids\x18\x02 \x03(\t\x12\x14\n\x0cvolume_names\x18\x03 \x03(\t\x12\x16\n\x0esource_node_id\x18\x04 \x01(\t\x12\x16\n\x0etarget_node_id\x18\x05 \x01(\t\x12$\n\x05phase\x18\x06 \x01(\x0e\x32\x15.swarmpy.v1.MovePhase\x12\x16\n\x0ephase_complete\x18\x07 \x01(\x08\x12\x15\n\rstarted_at_ms\x18\x08 \x01(\x03\x12\x18\n\x10progressed_at_ms\x18\t \x01(\x03\x12\x15\n\rstopped_at_ms\x18\n \x01(\x03\x12\x16\n\x0eswitched_at_ms\x18\x0b \x01(\x03\x12\x12\n\ndata_bytes\x18\x0c \x01(\x04\x12\x12\n\nsent_bytes\x18\r \x01(\x04\x12\x15\n\rinterruptions\x18\x0e \x01(\r\x12\x13\n\x0bservice_ids\x18\x0f \x03(\t\x12\r\n\x05\x65rror\x18\x10 \x01(\t\x12\x0e\n\x06remedy\x18\x11 \x01(\t\x12\x13\n\x0b\x65rror_class\x18\x12 \x01(\t\x12\x17\n\x0fsource_hostname\x18\x13 \x01(\t\x12\x17\n\x0ftarget_hostname\x18\x14 \x01(\t\x12#\n\x04kind\x18\xe0\x03 \x01(\x0e\x32\x14.swarmpy.v1.MoveKind\x12\x17\n\x0esnapshot_at_ms\x18\xe1\x03 \x01(\x03\x12\x17\n\x0ehas_host_paths\x18\x87\x0b \x01(\x08\"\x90\x02\n\nVolumeCopy\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x10\n\x08hostname\x18\x02 \x01(\t\x12\x0f\n\x07move_id\x18\x03 \x01(\t\x12$\n\x05state\x18\x04 \x01(\x0e\x32\x15.swarmpy.v1.CopyState\x12\x12\n\nhas_volume\x18\x05 \x01(\x08\x12\x11\n\x08identity\x18\x96\x01 \x01(\t\x12\x11\n\x08in_place\x18\x97\x01 \x01(\x08\x12\x14\n\x0b\x65ngine_name\x18\xe0\x03 \x01(\t\x12+\n\x07storage\x18\xe1\x03 \x01(\x0e\x32\x19.swarmpy.v1.VolumeStorage\x12\x15\n\x0c\x66rom_standby\x18\xe2\x03 \x01(\x08\x12\x14\n\x0bsnapshot_id\x18\xe3\x03 \x01(\t\"\xbd\x01\n\tCopyCheck\x12\x18\n\x10\x61waited_node_ids\x18\x01 \x03(\t\x12\x44\n\x10known_identities\x18\x02 \x03(\x0b\x32*.swarmpy.v1.CopyCheck.KnownIdentitiesEntry\x12\x18\n\x10removed_hostname\x18\x03 \x01(\t\x1a\x36\n\x14KnownIdentitiesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"O\n\x11MoveVolumeRequest\x12\x0e\n\x06volume\x18\x01 \x01(\t\x12\x0c\n\x04node\x18\x02 \x01(\t\x12\r\n\x05\x66orce\x18\x03 \x01(\x08\x12\r\n\x05\x61void\x18\x04 \x03(\t\"6\n\x15\x46\x61iloverVolumeRequest\x12\x0e\n\x06volume\x18\x01 \x01(\t\x12\r\n\x05\x66orce\x18\x02 \x01(\x08\")\n\x17\x43\x61ncelVolumeMoveRequest\x12\x0e\n\x06volume\x18\x01 \x01(\t\"n\n\x0cSyncProgress\x12\x12\n\ndata_bytes\x18\x01 \x01(\x04\x12\x12\n\nsent_bytes\x18\x02 \x01(\x04\x12\x10\n\x08\x63omplete\x18\x03 \x01(\x08\x12\x11\n\x08identity\x18\x96\x01 \x01(\t\x12\x11\n\x08location\x18\x97\x01 \x01(\x0c*\x88\x02\n\tMovePhase\x12\x1a\n\x16MOVE_PHASE_UNSPECIFIED\x10\x00\x12\x16\n\x12MOVE_PHASE_COPYING\x10\x01\x12\x17\n\x13MOVE_PHASE_STOPPING\x10\x02\x12\x16\n\x12MOVE_PHASE_SYNCING\x10\x03\x12\x19\n\x15MOVE_PHASE_COMMITTING\x10\x04\x12\x17\n\x13MOVE_PHASE_STARTING\x10\x05\x12\x18\n\x14MOVE_PHASE_COMPLETED\x10\x06\x12\x15\n\x11MOVE_PHASE_FAILED\x10\x07\x12\x18\n\x14MOVE_PHASE_CANCELLED\x10\x08\x12\x17\n\x12MOVE_PHASE_FENCING\x10\xe0\x03*P\n\x08MoveKind\x12\x12\n\x0eMOVE_KIND_COPY\x10\x00\x12\x18\n\x14MOVE_KIND_CONVERSION\x10\x01\x12\x16\n\x12MOVE_KIND_FAILOVER\x10\x02*n\n\tCopyState\x12\x1a\n\x16\x43OPY_STATE_UNSPECIFIED\x10\x00\x12\x17\n\x13\x43OPY_STATE_INCOMING\x10\x01\x12\x13\n\x0f\x43OPY_STATE_KEPT\x10\x02\x12\x17\n\x13\x43OPY_STATE_OBSOLETE\x10\x03\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1cswarmpy/pb/volume_move.proto\x12\nswarmpy.v1\x1a\x18swarmpy/pb/standby.proto\"e\n\nVolumeHold\x12\x10\n\x08owner_id\x18\x01 \x01(\t\x12\x0f\n\x07purpose\x18\x02 \x01(\t\x12\x15\n\rexpires_at_ms\x18\x03 \x01(\x03\x12\x0f\n\x07node_id\x18\x04 \x01(\t\x12\x0c\n\x04live\x18\x05 \x01(\x08\"\xa1\x04\n\nVolumeMove\x12\n\n\x02id\x18\x01 \x01(\t\x12\x12\n\nvolume_ids\x18\x02 \x03(\t\x12\x14\n\x0cvolume_names\x18\x03 \x03(\t\x12\x16\n\x0esource_node_id\x18\x04 \x01(\t\x12\x16\n\x0etarget_node_id\x18\x05 \x01(\t\x12$\n\x05phase\x18\x06 \x01(\x0e\x32\x15.swarmpy.v1.MovePhase\x12\x16\n\x0ephase_complete\x18\x07 \x01(\x08\x12\x15\n\rstarted_at_ms\x18\x08 \x01(\x03\x12\x18\n\x10progressed_at_ms\x18\t \x01(\x03\x12\x15\n\rstopped_at_ms\x18\n \x01(\x03\x12\x16\n\x0eswitched_at_ms\x18\x0b \x01(\x03\x12\x12\n\ndata_bytes\x18\x0c \x01(\x04\x12\x12\n\nsent_bytes\x18\r \x01(\x04\x12\x15\n\rinterruptions\x18\x0e \x01(\r\x12\x13\n\x0bservice_ids\x18\x0f \x03(\t\x12\r\n\x05\x65rror\x18\x10 \x01(\t\x12\x0e\n\x06remedy\x18\x11 \x01(\t\x12\x13\n\x0b\x65rror_class\x18\x12 \x01(\t\x12\x17\n\x0fsource_hostname\x18\x13 \x01(\t\x12\x17\n\x0ftarget_hostname\x18\x14 \x01(\t\x12#\n\x04kind\x18\xe0\x03 \x01(\x0e\x32\x14.swarmpy.v1.MoveKind\x12\x17\n\x0esnapshot_at_ms\x18\xe1\x03 \x01(\x03\x12\x17\n\x0ehas_host_paths\x18\x87\x0b \x01(\x08\"\x90\x02\n\nVolumeCopy\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x10\n\x08hostname\x18\x02 \x01(\t\x12\x0f\n\x07move_id\x18\x03 \x01(\t\x12$\n\x05state\x18\x04 \x01(\x0e\x32\x15.swarmpy.v1.CopyState\x12\x12\n\nhas_volume\x18\x05 \x01(\x08\x12\x11\n\x08identity\x18\x96\x01 \x01(\t\x12\x11\n\x08in_place\x18\x97\x01 \x01(\x08\x12\x14\n\x0b\x65ngine_name\x18\xe0\x03 \x01(\t\x12+\n\x07storage\x18\xe1\x03 \x01(\x0e\x32\x19.swarmpy.v1.VolumeStorage\x12\x15\n\x0c\x66rom_standby\x18\xe2\x03 \x01(\x08\x12\x14\n\x0bsnapshot_id\x18\xe3\x03 \x01(\t\"\xbe\x01\n\tCopyCheck\x12\x18\n\x10\x61waited_node_ids\x18\x01 \x03(\t\x12\x44\n\x10known_identities\x18\x02 \x03(\x0b\x32*.swarmpy.v1.CopyCheck.KnownIdentitiesEntry\x12\x19\n\x11removed_hostnames\x18\x03 \x03(\t\x1a\x36\n\x14KnownIdentitiesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"O\n\x11MoveVolumeRequest\x12\x0e\n\x06volume\x18\x01 \x01(\t\x12\x0c\n\x04node\x18\x02 \x01(\t\x12\r\n\x05\x66orce\x18\x03 \x01(\x08\x12\r\n\x05\x61void\x18\x04 \x03(\t\"6\n\x15\x46\x61iloverVolumeRequest\x12\x0e\n\x06volume\x18\x01 \x01(\t\x12\r\n\x05\x66orce\x18\x02 \x01(\x08\")\n\x17\x43\x61ncelVolumeMoveRequest\x12\x0e\n\x06volume\x18\x01 \x01(\t\"n\n\x0cSyncProgress\x12\x12\n\ndata_bytes\x18\x01 \x01(\x04\x12\x12\n\nsent_bytes\x18\x02 \x01(\x04\x12\x10\n\x08\x63omplete\x18\x03 \x01(\x08\x12\x11\n\x08identity\x18\x96\x01 \x01(\t\x12\x11\n\x08location\x18\x97\x01 \x01(\x0c*\x88\x02\n\tMovePhase\x12\x1a\n\x16MOVE_PHASE_UNSPECIFIED\x10\x00\x12\x16\n\x12MOVE_PHASE_COPYING\x10\x01\x12\x17\n\x13MOVE_PHASE_STOPPING\x10\x02\x12\x16\n\x12MOVE_PHASE_SYNCING\x10\x03\x12\x19\n\x15MOVE_PHASE_COMMITTING\x10\x04\x12\x17\n\x13MOVE_PHASE_STARTING\x10\x05\x12\x18\n\x14MOVE_PHASE_COMPLETED\x10\x06\x12\x15\n\x11MOVE_PHASE_FAILED\x10\x07\x12\x18\n\x14MOVE_PHASE_CANCELLED\x10\x08\x12\x17\n\x12MOVE_PHASE_FENCING\x10\xe0\x03*P\n\x08MoveKind\x12\x12\n\x0eMOVE_KIND_COPY\x10\x00\x12\x18\n\x14MOVE_KIND_CONVERSION\x10\x01\x12\x16\n\x12MOVE_KIND_FAILOVER\x10\x02*n\n\tCopyState\x12\x1a\n\x16\x43OPY_STATE_UNSPECIFIED\x10\x00\x12\x17\n\x13\x43OPY_STATE_INCOMING\x10\x01\x12\x13\n\x0f\x43OPY_STATE_KEPT\x10\x02\x12\x17\n\x13\x43OPY_STATE_OBSOLETE\x10\x03\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -34,12 +34,12 @@ if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_COPYCHECK_KNOWNIDENTITIESENTRY']._loaded_options = None
   _globals['_COPYCHECK_KNOWNIDENTITIESENTRY']._serialized_options = b'8\001'
-  _globals['_MOVEPHASE']._serialized_start=1481
-  _globals['_MOVEPHASE']._serialized_end=1745
-  _globals['_MOVEKIND']._serialized_start=1747
-  _globals['_MOVEKIND']._serialized_end=1827
-  _globals['_COPYSTATE']._serialized_start=1829
-  _globals['_COPYSTATE']._serialized_end=1939
+  _globals['_MOVEPHASE']._serialized_start=1482
+  _globals['_MOVEPHASE']._serialized_end=1746
+  _globals['_MOVEKIND']._serialized_start=1748
+  _globals['_MOVEKIND']._serialized_end=1828
+  _globals['_COPYSTATE']._serialized_start=1830
+  _globals['_COPYSTATE']._serialized_end=1940
   _globals['_VOLUMEHOLD']._serialized_start=70
   _globals['_VOLUMEHOLD']._serialized_end=171
   _globals['_VOLUMEMOVE']._serialized_start=174
@@ -47,15 +47,15 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_VOLUMECOPY']._serialized_start=722
   _globals['_VOLUMECOPY']._serialized_end=994
   _globals['_COPYCHECK']._serialized_start=997
-  _globals['_COPYCHECK']._serialized_end=1186
-  _globals['_COPYCHECK_KNOWNIDENTITIESENTRY']._serialized_start=1132
-  _globals['_COPYCHECK_KNOWNIDENTITIESENTRY']._serialized_end=1186
-  _globals['_MOVEVOLUMEREQUEST']._serialized_start=1188
-  _globals['_MOVEVOLUMEREQUEST']._serialized_end=1267
-  _globals['_FAILOVERVOLUMEREQUEST']._serialized_start=1269
-  _globals['_FAILOVERVOLUMEREQUEST']._serialized_end=1323
-  _globals['_CANCELVOLUMEMOVEREQUEST']._serialized_start=1325
-  _globals['_CANCELVOLUMEMOVEREQUEST']._serialized_end=1366
-  _globals['_SYNCPROGRESS']._serialized_start=1368
-  _globals['_SYNCPROGRESS']._serialized_end=1478
+  _globals['_COPYCHECK']._serialized_end=1187
+  _globals['_COPYCHECK_KNOWNIDENTITIESENTRY']._serialized_start=1133
+  _globals['_COPYCHECK_KNOWNIDENTITIESENTRY']._serialized_end=1187
+  _globals['_MOVEVOLUMEREQUEST']._serialized_start=1189
+  _globals['_MOVEVOLUMEREQUEST']._serialized_end=1268
+  _globals['_FAILOVERVOLUMEREQUEST']._serialized_start=1270
+  _globals['_FAILOVERVOLUMEREQUEST']._serialized_end=1324
+  _globals['_CANCELVOLUMEMOVEREQUEST']._serialized_start=1326
+  _globals['_CANCELVOLUMEMOVEREQUEST']._serialized_end=1367
+  _globals['_SYNCPROGRESS']._serialized_start=1369
+  _globals['_SYNCPROGRESS']._serialized_end=1479
 # @@protoc_insertion_point(module_scope)

@@ -341,9 +341,7 @@ class CopyCheck(_message.Message):
 
     AWAITED_NODE_IDS_FIELD_NUMBER: _builtins.int
     KNOWN_IDENTITIES_FIELD_NUMBER: _builtins.int
-    REMOVED_HOSTNAME_FIELD_NUMBER: _builtins.int
-    removed_hostname: _builtins.str
-    """a former manager that was its standby or the target of its move"""
+    REMOVED_HOSTNAMES_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def awaited_node_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """they have not reported their volumes yet"""
@@ -352,16 +350,20 @@ class CopyCheck(_message.Message):
     def known_identities(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
         """node id -> the copy that the backup lists; "": any"""
 
+    @_builtins.property
+    def removed_hostnames(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Former managers that have neither joined again nor been declared lost. 0.7 names only one."""
+
     def __init__(
         self,
         *,
         awaited_node_ids: _abc.Iterable[_builtins.str] | None = ...,
         known_identities: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
-        removed_hostname: _builtins.str = ...,
+        removed_hostnames: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["awaited_node_ids", b"awaited_node_ids", "known_identities", b"known_identities", "removed_hostname", b"removed_hostname"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["awaited_node_ids", b"awaited_node_ids", "known_identities", b"known_identities", "removed_hostnames", b"removed_hostnames"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -6,9 +6,6 @@ from pathlib import Path
 
 from swarmpy.interfaces import DiskSpace
 
-RESERVE_BYTES = 512 << 20
-"""The working files of a backup never take the last of a disk that tasks write to."""
-
 
 def disk_space(path: str) -> DiskSpace:
     """Return the size and free space of the file system that contains `path`. Raises OSError."""

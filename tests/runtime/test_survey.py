@@ -5,6 +5,7 @@ import os
 import pytest
 
 from swarmpy.pb.binds_pb2 import PATH_STATE_EMPTY, PATH_STATE_MISSING, PATH_STATE_PRESENT
+from swarmpy.pb.storage_pb2 import DataFacts
 from swarmpy.runtime.storage import survey
 
 MOUNTS = """\
@@ -40,7 +41,7 @@ async def test_the_facts_of_a_path_follow_links(tmp_path, monkeypatch):
     mounts.write_text(f"1 0 8:1 / / rw - ext4 a rw\n2 1 0:4 / {share} rw - cifs //a/b rw\n")
     monkeypatch.setattr(survey, "MOUNTS", mounts)
     paths = list(map(str, (share, link, link / "new", pipe, tmp_path)))
-    found = list((await survey.PathSurveyor().survey(paths)).values())
+    found = list((await survey.PathSurveyor(survey.path_facts, DataFacts).survey(paths)).values())
     assert [(one.state, one.shared, one.special) for one in found] == [
         (PATH_STATE_EMPTY, True, False),
         (PATH_STATE_EMPTY, True, False),

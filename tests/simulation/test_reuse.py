@@ -359,7 +359,7 @@ async def test_it_returns_to_its_container_if_a_new_one_fails_too(scene, how):
     await getattr(scene, how)()
     await scene.run_for(600)
     scene.script({})
-    await scene.run_for(65)
+    await scene.run_for(125)
     assert scene.running() == [container]
     assert [scene.reasons().count(x) for x in ("ContainerReplaced", "ContainerReturned")] == [1, 1]
 

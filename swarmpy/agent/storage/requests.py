@@ -32,6 +32,9 @@ async def serve_storage_request(
     is_query = request.survey or request.inspect_paths or request.measure_data
     if is_query or request.create_paths or request.compare_files:
         return await _serve_paths(runtime, request)
+    if request.accept_source:
+        has_accepted = await runtime.written_sources.accept(request.accept_source)
+        return StorageReport(request_id=request.id, has_accepted_source=has_accepted)
     if request.inspect_images:
         return await _serve_images(runtime, request)
     if request.list_pools or request.HasField("remove_pool"):

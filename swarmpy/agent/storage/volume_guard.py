@@ -1,7 +1,7 @@
 """Keeps a container from being created or started on a volume that has lost its data."""
 
 import asyncio
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Final
 
 import structlog
@@ -81,3 +81,20 @@ class VolumeGuard:
         if is_discarded and not found.startswith(EXTERNAL_IDENTITY):
             await self._runtime.remove_volume(volume, found)
             log.info("volume_removed", volume=volume.spec.name)
+
+
+async def check_sources(
+    runtime: Runtime, paths: Sequence[str], step: Step, status: TaskStatus, now_ms: int
+) -> Step:
+    """Like `VolumeGuard.check`, for the host paths that a task writes to."""
+    changes = await runtime.written_sources.check(paths)
+    if changes == dict(status.changed_sources):
+        return Wait(now_ms + RECHECK_MS) if changes else step
+    checked = TaskStatus()
+    checked.CopyFrom(status)
+    checked.changed_sources.clear()
+    checked.changed_sources.update(changes)
+    checked.message = checked.volume_error = "; ".join(
+        f"waiting for the disk of {path}, which {change}" for path, change in changes.items()
+    )
+    return Report(checked)

@@ -17,7 +17,7 @@ from swarmpy.agent.offline.gate import OfflineGate
 from swarmpy.agent.reporter import Reporter
 from swarmpy.agent.storage.leases.lazy import Leases
 from swarmpy.agent.storage.start_gate import StartGate
-from swarmpy.agent.storage.volume_guard import GUARDED_STEPS, VolumeGuard
+from swarmpy.agent.storage.volume_guard import GUARDED_STEPS, VolumeGuard, check_sources
 from swarmpy.agent.swarm_time import SwarmTime
 from swarmpy.agent.tasks.checkpoint import BASELINE_SUFFIX, TaskCheckpoints
 from swarmpy.agent.tasks.data_observer import DataObserver
@@ -58,6 +58,7 @@ from swarmpy.core.findings.causes import add_warnings
 from swarmpy.core.model.pod import SANDBOX, needs_sandbox
 from swarmpy.core.model.task import may_have_started
 from swarmpy.core.storage.model import written_targets
+from swarmpy.core.storage.written_sources import written_sources
 from swarmpy.interfaces import Clock, Runtime
 from swarmpy.interfaces.dataplane import ConnectionReader
 from swarmpy.pb.http_pb2 import TaskTraffic
@@ -155,6 +156,7 @@ class TaskRunner:
         """The task's files and networks are known to exist. A reboot loses them."""
         self._is_disk_failing = False
         self._was_reopened = False
+        self._has_checked_sources = False
         self._named: tuple[dict[str, str], set[str]] | None = None
         """The engine names and the running containers when names were last applied, if ever."""
         self._shutdown: asyncio.Event | None = None
@@ -278,7 +280,7 @@ class TaskRunner:
             watching: asyncio.Task[None] | None = None
             while True:
                 self._wakeup.clear()
-                step = await self._next_step()
+                step = await self._check_sources(await self._next_step())
                 if (self._needs_delivery and await self._deliver(step)) or (
                     self._task.HasField("data_watch") and await self._observe_data(step)
                 ):
@@ -434,6 +436,22 @@ class TaskRunner:
         if self._context.offline.hold(self._task) or self._observer.observed.policy_wait_reason:
             return Wait(self._context.time.now_ms() + HOLD_CHECK_MS)
         return step if self._is_prepared else Prepare()
+
+    async def _check_sources(self, step: Step) -> Step:
+        """Guard a start. A task that already runs only has its paths recorded."""
+        is_start = isinstance(step, GUARDED_STEPS)
+        if not is_start and (self._has_checked_sources or step != AwaitExit()):
+            return step
+        self._has_checked_sources, context = True, self._context
+        volumes = context.dependencies.volumes
+        paths = written_sources(
+            self._task.spec, lambda source: volumes.get(self._task.volumes.get(source, ""))
+        )
+        if not paths:
+            return step
+        now_ms = context.time.now_ms()
+        checked = await check_sources(context.runtime, paths, step, self.status, now_ms)
+        return checked if is_start else step
 
     async def _check_volumes(self, step: Step) -> Step:
         context, observer = self._context, self._observer

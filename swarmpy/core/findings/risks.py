@@ -7,7 +7,7 @@ RISKS: Final = {
     "DataDirectoryChanged": "A setting points a program away from its data.",
     "FilesIgnored": "A file of the project, or an edit of one, has no effect.",
     "InitialPasswordChanged": "A database keeps its password, while its clients get another one.",
-    "LessProtection": "Data gets fewer backups, or loses its standby.",
+    "LessProtection": "Data gets fewer backups or loses its standby, or others can read it.",
     "MajorVersionChanged": "Another major version of PostgreSQL starts on existing data.",
     "MigrationIncomplete": "A migration is interrupted or skipped.",
     "MountMoved": "Data is mounted at another path than the program uses.",

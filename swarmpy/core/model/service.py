@@ -91,17 +91,15 @@ class Rules(NamedTuple):
 
     is_docker: bool = False
     is_kubernetes: bool = False
-    binds_volumes: bool = True  # it can bind a plain volume to one node
     records_host_paths: bool = True  # a written host path keeps its tasks on that node
     pulls_first: bool = True  # an update pulls its images before it stops a task
     reverts_failures: bool = True  # it has probation, and falls back to its previous version
 
 
-_DOCKER = {"is_docker": True, "binds_volumes": False, "records_host_paths": False}
 _POD = Rules(
     is_kubernetes=True, records_host_paths=False, pulls_first=False, reverts_failures=False
 )
-_RULES = (Rules(), Rules(**_DOCKER)), (_POD, _POD._replace(**_DOCKER))
+_RULES = (Rules(), Rules(is_docker=True)), (_POD, _POD._replace(is_docker=True))
 
 
 def rules_of(spec: ServiceSpec) -> Rules:

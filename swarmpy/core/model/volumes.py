@@ -639,11 +639,6 @@ def is_backed_up(volume: Volume) -> bool:
     return volume.spec.HasField("backup") or bool(volume.backup.snapshot_id)
 
 
-def awaits_restore(volume: Volume) -> bool:
-    """Return whether the only replica waits for an anonymous volume whose node is lost."""
-    return volume.spec.HasField("backup") and not volume.anonymous.empty
-
-
 def local_data_warnings(
     node: Node, volumes: Iterable[Volume], tasks: Iterable[Task], services: Iterable[Service]
 ) -> Iterator[RecordEvent]:

@@ -62,7 +62,8 @@ def plan_volumes(
                 if volume.stack_id
                 else "rename it in the stack, or declare it external",
             )
-        if not _is_first_binding(volume, spec):
+        # With `other_options`, the preview allows only those that the engine's volume has.
+        if not (_is_first_binding(volume, spec) or volume.other_options):
             reject_immutable_change(volume.spec, spec)
         if volume.spec == spec and not (is_orphaned or volume.implicit):
             actions[spec.name] = "unchanged"

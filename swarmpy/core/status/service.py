@@ -27,6 +27,7 @@ from swarmpy.core.model.service import (
 )
 from swarmpy.core.model.task import (
     awaits_handover,
+    is_live,
     is_running,
     is_terminated,
     readiness_since_ms,
@@ -43,8 +44,9 @@ from swarmpy.core.status.restore_point import with_way_back
 from swarmpy.core.status.retirement import WAITS, removal_problems
 from swarmpy.core.status.unhealthy import unhealthy_problems
 from swarmpy.core.status.update_phase import describe_phase
+from swarmpy.core.storage.written_sources import source_remedy
 from swarmpy.pb.causes_pb2 import CAUSE_NOT_LISTENING, CAUSE_NOT_PUBLISHED
-from swarmpy.pb.monitoring_pb2 import SEVERITY_CRITICAL, SEVERITY_WARNING
+from swarmpy.pb.monitoring_pb2 import SEVERITY_CRITICAL, SEVERITY_WARNING, Severity
 from swarmpy.pb.objects_pb2 import (
     JOB_STATE_COMPLETE,
     JOB_STATE_FAILED,
@@ -217,8 +219,9 @@ def _problems(replicas: Replicas, now_ms: int, dependency_delay: str = "") -> li
         problems.append(Problem(severity, "VolumeMoveFailed", service.volume_error, remedy))
     if cause := _pending_cause(replicas, now_ms):
         problems.append(Problem(severity, "TasksPending", cause, f"swarmpy why {name}"))
-    if service.cron_job_id:
-        return problems
+    missing = list(_missing_disks(replicas, severity))[:1]
+    if missing or service.cron_job_id:
+        return [*problems, *missing]
     counts = f"{replicas.ready} of {replicas.desired} replicas are ready"
     if is_job(service) or runs_to_completion(service):
         counts = f"{replicas.completed} of {replicas.size} tasks have completed"
@@ -237,6 +240,14 @@ def _problems(replicas: Replicas, now_ms: int, dependency_delay: str = "") -> li
     else:
         problems += _port_problems(replicas, now_ms)
     return [*problems, *_completion_problems(replicas), *_rollout_problems(replicas)]
+
+
+def _missing_disks(replicas: Replicas, severity: Severity.ValueType) -> Iterator[Problem]:
+    for task in filter(is_live, replicas.unsteady):
+        node = node_name(replicas.nodes.get(task.node_id), task.node_id)
+        for path, change in sorted(task.status.changed_sources.items()):
+            cause = f"{task_name(task)} waits for its disk: {path} on {node} {change}"
+            yield Problem(severity, "DiskNotMounted", cause, source_remedy(path, node))
 
 
 def _completion_problems(replicas: Replicas) -> Iterator[Problem]:

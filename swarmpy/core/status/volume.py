@@ -9,6 +9,7 @@ from swarmpy.core.model.standby import is_subvolume
 from swarmpy.core.model.volumes import (
     DUPLICATE_REMEDY,
     data_kind,
+    engine_name,
     host_path_remedy,
     is_per_node,
     is_single,
@@ -41,8 +42,26 @@ def volume_problems(
         yield from _path_problems(volume, users, nodes) if users and is_single(volume) else ()
     elif not is_per_node(volume) and not volume.HasField("restore"):
         yield from _data_problems(volume, users, nodes)
+    yield from _ignored_options(volume, nodes) if users else ()
     yield from volume_backup_problems(volume, now_ms)
     yield from standby_problems(volume, nodes, now_ms)
+
+
+def _ignored_options(volume: Volume, nodes: Mapping[str, Node]) -> Iterator[Problem]:
+    name = engine_name(volume)
+    for node_id in (key for key in volume.node_ids if key in volume.other_options):
+        where = node_name(nodes.get(node_id), node_id)
+        cause = (
+            f"its data is not where the file says: on {where}, it existed before, with "
+            f"{volume.other_options[node_id]}"
+        )
+        remedy = (
+            f"to keep it there, give the file the settings that docker volume inspect {name} "
+            "shows; to move it, stop its services, create the intended volume on that host as NEW "
+            f"with docker volume create, run docker run --rm -v {name}:/from:ro -v NEW:/to busybox "
+            "cp -a /from/. /to, and give it name: NEW in the file"
+        )
+        yield Problem(SEVERITY_WARNING, "VolumeOptionsIgnored", cause, remedy)
 
 
 def _left_behind(
@@ -116,6 +135,11 @@ def _data_problems(
         if is_subvolume(volume) and owner_id not in volume.found_identities:
             cause += ", or its pool cannot be mounted"
             remedy = f"see the log of {where} and repair the pool, which loses nothing; or {remedy}"
+        if former := volume.copy_check.removed_hostnames:
+            remedy = (
+                f"add each former manager again: swarmpy machine add --replace {former[0]} HOST; "
+                f"or, if their disks are lost: swarmpy node rm {' '.join(former)}"
+            )
         remedy = DUPLICATE_REMEDY if has_duplicate(owner) else remedy
         yield Problem(severity, "VolumeMissing", cause + waiting, remedy)
     elif not users:

@@ -7,10 +7,12 @@ a bound `Volume` with `anonymous`, and from then on names it in each new task of
     either ─── empty or disposable, and its last task is gone ──── deleted
     either ─── it is mounted by name, and no longer by its slot ── an ordinary volume
 
-A single replica needs its volume, which therefore moves on a drain. It is `optional` while its node
-is down, unless it is backed up, and for a service with several replicas. A task that runs beside
-its predecessor, as a canary or an overlapping cron run does, starts empty. An update therefore
-stops first if the volume has files. Kubernetes pods and one-off tasks take no part.
+A single replica needs its volume: it waits for its node, and the volume moves on a drain. A volume
+is `optional` for a service with several replicas, and if it has no files while its node is down. A
+task that runs beside its predecessor, as a canary or an overlapping cron run does, starts empty. An
+update therefore stops first if the volume has files.
+
+Kubernetes pods and one-off tasks take no part.
 """
 
 import re
@@ -27,7 +29,6 @@ from swarmpy.core.model.service import desired_slots, is_restored, is_stateful, 
 from swarmpy.core.model.slots import oldest_first
 from swarmpy.core.model.task import is_live, is_working, occupies_slot, should_run
 from swarmpy.core.model.volumes import (
-    awaits_restore,
     data_kind,
     is_dispensable,
     is_moving,
@@ -225,6 +226,12 @@ def has_files(row: Volume) -> bool:
     return not (row.anonymous.empty or row.anonymous.only_directories)
 
 
+def is_awaited(row: Volume) -> bool:
+    """Return whether the only replica waits for an anonymous volume whose node is lost."""
+    has_backup = row.spec.HasField("backup") and not row.anonymous.empty
+    return has_files(row) or has_backup
+
+
 def needs_stop_first(row: Volume) -> bool:
     """Return whether a row is an anonymous volume whose files a slot's next task must find."""
     return data_kind(row).is_anonymous and has_files(row) and not row.anonymous.disposable
@@ -316,7 +323,7 @@ def _update(
         one.stranded = bool(one.slot) and (is_lost or (one.stranded and not is_back))
     one.superseded |= is_superseded
     is_lost &= node is None or cause_of(row) != CAUSE_DUPLICATE_NODE  # it waits for that host
-    is_lost &= not awaits_restore(row)
+    is_lost &= not is_awaited(row)
     one.optional = is_lost or one.superseded or one.disposable or not is_needed
 
 

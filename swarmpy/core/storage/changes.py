@@ -443,7 +443,7 @@ def _anonymous_limits(change: DataChange, service: Service) -> Iterator[Finding]
             nodes_text=change.where(rows[0]),
         )
     if count is not None and (paths := sorted(known | _declared(service))):
-        when = "down" if count <= 1 else "down, drained or unable to run it"
-        yield storage.ANONYMOUS_VOLUME(name, paths=", ".join(paths), state_text=when)
+        if count > 1:
+            yield storage.ANONYMOUS_VOLUME(name, paths=", ".join(paths))
         if name in change.overlapping:
             yield storage.OVERLAPPING_RUN_STARTS_EMPTY(name, paths=", ".join(paths))

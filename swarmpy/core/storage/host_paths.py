@@ -10,7 +10,7 @@ already ran on different ones. The first rule that matches gives a user its row:
 4. It gets a new row on the node that has data. If several have, its tasks wait for
    `volume reattach`. If none has, its first task decides.
 
-Global services, Kubernetes pods and services of the Docker API keep their own model and get no row.
+Global services, Kubernetes pods, and services of the Docker API with several replicas get no row.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -36,7 +36,13 @@ from swarmpy.core.storage.model import (
     overlaps,
 )
 from swarmpy.core.storage.survey import Survey, copies_in
-from swarmpy.core.storage.volumes.binding import BINDINGS, concurrency, last_nodes, sharing_obstacle
+from swarmpy.core.storage.volumes.binding import (
+    BINDINGS,
+    concurrency,
+    expects_copies_per_node,
+    last_nodes,
+    sharing_obstacle,
+)
 from swarmpy.core.storage.volumes.reattach import owner_id
 from swarmpy.pb.binds_pb2 import PATH_STATE_PRESENT
 from swarmpy.pb.objects_pb2 import (
@@ -93,7 +99,8 @@ class PathState:
 
 def keeps_own_model(service: Service) -> bool:
     """Return whether the host paths of a service are not data."""
-    return concurrency(service) is None or not rules_of(service.spec).records_host_paths
+    is_spread = concurrency(service) is None or expects_copies_per_node(service)
+    return is_spread or not rules_of(service.spec).records_host_paths
 
 
 def path_uses(state: PathState) -> dict[tuple[str, str], PathUse]:

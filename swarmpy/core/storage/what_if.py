@@ -26,7 +26,6 @@ from swarmpy.core.model.service import is_one_off
 from swarmpy.core.model.standby import failover_after_s
 from swarmpy.core.model.task import is_live, occupies_slot
 from swarmpy.core.model.volumes import (
-    awaits_restore,
     follows_tasks,
     host_path_remedy,
     is_bound,
@@ -35,7 +34,7 @@ from swarmpy.core.model.volumes import (
 )
 from swarmpy.core.orchestrator.stop_first import is_at_most_one
 from swarmpy.core.stack.forecast import ClusterSnapshot, forecast
-from swarmpy.core.storage import protection
+from swarmpy.core.storage import anonymous, protection
 from swarmpy.core.storage.backups.repositories import local_path, shown_location
 from swarmpy.core.storage.leases.decision import Silence, failover_obstacle
 from swarmpy.core.storage.protection import ANONYMOUS, HOST_PATH, PER_NODE, NodeData
@@ -571,7 +570,7 @@ def _as_down(node: Node) -> Node:
 
 
 def _starts_without(row: Volume) -> bool:
-    is_awaited = awaits_restore(row) and not row.anonymous.optional
+    is_awaited = anonymous.is_awaited(row) and not row.anonymous.optional
     return protection.kind_of(row) == ANONYMOUS and not is_awaited
 
 

@@ -252,7 +252,8 @@ class RepositoryRestore:
             self.warnings.append(f"{name} is in no backup: {reason}")
 
     def doubtful_volumes(self, view: View) -> Iterable[Volume]:
-        return map(view.volumes.get, self._kept) if self.kept_workers else ()
+        has_survivors = self.kept_workers or self._survivor_id
+        return map(view.volumes.get, self._kept) if has_survivors else ()
 
     def _keep(self, tx: Transaction, volume: Volume) -> None:
         copy, newest, backup = self._kept[volume.id]

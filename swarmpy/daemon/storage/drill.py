@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Final, Literal
 
 from swarmpy.agent.images.layers import LayerDirectory
+from swarmpy.core.cluster.free_disk import RESERVE_BYTES
 from swarmpy.core.model.volumes import describe
 from swarmpy.core.stack.history import restore_stack_spec
 from swarmpy.core.storage.backups.order import is_newer
@@ -32,7 +33,7 @@ from swarmpy.pb.backups_pb2 import RepositoryAccess
 from swarmpy.pb.images_pb2 import PushedImage
 from swarmpy.pb.objects_pb2 import Stack, Volume
 from swarmpy.pb.restore_points_pb2 import RestorePoint
-from swarmpy.runtime.disk_space import RESERVE_BYTES, disk_space
+from swarmpy.runtime.disk_space import disk_space
 from swarmpy.runtime.storage.restic.engine import Restic
 from swarmpy.runtime.storage.volume_data.staging import remove_tree
 

@@ -32,6 +32,7 @@ from swarmpy.manager.queries.selectors import scheduling_context
 from swarmpy.manager.removal import record_node_removal, remember_node
 from swarmpy.manager.storage.quorum_warnings import warn_of_node_update
 from swarmpy.manager.storage.volumes.controllers import cluster_state
+from swarmpy.manager.storage.volumes.inventory import awaiting, declare_lost
 from swarmpy.pb.control_pb2 import (
     ExplainNetworkRequest,
     ExplainNetworkResponse,
@@ -195,8 +196,15 @@ class Nodes:
         return self._ctx.store.view.nodes.get(node_id)
 
     async def remove_node(self, request: RemoveNodeRequest) -> RemoveNodeResponse:
-        """Delete a node. From then on its certificate is rejected and its gossip is ignored."""
-        node_id = find_node(await self._ctx.read(), request.node).id
+        """Delete a node. From then on its certificate is rejected and its gossip is ignored.
+
+        For a former manager that volumes wait for after a restore, declare its data lost.
+        """
+        view = await self._ctx.read()
+        if awaiting(view, request.node):
+            await self._ctx.write(lambda tx: declare_lost(tx, request.node))
+            return RemoveNodeResponse()
+        node_id = find_node(view, request.node).id
 
         def is_settled(view: View) -> bool:
             row = view.nodes.find(node_id)

@@ -1,5 +1,6 @@
 """Handlers that create, list, inspect, reattach and remove volumes."""
 
+import posixpath
 from collections.abc import Callable
 
 from swarmpy.core.model.events import node_display_name, task_name
@@ -10,6 +11,7 @@ from swarmpy.core.model.task import is_live, occupies_slot
 from swarmpy.core.model.volumes import (
     data_kind,
     is_before_switch,
+    is_bound,
     is_derived,
     is_discarded,
     is_slot_volume,
@@ -192,11 +194,17 @@ class Volumes:
 
         For a missing volume, the node can be its own, if that has another volume of its name. For a
         superseded anonymous volume it is its own. A host path or a name need not be recorded yet.
+        If the node's tasks wait for the disk of a host path, they start on what it has now.
 
         Raises:
             WrongState: the volume is not on a single node, or the node does not report its data.
             InUse: a task may still write the volume on its current node.
         """
+        if accepted := await self._accept_source(request):
+            return accepted
+        return await self._reattach(request)
+
+    async def _reattach(self, request: ReattachVolumeRequest) -> Volume:
         found = await self._ask_for_copy(request)
 
         def decide(tx: Transaction) -> str:
@@ -239,6 +247,19 @@ class Volumes:
             warn(finding)
         warn_of_new_source(view, [attached], owner_id(attached))
         return attached
+
+    async def _accept_source(self, request: ReattachVolumeRequest) -> Volume | None:
+        """Return the row of a host path, if its node has ended a wait for its disk."""
+        if self._broker is None or not request.volume.startswith("/"):
+            return None
+        view, path = await self._ctx.read(), posixpath.normpath(request.volume)
+        row = volume_finder(view)(path) or Volume(spec=VolumeSpec(name=path))
+        node = _find_holder(view, row, request.node)
+        is_elsewhere = is_bound(row) and node.id != owner_id(row)
+        tasks = filter(is_live, view.tasks.by("node_id", node.id))
+        if is_elsewhere and not any(path in task.status.changed_sources for task in tasks):
+            return None
+        return row if await self._broker().accept_source(node.id, path) else None
 
     async def _ask_for_copy(self, request: ReattachVolumeRequest) -> Node | None:
         """Return the node if it has data that no inventory tells of.

@@ -147,6 +147,11 @@ class StorageBroker:
         reports = await self._send(wanted, PATHS_TIMEOUT_S)
         return {key: dict(report.paths) for key, report in reports.items() if not report.errors}
 
+    async def accept_source(self, node_id: str, path: str) -> bool:
+        """Let a node's tasks start on what a path has now. Return whether they had to wait."""
+        reports = await self._send({node_id: StorageRequest(accept_source=path)}, PATHS_TIMEOUT_S)
+        return node_id in reports and reports[node_id].has_accepted_source
+
     async def complete(self, survey: Survey) -> None:
         """Ask the nodes about the `unasked` keys. Without a response, use the inventory."""
         keys, survey.unasked = sorted(survey.unasked), set()

@@ -7,17 +7,20 @@ from dataclasses import replace
 from swarmpy.core.findings.catalogue import protection, storage
 from swarmpy.core.findings.finding import demoted, is_risk, kind_name
 from swarmpy.core.model.binds import all_constraints, without_files
+from swarmpy.core.model.events import node_name
 from swarmpy.core.model.service import is_current_version, rules_of
 from swarmpy.core.model.task import has_node, is_live
 from swarmpy.core.model.template_text import is_template
 from swarmpy.core.model.volumes import (
     data_kind,
+    engine_name,
     export_of,
     is_derived,
     is_slot_volume,
     lookup_keys,
     mount_sources,
     mounted_volumes,
+    nonlocal_data_reason,
     volume_uses,
     workloads_using,
 )
@@ -38,6 +41,7 @@ from swarmpy.core.storage.protection import has_copy, unprotected, without_backu
 from swarmpy.core.storage.survey import Survey
 from swarmpy.core.storage.volumes import binding
 from swarmpy.core.storage.volumes.binding import VolumeUsers
+from swarmpy.core.storage.volumes.options import ignored_options, option_difference, options_error
 from swarmpy.core.storage.volumes.reattach import owner_id
 from swarmpy.core.storage.volumes.relocation import delays_update, joins
 from swarmpy.errors import WrongState
@@ -111,6 +115,7 @@ class Preview:
         tasks = [row.spec.task for row in self._after.values()]
         names = sorted({name for task in tasks for name in mounted_volumes(task)})
         self._volumes = [self._decide(name) for name in names if not is_template(name)]
+        self._option_errors = [error for one in self._volumes for error in self._options_of(one)]
         self._has_backup = False
         self._paths: list[Volume] | None = None
         if any(any(mount_sources(task)) for task in tasks):
@@ -142,6 +147,29 @@ class Preview:
         adopted = binding.with_compose_data(volume, users, state) if is_new else volume
         self._rows[name] = binding.decided(adopted, users, state)
         return notes.PlannedVolume(volume, self._rows[name], users, state)
+
+    def _options_of(self, one: notes.PlannedVolume) -> Iterator[WrongState]:
+        """Yield an error if a node has a volume that is new to the stack with other options."""
+        name = one.after.spec.name
+        spec = next((x for x in self._spec.volumes if x.name == name), None)
+        if spec is None:
+            return
+        stored = self._stored(name)
+        is_used = any(name in mounted_volumes(row.spec.task) for row in self._before.values())
+        is_changed = (
+            stored is not None
+            and bool(stored.other_options)
+            and ((stored.spec.driver, stored.spec.options) != (spec.driver, spec.options))
+        )
+        if not is_changed and (is_used or not nonlocal_data_reason(spec)):
+            return
+        compare = option_difference if is_changed else ignored_options
+        nodes = self._view.nodes.by_id()
+        node_ids = stored.other_options if stored and is_changed else nodes
+        for node_id, facts in sorted(self._survey.of(engine_name(one.after), node_ids).items()):
+            if difference := compare(spec, facts.options if facts.HasField("options") else None):
+                where = node_name(nodes.get(node_id), node_id)
+                yield options_error(engine_name(one.after), where, difference)
 
     def _workload(self, service: Service) -> Workload:
         found = workload(self._view, service)
@@ -215,6 +243,7 @@ class Preview:
         """Raise WrongState if it is not known which copy to use, or a service cannot reach it."""
         nodes = self._view.nodes.by_id()
         errors = [error for one in self._volumes for error in notes.volume_errors(one)]
+        errors += self._option_errors
         if self._paths is not None:
             errors += notes.path_errors(self._paths, self._path_state, self._after, nodes)
         errors += (one for one in self._outside_writers() if isinstance(one, WrongState))

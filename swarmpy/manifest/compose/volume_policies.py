@@ -61,6 +61,7 @@ def read_stack_backup(extension: Reader, spec: StackSpec, overriding: Container[
     for path in sorted(set(spec.backup.paths) - written_paths(spec)):
         remedy = "use the absolute source of a writable bind mount; ./ directories need no entry"
         section.error("paths", f"no service keeps data in {path!r}", remedy=remedy)
+    spec.backup.exclude.extend(sorted({x.rstrip("/") or x for x in section.texts("exclude")}))
     spec.backup.before_deploy = section.choice(
         "before_deploy", BEFORE_DEPLOY, BEFORE_DEPLOY_UPGRADE
     )

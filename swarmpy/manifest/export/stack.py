@@ -93,7 +93,8 @@ def _add_pauses(services: Iterable[dict[str, Any]]) -> None:
 
 def _extension(stack: StackSpec, volumes: dict[str, Any]) -> dict[str, Any]:
     """Return the top-level `x-swarmpy`, and mark the volumes that its backup leaves out."""
-    backup = non_empty({**_backup(stack.backup.policy, str), "paths": list(stack.backup.paths)})
+    coverage = {"paths": list(stack.backup.paths), "exclude": list(stack.backup.exclude)}
+    backup = non_empty({**_backup(stack.backup.policy, str), **coverage})
     if stack.backup.before_deploy:
         names = {value: name for name, value in BEFORE_DEPLOY.items()}
         backup["before_deploy"] = names[stack.backup.before_deploy]

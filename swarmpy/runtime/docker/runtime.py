@@ -35,6 +35,7 @@ from swarmpy.core.findings.causes import coded
 from swarmpy.core.model.binds import delivered_mounts
 from swarmpy.core.model.pod import SANDBOX
 from swarmpy.core.model.standby import is_subvolume
+from swarmpy.core.model.volumes import nonlocal_data_reason
 from swarmpy.core.storage.writers import MountConflict
 from swarmpy.errors import EngineUnavailable, SwarmPyError, WrongState
 from swarmpy.interfaces import Clock, Dependencies, DiskSpace, NameServer, StoredVolume, Usage
@@ -85,6 +86,7 @@ from swarmpy.runtime.docker.takeovers import Takeovers
 from swarmpy.runtime.docker.usage import UsageSampler
 from swarmpy.runtime.docker.volume_directories import EngineVolumeDirectories
 from swarmpy.runtime.docker.volumes import (
+    check_options,
     is_removable,
     remove_volume,
     stopped_tasks_using,
@@ -98,9 +100,10 @@ from swarmpy.runtime.listeners import container_listeners
 from swarmpy.runtime.pause.docker import DockerHold, mount_keys
 from swarmpy.runtime.pause.pauses import Pauses, volume_keys
 from swarmpy.runtime.storage.btrfs.lazy import LazyPools
-from swarmpy.runtime.storage.survey import PathSurveyor
+from swarmpy.runtime.storage.survey import PathSurveyor, path_facts
 from swarmpy.runtime.storage.volume_data import host_directory
 from swarmpy.runtime.storage.volume_data.local import LocalVolumeData
+from swarmpy.runtime.storage.written_sources import SourceRecords, no_sources, source_state
 
 WATCH_INTERVAL_S = 15.0
 """Two checks for foreign containers and the node's report must fit in a minute."""
@@ -139,13 +142,17 @@ class DockerRuntime:
         self._sampler = UsageSampler(self._engine, self._containers)
         self._names = ContainerNames(self._engine, self._containers)
         self._foreign = ForeignContainers(self._engine, node_id, self._containers)
-        self._surveyor = PathSurveyor()
+        self._surveyor = PathSurveyor(path_facts, DataFacts)
+        inspect_sources = PathSurveyor(source_state, lambda: None).survey
+        self.written_sources = SourceRecords(
+            inspect_sources if self._engine.is_local else no_sources, directory / "sources.json"
+        )
         self._exits = ExitCauses(self._engine, clock)
         self._hold = DockerHold(self._engine, directory / "paused", clock)
         self._pauses = Pauses(self._hold.hold, self._volumes_of)
         self._pools = LazyPools(self._engine, node_id, self._remove_from_engine)
         directories = EngineVolumeDirectories(self._engine, node_id, self._pools)
-        self.volume_data = LocalVolumeData(directories, clock)
+        self.volume_data = LocalVolumeData(directories, clock, self.written_sources)
         self.before_remove: Callable[[str], Awaitable[None]] | None = None
         """Called with a task's id before its containers are removed, whatever the cause."""
         self.before_remove_run: Callable[[str, str, int], Awaitable[None]] | None = None
@@ -305,6 +312,8 @@ class DockerRuntime:
 
     async def prepare(self, task: Task, needs: Dependencies) -> None:
         for volume in needs.volumes.values():
+            if nonlocal_data_reason(volume.spec):
+                await self._engine.call("inspect a volume", partial(check_options, volume=volume))
             if is_subvolume(volume) or await self._pools.are_in_use():
                 await self._pools.volumes.prepare_for_task(volume, task.id)
         await self._containers.prepare(task, needs)

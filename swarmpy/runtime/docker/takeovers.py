@@ -8,7 +8,6 @@ If the record is lost, a container belongs to its first task again, and the late
 """
 
 import asyncio
-import json
 from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -16,7 +15,7 @@ from typing import Any, NamedTuple
 import structlog
 
 from swarmpy.runtime.docker.config import TASK_LABEL, TASK_NAME_LABEL, Json
-from swarmpy.runtime.json_file import replace_json
+from swarmpy.runtime.json_file import read_records, replace_json
 
 log = structlog.get_logger()
 
@@ -121,14 +120,8 @@ class Takeovers:
 
 def load_takeovers(path: Path) -> dict[str, Takeover]:
     """Return the stored records by container id; none if the file is unreadable."""
-    try:
-        stored = json.loads(path.read_bytes())
-        if stored["format"] == FORMAT:
-            return {key: Takeover(**fields) for key, fields in stored["containers"].items()}
-        error = f"unsupported format {stored['format']!r}"
-    except FileNotFoundError:
-        return {}
-    except (OSError, ValueError, KeyError, TypeError) as failure:
-        error = repr(failure)
-    log.warning("takeovers_unreadable", path=str(path), error=error)
-    return {}
+
+    def decode(stored: Json) -> dict[str, Takeover]:
+        return {key: Takeover(**fields) for key, fields in stored["containers"].items()}
+
+    return read_records(path, FORMAT, decode) or {}

@@ -22,12 +22,13 @@ from swarmpy.core.model.volumes import (
     nonlocal_data_reason,
 )
 from swarmpy.core.storage.volumes.identity import is_removed_with
-from swarmpy.errors import WrongState
+from swarmpy.core.storage.volumes.options import ignored_options, options_error
+from swarmpy.errors import TaskRefused, WrongState
 from swarmpy.interfaces import StoredVolume
 from swarmpy.pb.binds_pb2 import PATH_STATE_EMPTY, PATH_STATE_MISSING, PATH_STATE_PRESENT
 from swarmpy.pb.objects_pb2 import Volume
 from swarmpy.pb.specs_pb2 import VolumeSpec
-from swarmpy.pb.storage_pb2 import DataFacts
+from swarmpy.pb.storage_pb2 import DataFacts, EngineOptions
 from swarmpy.runtime.docker.client import Engine
 from swarmpy.runtime.docker.config import NODE_LABEL, TASK_LABEL, Json
 from swarmpy.runtime.docker.listing import STOPPED, confirmed, is_running
@@ -119,6 +120,7 @@ async def stored_volumes(engine: Engine, node_id: str, is_present: IsPresent) ->
                     is_local=bool(subvolume_of(item))
                     or (item["Driver"] == LOCAL and not item["Options"]),
                     is_subvolume=bool(subvolume_of(item)),
+                    options=_options(item),
                 ),
             )
             for item in named
@@ -156,7 +158,25 @@ def volume_facts(item: Json) -> DataFacts:
         shared=is_network_volume(spec),
         fingerprint="" if identity == f"{EXTERNAL_IDENTITY}0" else identity,
         identity=identity,
+        options=_options(item),
     )
+
+
+def _options(item: Json) -> EngineOptions | None:
+    if subvolume_of(item):
+        return None
+    return EngineOptions(driver=item["Driver"], options=item["Options"])
+
+
+def check_options(client: APIClient, volume: Volume) -> None:
+    """Raise TaskRefused if the engine would ignore the options of a volume that no task uses."""
+    name = engine_name(volume)
+    found = _inspect(client, name)
+    difference = "" if found is None else ignored_options(volume.spec, _options(found))
+    filters = {"volume": name, "label": TASK_LABEL}
+    if difference and not client.containers(all=True, filters=filters):
+        error = options_error(name, "this node", difference)
+        raise TaskRefused(error.message, remedy=error.remedy)
 
 
 def _has_no_files(root: str, directories_max: int) -> bool:

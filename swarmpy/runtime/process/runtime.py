@@ -91,6 +91,7 @@ from swarmpy.runtime.process.volume_directories import (
 from swarmpy.runtime.storage.btrfs.unsupported import PROCESS_RUNTIME, NoSnapshots, unsupported
 from swarmpy.runtime.storage.volume_data.local import LocalVolumeData
 from swarmpy.runtime.storage.volume_tree import open_sub_path
+from swarmpy.runtime.storage.written_sources import SourceRecords
 from swarmpy.runtime.task_files import HostFile
 
 log = structlog.get_logger()
@@ -204,6 +205,7 @@ class ProcessRuntime:
         self._pauses = Pauses(self._hold.hold, self._hold.volumes_of)
         self.paused, self.resumed = self._pauses.paused, self._pauses.resumed
         directories = PlainVolumeDirectories(self._volumes, directory / "staging", self._is_mounted)
+        self.written_sources = SourceRecords()  # a process has no bind mounts
         self.volume_data = LocalVolumeData(directories, clock)
         self.volume_snapshots = NoSnapshots(PROCESS_RUNTIME)
         self.before_remove: Callable[[str], Awaitable[None]] | None = None

@@ -5,7 +5,7 @@ import hashlib
 import os
 import re
 import stat
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import Final
 
@@ -27,13 +27,17 @@ def mount_points(mountinfo: str) -> Iterator[tuple[str, str]]:
         yield point, rest.split(" ")[0]
 
 
-def file_system_type(path: str, mountinfo: str) -> str:
-    """Return the type of the last mount at or above a resolved path."""
-    found, length = "", -1
+def mount_of(path: str, mountinfo: str) -> tuple[str, str]:
+    """Return the mount point and the type of the last mount at or above a resolved path."""
+    found, found_kind = "", ""
     for point, kind in mount_points(mountinfo):
-        if f"{path}/".startswith(f"{point}/") and len(point) >= length:
-            found, length = kind, len(point)
-    return found.removeprefix("fuse.")
+        if f"{path}/".startswith(f"{point}/") and len(point) >= len(found):
+            found, found_kind = point, kind
+    return found or "/", found_kind.removeprefix("fuse.")
+
+
+def file_system_type(path: str, mountinfo: str) -> str:
+    return mount_of(path, mountinfo)[1]
 
 
 def path_facts(path: str) -> DataFacts:
@@ -53,18 +57,20 @@ def path_facts(path: str) -> DataFacts:
     return facts
 
 
-class PathSurveyor:
-    """A path on an unresponsive share is unknown, and occupies at most one thread."""
+class PathSurveyor[T]:
+    """A path on an unresponsive share is `unknown`, and occupies at most one thread."""
 
-    def __init__(self) -> None:
-        self._running: dict[str, asyncio.Future[DataFacts]] = {}
+    def __init__(self, inspect: Callable[[str], T], unknown: Callable[[], T]) -> None:
+        self._inspect = inspect
+        self._unknown = unknown
+        self._running: dict[str, asyncio.Future[T]] = {}
 
-    async def survey(self, paths: Sequence[str]) -> dict[str, DataFacts]:
+    async def survey(self, paths: Sequence[str]) -> dict[str, T]:
         loop = asyncio.get_running_loop()
         self._running = {path: one for path, one in self._running.items() if not one.done()}
         for path in set(paths) - self._running.keys():
-            self._running[path] = loop.run_in_executor(None, path_facts, path)
+            self._running[path] = loop.run_in_executor(None, self._inspect, path)
         futures = {path: self._running[path] for path in paths}
         if futures:
             await asyncio.wait(futures.values(), timeout=TIMEOUT_S)
-        return {key: one.result() if one.done() else DataFacts() for key, one in futures.items()}
+        return {key: x.result() if x.done() else self._unknown() for key, x in futures.items()}

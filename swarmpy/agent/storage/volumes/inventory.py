@@ -1,15 +1,17 @@
 """Reports which volumes this node holds, and removes those that the managers want removed."""
 
 import asyncio
+from collections.abc import Iterable
 from contextlib import suppress
 
 import structlog
 
 from swarmpy.agent.tasks.dependencies import DependencyCache
-from swarmpy.core.model.volumes import GENERATED_NAME, has_identity
+from swarmpy.core.model.volumes import GENERATED_NAME, engine_name, has_identity
 from swarmpy.core.storage.volumes.identity import discarded_keys, is_discarded_data
+from swarmpy.core.storage.volumes.options import ignored_options
 from swarmpy.errors import SwarmPyError
-from swarmpy.interfaces import Clock, Runtime
+from swarmpy.interfaces import Clock, Runtime, StoredVolume
 from swarmpy.pb.dispatcher_pb2 import VolumeInventory, VolumesRemoved
 from swarmpy.pb.objects_pb2 import Volume
 
@@ -85,6 +87,7 @@ class VolumeSync:
                     await self._inventory_due.wait()
 
     async def _list(self) -> VolumeInventory:
+        await self._runtime.written_sources.refresh()
         self._listed_for = expected = self._expected()
         # The leader may read this inventory after the removal, and would then adopt the old data.
         discarded = discarded_keys(self._dependencies.volumes.values())
@@ -109,7 +112,16 @@ class VolumeSync:
             expected=expected,
             subvolumes=[volume.name for volume in stored if volume.is_subvolume],
             external_storage=[volume.name for volume in stored if not volume.is_local],
+            other_options=self._other_options(stored),
         )
+
+    def _other_options(self, stored: Iterable[StoredVolume]) -> dict[str, str]:
+        options = {volume.name: volume.options for volume in stored}
+        return {
+            volume.id: difference
+            for volume in self._dependencies.volumes.values()
+            if (difference := ignored_options(volume.spec, options.get(engine_name(volume))))
+        }
 
     def _expected(self) -> dict[str, str]:
         assigned = self._dependencies.volumes.values()

@@ -28,6 +28,7 @@ from swarmpy.core.model.volumes import (
 from swarmpy.core.orchestrator.restart import count_failure, delay_ms, policy_refusal
 from swarmpy.core.orchestrator.stop_first import is_at_most_one
 from swarmpy.core.scheduler.constraint import HOSTNAME, parse
+from swarmpy.core.storage.anonymous import is_awaited
 from swarmpy.core.storage.model import data_of, overlaps
 from swarmpy.pb.objects_pb2 import (
     VOLUME_BINDING_PER_NODE,
@@ -96,9 +97,14 @@ def may_fail_over(task: Task, volumes: Iterable[Volume]) -> bool:
         rule.key in {"node.id", HOSTNAME} and rule.operator == "==" and not rule.alternatives
         for rule in map(parse, task.spec.placement.constraints)
     )
-    is_tied = any(is_bound(row) and not data_kind(row).is_anonymous for row in volumes)
+    is_tied = any(is_bound(row) and not _may_be_left(row) for row in volumes)
     has_local_data = is_tied or sources_only_on(task.node_id, [task.spec])
     return not (is_global or is_constrained or has_local_data)
+
+
+def _may_be_left(volume: Volume) -> bool:
+    """Return whether a task starts without an anonymous volume if its node is down."""
+    return data_kind(volume).is_anonymous and (volume.anonymous.optional or not is_awaited(volume))
 
 
 def may_restart_offline(task: Task) -> bool:

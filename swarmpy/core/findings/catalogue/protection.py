@@ -69,8 +69,8 @@ BACKUP_PLANNED = note(
 )
 STACK_BACKUP_PLANNED = note(
     "StackBackupPlanned",
-    "the backups of stack {object} include its anonymous volumes; each volume and directory gets "
-    "a second copy on its node, so the data needs twice the disk space",
+    "the backups of stack {object} include all data that only it writes; each volume and "
+    "directory gets a second copy on its node, so it needs twice the disk space",
 )
 RESTORE_POINT_OMITS_DATA = warning(
     "RestorePointOmitsData",
@@ -80,6 +80,20 @@ RESTORE_POINT_OMITS_DATA = warning(
 )
 BACKUP_NEEDS_SPACE = note(
     "BackupNeedsSpace", "the backups of stack {object} need at least {size_mib} MiB more on {node}"
+)
+BACKUP_DOES_NOT_FIT = risk(
+    "BackupDoesNotFit",
+    "the backups of stack {object} would fail: a second copy of {names} needs at least {size_mib} "
+    "MiB, for which {node} has no room",
+    "list what needs no backup in x-swarmpy.backup.exclude, or give such a volume "
+    "x-swarmpy.backup: false",
+    code="LessProtection",
+)
+BACKUP_READ_BY_MEMBERS = risk(
+    "BackupReadByMembers",
+    "the members of {stack} could read the host path {object} from its backups",
+    "list it in x-swarmpy.backup.exclude, or in x-swarmpy.backup.paths if they may",
+    code="LessProtection",
 )
 RESTORE_POINT_PLANNED = note(
     "RestorePointPlanned",

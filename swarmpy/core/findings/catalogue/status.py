@@ -133,9 +133,13 @@ REASONS: Final = {one.code: one for one in (
         "current copy is not known.", needs_volume_node=True),
     Reason("VolumeMissing", "critical; warning if no service needs it", "A volume was [removed "
         "or replaced](../guides/volumes.md#when-a-volume-is-missing) on its node."),
-    Reason("DataLeftBehind", "warning", "A replica has started without its [anonymous "
-        "volume](../guides/volumes.md#anonymous-volumes), because that node was down. It is also "
-        "an event if cron runs overlapped."),
+    Reason("DiskNotMounted", "by replicas", "A task waits, because the [disk of a host "
+        "path](../guides/volumes.md#a-disk-that-is-not-mounted) seems to be missing."),
+    Reason("VolumeOptionsIgnored", "warning", "The engine's volume has "
+        "[other options](../guides/volumes.md#data-that-a-node-already-has) than the file."),
+    Reason("DataLeftBehind", "warning", "One of several replicas has started without its "
+        "[anonymous volume](../guides/volumes.md#anonymous-volumes), because that node was down. "
+        "It is also an event if cron runs overlapped."),
     Reason("VolumeMoveFailed", "by replicas", "A service has to leave its node, but its volume "
         "[cannot move](../guides/volumes.md#automatic-moves)."),
     Reason("BackupFailed", "warning; critical once it is also overdue", "The last "

@@ -93,8 +93,8 @@ STOPS_FIRST_FOR_DATA = warning(
 )
 ANONYMOUS_VOLUME = note(
     "AnonymousVolume",
-    "{object} keeps {paths} in an anonymous volume: if a replica's node is {state_text}, it "
-    "starts on another node without that data",
+    "{object} keeps {paths} in an anonymous volume: if a replica's node is down, drained or unable "
+    "to run it, it starts on another node without that data",
     "use a named volume, or mark it as disposable in x-swarmpy.data",
 )
 OVERLAPPING_RUN_STARTS_EMPTY = warning(

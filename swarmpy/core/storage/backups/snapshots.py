@@ -23,7 +23,8 @@ does not write them.
 
 The engine adds `root=UID:GID:MODE` for a directory, and `empty=true` if that has no entries.
 Each extended attribute or ACL of that directory is `root-xattr.v1.NAME=HEX`, with a percent-encoded
-name. Release 0.7 neither writes nor restores those.
+name. Each symbolic link whose target is not UTF-8 is `link.v1.PATH=HEX`, with a percent-encoded
+path. Release 0.7 neither writes nor restores those.
 A member of a restore point also has the tags of core/storage/restore_points/tags.py.
 """
 
@@ -41,6 +42,7 @@ FORMAT_TAG: Final[Mapping[str, str]] = {"swarmpy": "1"}
 NODE_TAG: Final = "node"
 ROOT_TAG: Final = "root"
 ROOT_XATTR_PREFIX: Final = "root-xattr.v1."
+LINK_PREFIX: Final = "link.v1."
 EMPTY_TAG: Final = "empty"
 POINT_TRIGGER_TAG: Final = "point-trigger"
 SEQUENCE_TAG: Final = "sequence.v1"

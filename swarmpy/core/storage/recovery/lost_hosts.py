@@ -62,7 +62,9 @@ def recover(volume: Volume, restore: VolumeRestore) -> None:
     if _has_no_data(volume) or is_per_node(volume):
         return
     if is_derived(volume) and not (volume.backup.snapshot_id or volume.spec.HasField("backup")):
-        return  # its tasks start without an anonymous volume, and wait for a host path
+        if data_kind(volume).is_anonymous:
+            volume.anonymous.superseded = volume.anonymous.optional = True  # its host is lost
+        return  # its tasks wait for a host path
     if is_network_volume(volume.spec) and volume.spec.driver in {"", "local"}:
         del volume.node_ids[:]  # any node can mount it
         volume.identity = ""

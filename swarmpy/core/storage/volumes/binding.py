@@ -81,8 +81,8 @@ class VolumeUsers:
         return sorted({task.node_id for task in live if has_node(task)})
 
     def deciding(self) -> list[Service]:
-        """Return the services that can bind it. Those of the Docker API keep Swarm's model."""
-        services = (item for item in self.services if rules_of(item.spec).binds_volumes)
+        """Return the services that can bind it."""
+        services = (item for item in self.services if not expects_copies_per_node(item))
         return [item for item in services if concurrency(item) != 0]
 
     def writers(self) -> list[Service]:
@@ -272,7 +272,7 @@ def redeclared(volume: Volume, spec: VolumeSpec, users: VolumeUsers, now_ms: int
     """
     changed = deepcopy(volume)
     changed.spec.CopyFrom(spec)
-    changed.implicit = False
+    changed.implicit, changed.backup_stack = False, ""
     if (spec.scope, spec.per_node) == (volume.spec.scope, volume.spec.per_node):
         return changed
     check_available(volume)
@@ -353,6 +353,12 @@ def concurrency(service: Service) -> int | None:
         return desired_replicas(service)
     job = service.spec.replicated_job
     return min(job.completions, job.parallelism or job.completions)
+
+
+def expects_copies_per_node(service: Service) -> bool:
+    """Return whether a service keeps Swarm's model: it has several tasks, from the Docker API."""
+    count = concurrency(service)
+    return rules_of(service.spec).is_docker and (count is None or count > 1)
 
 
 def sharing_obstacle(services: Sequence[Service], nodes: Collection[Node]) -> str:

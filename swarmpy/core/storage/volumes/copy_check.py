@@ -1,18 +1,20 @@
 """Keeps tasks off a copy of a volume that a restored state wrongly takes to be the current one.
 
 The volume may have moved or failed over after the swarm's backup, and its former node may still
-have the outdated data. So it counts as missing until the other nodes have reported their volumes.
-If one has a copy that the backup does not know, an operator chooses with `swarmpy volume reattach`.
+have the outdated data. So it counts as missing until the other nodes have reported their volumes,
+and the former managers have joined again or been declared lost. If one has a copy that the backup
+does not know, an operator chooses with `swarmpy volume reattach`.
 """
 
 from collections.abc import Mapping
 
 from swarmpy.core.findings.causes import set_message
-from swarmpy.core.model.events import node_name
-from swarmpy.core.model.volumes import has_identity, is_before_switch
+from swarmpy.core.model.events import node_display_name, node_name
+from swarmpy.core.model.volumes import has_identity
 from swarmpy.core.storage.volumes.identity import is_known
 from swarmpy.core.storage.volumes.reattach import owner_id
 from swarmpy.pb.objects_pb2 import Node, Volume
+from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER
 from swarmpy.pb.volume_move_pb2 import COPY_STATE_INCOMING, CopyCheck
 
 Nodes = Mapping[str, Node]
@@ -37,11 +39,11 @@ def begin(volume: Volume, before: Nodes, kept: Nodes) -> None:
             },
         },
     )
-    target = volume.move.target_node_id if is_before_switch(volume.move) else ""
-    for key in (target, volume.standby.node_id):
-        if key and key != owner and key not in kept:
-            check.removed_hostname = node_name(before.get(key), key)
-    if check.awaited_node_ids or check.removed_hostname:
+    others = {volume.move.target_node_id, volume.standby.node_id}
+    others.update(key for key, node in before.items() if node.role == NODE_ROLE_MANAGER)
+    former = (before[key] for key in (others & before.keys()) - {owner, *kept})
+    check.removed_hostnames.extend(sorted({node_display_name(x) for x in former}))
+    if check.awaited_node_ids or check.removed_hostnames:
         volume.copy_check.CopyFrom(check)
         set_message(volume, doubt(volume, kept))
         if owner in kept:
@@ -59,18 +61,31 @@ def doubt(volume: Volume, nodes: Nodes) -> str:
     newer = [key for key in volume.candidate_node_ids if _is_unknown_copy(volume, key)]
     if newer and owner_id(volume) in nodes:
         return f"{prefix} the copy on {names(newer)} is probably the current one"
-    if check.removed_hostname:
-        return f"{prefix} the former manager {check.removed_hostname} may have the current copy"
+    if former := check.removed_hostnames:
+        return (
+            f"{prefix} the former manager {' or '.join(former)} may have the current copy (add it "
+            f"again, or declare it lost: swarmpy node rm {' '.join(former)})"
+        )
     if awaited := [key for key in check.awaited_node_ids if key in nodes]:
         return f"{prefix} no list of volumes has come from {names(awaited)} (start or remove it)"
     return ""
 
 
-def finish(volume: Volume) -> None:
-    """End the check. This changes `volume`."""
-    volume.ClearField("copy_check")
-    set_message(volume, "")
-    volume.found_identities.pop(owner_id(volume), None)
+def awaits(volume: Volume, node_id: str, hostname: str) -> bool:
+    """Return whether a volume's check waits for a node, or for a former manager of that name."""
+    check = volume.copy_check
+    return node_id in check.awaited_node_ids or hostname in check.removed_hostnames
+
+
+def advance(volume: Volume, nodes: Nodes, node_id: str, hostname: str) -> None:
+    """Stop waiting for a host, and end the check if no doubt is left. This changes `volume`."""
+    check = volume.copy_check
+    check.awaited_node_ids[:] = [key for key in check.awaited_node_ids if key != node_id]
+    check.removed_hostnames[:] = [name for name in check.removed_hostnames if name != hostname]
+    set_message(volume, doubt(volume, nodes))
+    if not volume.missing:
+        volume.ClearField("copy_check")
+        volume.found_identities.pop(owner_id(volume), None)
 
 
 def _is_unknown_copy(volume: Volume, node_id: str) -> bool:

@@ -84,8 +84,8 @@ from swarmpy.manager.queries.stack_variables import warn_of_stored_values
 from swarmpy.manager.storage.backups.expiry import expiring_snapshots
 from swarmpy.manager.storage.backups.scheduler import LeaderBackups
 from swarmpy.manager.storage.backups.stack_policy import (
+    check_new_coverage,
     copy_setting,
-    note_disk_space,
     record_setting,
 )
 from swarmpy.manager.storage.binds import (
@@ -243,7 +243,7 @@ async def resolve(
         spec = own.spec if binds is None else binds.spec
         digests = await node_digests(ctx.store.view, broker, own, spec, survey)
         if kind.sets_backups:
-            await note_disk_space(ctx.store.view, broker, binds or BindPlan(own.spec))
+            await check_new_coverage(ctx.store.view, broker, binds or BindPlan(own.spec))
     digests |= kept_digests(ctx.store.view, own)
     expiring = await expiring_snapshots(ctx, own.spec)
     return Intent(kind, origin, survey, binds, check_index, expiring, digests)
@@ -267,7 +267,8 @@ def plan(ctx: ManagerContext, intent: Intent, tx: Transaction) -> DeployStackRes
     number = stack_revisions.record(ctx, tx, stack, recorded, planned, request)
     apply_actions(tx, route_changes(tx, stack.id), ctx.ids, ctx.now_ms)
     record_directories(tx, spec.name, binds, planned.remove_services)
-    record_setting(tx, stack, spec, binds, ctx.now_ms)
+    planned_binds = replace(binds, spec=spec) if binds else BindPlan(spec)
+    record_setting(tx, stack, planned_binds, ctx.now_ms, may_add=intent.kind.sets_backups)
     fail_on = _record_fail_on(tx, stack, request)
     preview = preview_data(tx, spec, intent.survey)
     intent.kind.check_rest(tx.view, stack.id, spec, digests, preview)

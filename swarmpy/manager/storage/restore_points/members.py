@@ -56,7 +56,7 @@ def stack_data(view: View, stack: Stack, hold_id: str = "") -> StackData:
         if found is None:
             data.outside[source] = "it is not backed up"
         elif found.id not in own and _is_data(found):
-            data.outside[source] = "it does not belong to the stack"
+            data.outside[source] = "it is excluded, shared, or also written by another stack"
     return data
 
 
@@ -69,7 +69,7 @@ def stack_of_member(view: View, row: Volume) -> Stack | None:
 
 
 def _owner(view: View, row: Volume) -> str:
-    return row.anonymous.stack or Namespaces(view).of_object(row)
+    return row.anonymous.stack or row.backup_stack or Namespaces(view).of_object(row)
 
 
 def _is_data(row: Volume) -> bool:

@@ -3,8 +3,8 @@
 from collections.abc import Iterator
 from functools import partial
 
-from swarmpy.core.findings.causes import set_message
 from swarmpy.core.model.actions import Action, SetDesiredState, SetVolumeIdentity
+from swarmpy.core.model.events import node_name
 from swarmpy.core.model.volumes import (
     data_kind,
     engine_name,
@@ -47,6 +47,7 @@ async def record_inventory(
                 elif node_id not in row.candidate_node_ids:
                     _add_candidate(tx.view, volume)
         _record_names(tx, node_id, inventory)
+        _record_options(tx, node_id, inventory)
         _advance_copy_checks(tx, node_id, inventory)
 
     def _add_candidate(view: View, volume: Volume) -> None:
@@ -56,7 +57,14 @@ async def record_inventory(
             volume.confirmed_at_ms = ctx.now_ms
 
     view = ctx.store.view
-    searches = (_checks, _candidate_changes, _name_changes, reported_changes, _due_copy_checks)
+    searches = (
+        _checks,
+        _candidate_changes,
+        _name_changes,
+        _option_changes,
+        reported_changes,
+        _due_copy_checks,
+    )
     if any(any(search(view, node_id, inventory)) for search in searches):
         await ctx.write(decide)
 
@@ -92,7 +100,7 @@ def _checks(view: View, node_id: str, inventory: VolumeInventory) -> Iterator[Ac
 def _due_copy_checks(view: View, node_id: str, _inventory: VolumeInventory) -> Iterator[Volume]:
     """Yield the volumes whose check awaits this inventory, or has another result by now."""
     for row in view.volumes.by("has_copy_check", "yes"):
-        is_awaited = node_id in row.copy_check.awaited_node_ids
+        is_awaited = copy_check.awaits(row, node_id, node_name(view.nodes.find(node_id), node_id))
         if is_awaited or row.missing != copy_check.doubt(row, view.nodes.by_id()):
             yield row
 
@@ -100,11 +108,39 @@ def _due_copy_checks(view: View, node_id: str, _inventory: VolumeInventory) -> I
 def _advance_copy_checks(tx: Transaction, node_id: str, inventory: VolumeInventory) -> None:
     for row in _due_copy_checks(tx.view, node_id, inventory):
         with tx.volumes.edit(row.id) as volume:
-            if node_id in volume.copy_check.awaited_node_ids:
-                volume.copy_check.awaited_node_ids.remove(node_id)
-            set_message(volume, copy_check.doubt(volume, tx.view.nodes.by_id()))
-            if not volume.missing:
-                copy_check.finish(volume)
+            nodes = tx.view.nodes.by_id()
+            copy_check.advance(volume, nodes, node_id, node_name(nodes.get(node_id), node_id))
+
+
+def declare_lost(tx: Transaction, hostname: str) -> None:
+    """End the wait for a former manager after a restore of the swarm."""
+    for row in awaiting(tx.view, hostname):
+        with tx.volumes.edit(row.id) as volume:
+            copy_check.advance(volume, tx.view.nodes.by_id(), "", hostname)
+
+
+def awaiting(view: View, hostname: str) -> list[Volume]:
+    """Return the volumes that wait for a former manager."""
+    rows = view.volumes.by("has_copy_check", "yes")
+    return [row for row in rows if hostname in row.copy_check.removed_hostnames]
+
+
+def _option_changes(
+    view: View, node_id: str, inventory: VolumeInventory
+) -> Iterator[tuple[Volume, str]]:
+    """Yield a volume with how the node's differs from its spec now, or "" if it no longer does."""
+    for row in view.volumes.by("node_id", node_id):
+        difference = inventory.other_options.get(row.id, "")
+        if difference != row.other_options.get(node_id, ""):
+            yield row, difference
+
+
+def _record_options(tx: Transaction, node_id: str, inventory: VolumeInventory) -> None:
+    for row, difference in _option_changes(tx.view, node_id, inventory):
+        with tx.volumes.edit(row.id) as volume:
+            volume.other_options.pop(node_id, None)
+            if difference:
+                volume.other_options[node_id] = difference
 
 
 def _candidate_changes(

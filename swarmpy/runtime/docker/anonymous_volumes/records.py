@@ -1,7 +1,6 @@
 """Records which slot each anonymous volume belongs to, because such a volume has no labels."""
 
 import asyncio
-import json
 from collections.abc import Iterable
 from dataclasses import asdict, dataclass
 from pathlib import Path
@@ -10,7 +9,7 @@ import structlog
 
 from swarmpy.core.model.volumes import GENERATED_NAME
 from swarmpy.runtime.docker.config import Json
-from swarmpy.runtime.json_file import replace_json
+from swarmpy.runtime.json_file import read_records, replace_json
 from swarmpy.runtime.storage.anonymous_volumes import VolumeRecord
 
 log = structlog.get_logger()
@@ -46,17 +45,11 @@ def anonymous_mounts(inspected: Json) -> dict[str, str]:
 
 def load_records(path: Path) -> list[VolumeRecord]:
     """Return the stored records; none if the file is unreadable, so that no volume is removed."""
-    try:
-        stored = json.loads(path.read_bytes())
-        if stored["format"] == FORMAT:
-            return [VolumeRecord(**entry) for entry in stored["volumes"]]
-        error = f"unsupported format {stored['format']!r}"
-    except FileNotFoundError:
-        return []
-    except (OSError, ValueError, KeyError, TypeError) as failure:
-        error = repr(failure)
-    log.warning("anonymous_volume_records_unreadable", path=str(path), error=error)
-    return []
+
+    def decode(stored: Json) -> list[VolumeRecord]:
+        return [VolumeRecord(**entry) for entry in stored["volumes"]]
+
+    return read_records(path, FORMAT, decode) or []
 
 
 def save_records(path: Path, records: Iterable[VolumeRecord]) -> None:

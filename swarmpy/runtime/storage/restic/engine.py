@@ -40,6 +40,7 @@ from swarmpy.runtime.storage.restic.errors import (
 )
 from swarmpy.runtime.storage.restic.listing import lines_of, listed_files
 from swarmpy.runtime.storage.restic.process import READ_BYTES, Command, running
+from swarmpy.runtime.storage.restic.raw_links import LINKS_MAX, link_tags, restore_links
 from swarmpy.runtime.storage.restic.spool import spooled
 from swarmpy.runtime.storage.restic.top_directory import apply_tags, directory_tags
 from swarmpy.runtime.storage.survey import path_facts
@@ -108,10 +109,14 @@ class Restic:
     ) -> Saved:
         try:
             root_tags = await asyncio.to_thread(directory_tags, directory)
+            links = await asyncio.to_thread(link_tags, directory)
             is_empty = await asyncio.to_thread(_is_empty, directory)
         except OSError as error:
             raise WrongState(f"cannot read {directory}: {error.strerror}") from error
-        tags = {**tags, **root_tags}
+        if len(links) > LINKS_MAX:
+            await self._require_raw_links(access, directory)
+            links = {}
+        tags = {**tags, **root_tags, **links}
         if is_empty:
             tags[EMPTY_TAG] = "true"
             saved = await self.backup_stream(access, EMPTY_FILE, _empty_notice, tags, at_ms)
@@ -125,6 +130,15 @@ class Restic:
             await self._remove_incomplete(access, saved.snapshot_id, cause)
             raise cause
         return saved
+
+    async def _require_raw_links(self, access: RepositoryAccess, directory: Path) -> None:
+        output = await self._run("write to", access, ["version"], OPEN_S)
+        if re.match(rb"restic 0\.1[0-5]\.", output):
+            raise WrongState(
+                f"this restic cannot save {directory}: more than {LINKS_MAX} of its symbolic links "
+                "have a target that is not UTF-8",
+                remedy="install restic 0.16 or later on that node",
+            )
 
     async def backup_stream(
         self,
@@ -171,11 +185,10 @@ class Restic:
                 ) from error
         if ROOT_TAG in snapshot.tags:
             try:
+                await asyncio.to_thread(restore_links, directory, snapshot.tags)
                 await asyncio.to_thread(apply_tags, directory, snapshot.tags)
             except (OSError, ValueError, OverflowError) as error:
-                raise WrongState(
-                    f"cannot set the owner and permissions of {directory}: {error}"
-                ) from error
+                raise WrongState(f"cannot restore the metadata of {directory}: {error}") from error
 
     async def size_bytes(self, access: RepositoryAccess, snapshot_id: str) -> int:
         arguments = ["stats", "--json", "--no-lock", "--", snapshot_id]

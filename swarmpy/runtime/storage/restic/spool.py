@@ -12,9 +12,10 @@ from contextlib import ExitStack, aclosing, asynccontextmanager
 from pathlib import Path
 from typing import BinaryIO, Final
 
+from swarmpy.core.cluster.free_disk import RESERVE_BYTES
 from swarmpy.errors import StorageFull, WrongState
 from swarmpy.interfaces.backups import Content
-from swarmpy.runtime.disk_space import RESERVE_BYTES, disk_space
+from swarmpy.runtime.disk_space import disk_space
 
 WRITE_BYTES: Final = 1 << 20
 

@@ -13,8 +13,8 @@ from swarmpy.runtime.storage.survey import MOUNTS, mount_points
 
 
 def location(path: str) -> Path:
-    """Resolve a stack's own directory, the only one that may itself be a link."""
-    return Path(path).resolve() if Path(path).parent == Path(PROJECTS_DIRECTORY) else Path(path)
+    """Resolve a path as the engine does, except inside a stack's own directory."""
+    return Path(path) if stack_of(str(Path(path).parent)) else Path(path).resolve()
 
 
 def find(path: str) -> Path | None:

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING
 from weakref import WeakValueDictionary
 
 from swarmpy.core.model.volumes import data_kind
+from swarmpy.core.storage.written_sources import source_remedy
 from swarmpy.errors import (
     AlreadyExists,
     InUse,
@@ -33,6 +34,7 @@ from swarmpy.pb.objects_pb2 import Volume
 from swarmpy.runtime.storage.volume_data.directories import STAGING_SUBVOLUME, VolumeDirectories
 from swarmpy.runtime.storage.volume_data.entry import Totals, UnsafePath, quoted
 from swarmpy.runtime.storage.volume_data.pipe import Pipe, run_blocking, run_with_pipe
+from swarmpy.runtime.storage.written_sources import SourceRecords
 
 if TYPE_CHECKING:
     from swarmpy.runtime.storage.volume_data.staging import StagingCopy
@@ -42,7 +44,10 @@ _ID = re.compile(r"[A-Za-z0-9][A-Za-z0-9-]{0,99}")
 
 
 class LocalVolumeData:
-    def __init__(self, directories: VolumeDirectories, clock: Clock) -> None:
+    def __init__(
+        self, directories: VolumeDirectories, clock: Clock, sources: SourceRecords | None = None
+    ) -> None:
+        self._sources = sources or SourceRecords()
         self._directories = directories
         self._clock = clock
         self._locks: WeakValueDictionary[Staging, asyncio.Lock] = WeakValueDictionary()
@@ -186,6 +191,7 @@ class LocalVolumeData:
 
                     await run_blocking(lambda: take_record(copy.tree, volume.host_path.path))
                     await run_blocking(lambda: copy.commit_to_host_path(destination, staging_id))
+                    await self._sources.accept(volume.host_path.path)
                 else:
                     await run_blocking(lambda: copy.commit(destination))
 
@@ -217,6 +223,9 @@ class LocalVolumeData:
         return totals.result()
 
     async def _existing(self, volume: Volume, totals: Totals) -> Path:
+        if data_kind(volume).is_host_path:
+            for path, change in (await self._sources.changes_within(volume.host_path.path)).items():
+                raise WrongState(f"{path} {change}", remedy=source_remedy(path, "NODE"))
         directory = await self._directories.find(volume)
         if directory is None:
             raise NotFound(

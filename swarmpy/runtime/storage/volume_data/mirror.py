@@ -10,11 +10,11 @@ from pathlib import Path
 from threading import Event
 from typing import Final
 
-from swarmpy.core.cluster.free_disk import STORAGE_RESERVE
+from swarmpy.core.cluster.free_disk import RESERVE_BYTES, copy_reserve_bytes
 from swarmpy.errors import StorageFull, Unavailable
 from swarmpy.interfaces import Clock
 from swarmpy.interfaces.volume_data import Pause
-from swarmpy.runtime.disk_space import RESERVE_BYTES, disk_space
+from swarmpy.runtime.disk_space import disk_space
 from swarmpy.runtime.storage.volume_data.entry import Totals
 from swarmpy.runtime.storage.volume_data.manifest import CHUNK, Changes, Cursor
 from swarmpy.runtime.storage.volume_data.pipe import Aborted, run_blocking
@@ -146,8 +146,7 @@ class Mirror:
         present = allocated(tree, self._is_cancelled.is_set).size_bytes if tree.exists() else 0
         needed = max(0, allocated(self._source, self._is_cancelled.is_set).size_bytes - present)
         space = disk_space(str(tree.parent))
-        threshold = STORAGE_RESERVE.bytes_of(space.total_bytes)
-        reserve = threshold if space.free_bytes >= threshold else RESERVE_BYTES
+        reserve = copy_reserve_bytes(space.free_bytes, space.total_bytes)
         if space.free_bytes - needed < reserve:
             raise StorageFull(
                 f"no room for a local copy of volume {self._name!r}: it needs {needed >> 20} MiB, "

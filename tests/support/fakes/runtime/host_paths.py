@@ -8,6 +8,7 @@ from dataclasses import asdict
 from swarmpy.core.storage.binds.delivery import COPIED_RECORD, DIRECTORY, Record, decide, listing
 from swarmpy.core.storage.binds.sources import PROJECTS_DIRECTORY
 from swarmpy.core.storage.binds.tree import PLACEHOLDERS, check_tree
+from swarmpy.core.storage.written_sources import SourceState
 from swarmpy.pb.binds_pb2 import (
     PATH_STATE_EMPTY,
     PATH_STATE_MISSING,
@@ -67,6 +68,15 @@ class HostPaths:
         fingerprint = "" if state == PATH_STATE_MISSING else engine.engine_id
         is_shared = is_assumed or any(_is_within(path, one) for one in self.network_paths)
         return DataFacts(state=state, shared=is_shared, fingerprint=fingerprint)
+
+    async def sources(self, paths):
+        """Implement the `Inspect` of written sources."""
+        found = {}
+        for path in paths:
+            points = (one for one in self._engine.mount_points if _is_within(path, one))
+            point, has_files = max(points, default="/"), self.state(path) == PATH_STATE_PRESENT
+            found[path] = SourceState(point == path, has_files, point, "ext4", 0)
+        return found
 
     def exists(self, path: str) -> bool:
         return self.state(path) != PATH_STATE_MISSING

@@ -45,6 +45,7 @@ from swarmpy.pb.objects_pb2 import NodeDescription, Task, Volume
 from swarmpy.pb.storage_pb2 import DataFacts, NodeStorage, StoredImage
 from swarmpy.pb.types_pb2 import Platform, Resources
 from swarmpy.runtime.pause.pauses import Pauses
+from swarmpy.runtime.storage.written_sources import SourceRecords
 from tests.support.fakes.ports import FakePorts
 from tests.support.fakes.runtime.container import SIGKILL_CODE, SIGTERM_CODE, FakeContainer
 from tests.support.fakes.runtime.engine import GIBIBYTE, EngineState
@@ -76,6 +77,7 @@ class FakeRuntime(EngineState):
         """`ensure_images` takes `pull_s`, and fails for these images."""
         self.ensured_images: set[str] = set()
         host_paths = HostPaths(self)
+        self.written_sources = SourceRecords(host_paths.sources)
         self.volume_data = FakeVolumeData(self, host_paths, self._check_available)
         self.volume_snapshots = FakeVolumeSnapshots(
             self, self.volume_data, self.remove, self._check_available, clock

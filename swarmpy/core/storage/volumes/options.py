@@ -1,0 +1,53 @@
+"""Compares a volume's driver and options with those of the engine's volume of that name.
+
+An engine ignores them if it already has the volume. An "NFS" volume could then be on a local disk.
+"""
+
+from swarmpy.core.model.template_text import is_template
+from swarmpy.core.model.volumes import nonlocal_data_reason
+from swarmpy.errors import WrongState
+from swarmpy.pb.specs_pb2 import VolumeSpec
+from swarmpy.pb.storage_pb2 import EngineOptions
+
+SHOWN_OPTIONS = frozenset({"type", "device"})
+"""The values of other options can contain a password."""
+RENAME_REMEDY = "give it another name in the file, which creates a new volume, and copy the data"
+
+
+def ignored_options(spec: VolumeSpec, found: EngineOptions | None) -> str:
+    """Like `option_difference`, but a spec without a driver and options accepts any volume."""
+    is_templated = any(map(is_template, spec.options.values()))
+    is_stated = bool(nonlocal_data_reason(spec)) and not is_templated
+    return option_difference(spec, found) if is_stated else ""
+
+
+def option_difference(spec: VolumeSpec, found: EngineOptions | None) -> str:
+    """Describe what the engine's volume has in place of the spec's settings, or return ""."""
+    if found is None:
+        return ""
+    wanted, actual = (one.removesuffix(":latest") or "local" for one in (spec.driver, found.driver))
+    if wanted != actual:
+        return f"the driver {actual} instead of {wanted}"
+    if dict(spec.options) == dict(found.options):
+        return ""
+    if not found.options:
+        return "no driver_opts"
+    keys = sorted({*spec.options, *found.options})
+    differing = (key for key in keys if spec.options.get(key) != found.options.get(key))
+    return ", ".join(_describe(key, found.options.get(key)) for key in differing)
+
+
+def _describe(key: str, value: str | None) -> str:
+    if value is None:
+        return f"no option {key}"
+    return f"{key}={value}" if key in SHOWN_OPTIONS else f"another option {key}"
+
+
+def options_error(name: str, where: str, difference: str) -> WrongState:
+    """Return the error for the first use of a volume that differs."""
+    return WrongState(
+        f"volume {name} on {where} exists with {difference}, and would not get the settings in "
+        "the file",
+        remedy=f"to use it as it is, give the file the settings that docker volume inspect {name} "
+        f"shows there; or {RENAME_REMEDY}",
+    )

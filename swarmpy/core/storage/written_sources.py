@@ -1,0 +1,54 @@
+"""Decides whether a host path that tasks write to may be the empty mount point of a missing disk.
+
+A node remembers where each such path was when a task last started on it. Device numbers change
+between boots, and a marker would be a file in a user's directory, so neither is used.
+"""
+
+import shlex
+from dataclasses import dataclass
+
+from swarmpy.core.model.template_text import is_template
+from swarmpy.core.model.volumes import VolumeLookup
+from swarmpy.core.storage.model import data_of
+from swarmpy.pb.specs_pb2 import TaskSpec
+
+MEMORY_FILE_SYSTEMS = frozenset({"tmpfs", "ramfs"})
+
+
+@dataclass(frozen=True, slots=True)
+class SourceState:
+    """What a host path is. Its fields are a stored format."""
+
+    is_mount_point: bool
+    has_files: bool
+    mount_point: str
+    """That of the file system which has the path, or would have it."""
+    file_system_type: str
+    born_ns: int
+    """When the root of that mount was created; 0 if that is unknown."""
+
+
+def written_sources(spec: TaskSpec, find: VolumeLookup) -> list[str]:
+    """Return the host paths in which a task keeps data, also those that its volumes bind."""
+    paths = {data.path for data in data_of(spec, find) if data.is_written}
+    return sorted(path for path in paths if path and not is_template(path))
+
+
+def source_change(recorded: SourceState, current: SourceState) -> str:
+    """Return why a path may not have the data that it had, or ""."""
+    if recorded.is_mount_point and not current.is_mount_point:
+        return "is no longer a mount point"
+    if current.has_files or not recorded.has_files:
+        return ""
+    if recorded.mount_point != current.mount_point:
+        return f"had files on the disk at {recorded.mount_point}, and has none without it"
+    if recorded.file_system_type == current.file_system_type:
+        is_in_memory = current.file_system_type in MEMORY_FILE_SYSTEMS
+        if is_in_memory or recorded.born_ns == current.born_ns:
+            return ""
+    return f"had files, and has none on the disk that is now at {current.mount_point}"
+
+
+def source_remedy(path: str, node: str) -> str:
+    accept = shlex.join(["swarmpy", "volume", "reattach", path, node])
+    return f"mount its disk on {node}; or, to continue with what the path has now, run: {accept}"

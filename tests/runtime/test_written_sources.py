@@ -1,0 +1,76 @@
+"""A node notices that a written host path has lost its disk."""
+
+import shutil
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from swarmpy.core.storage.written_sources import SourceState, source_change
+from swarmpy.runtime.storage.volume_data import host_directory
+from swarmpy.runtime.storage.written_sources import SourceRecords, source_state
+
+GOLDEN = Path(__file__).parent / "golden" / "sources.v1.json"
+DISK = SourceState(True, True, "/srv/data", "ext4", 1799538000000000000)
+ON_DISK = replace(DISK, is_mount_point=False, mount_point="/srv")
+ON_ROOT = SourceState(False, False, "/", "ext4", 1)
+IN_MEMORY = replace(DISK, file_system_type="tmpfs")
+
+
+@pytest.mark.parametrize(
+    ("recorded", "current", "waits"),
+    [
+        (DISK, DISK, False),
+        (DISK, ON_ROOT, True),
+        (DISK, replace(ON_ROOT, has_files=True), True),
+        (DISK, replace(DISK, has_files=False), False),
+        (DISK, replace(DISK, has_files=False, born_ns=2), True),
+        (DISK, replace(DISK, born_ns=2), False),
+        (DISK, replace(DISK, has_files=False, file_system_type="autofs"), True),
+        (ON_DISK, ON_ROOT, True),
+        (ON_DISK, replace(ON_ROOT, has_files=True), False),
+        (replace(ON_DISK, has_files=False), ON_ROOT, False),
+        (replace(ON_ROOT, has_files=True), replace(DISK, has_files=False), True),
+        (IN_MEMORY, replace(IN_MEMORY, has_files=False, born_ns=2), False),
+    ],
+)
+def test_what_makes_a_task_wait(recorded, current, waits):
+    assert bool(source_change(recorded, current)) == waits
+
+
+def records_of(host, file):
+    async def inspect(paths):
+        return {path: host.get(path) for path in paths}
+
+    return SourceRecords(inspect, file)
+
+
+async def test_version_1_of_the_records_stays_readable(tmp_path):
+    file, host = shutil.copy(GOLDEN, tmp_path / "sources.json"), {"/srv/data": ON_ROOT}
+    assert await records_of(host, file).check(["/srv/data", "/unknown"]) == {
+        "/srv/data": "is no longer a mount point"
+    }
+    assert await records_of(host, file).accept("/srv")
+    assert await records_of(host, file).check(["/srv/data"]) == {}
+    await records_of({"/srv/data": DISK}, file).check(["/srv/data"])
+    assert file.read_text() == GOLDEN.read_text().strip()
+
+
+async def test_files_that_a_task_writes_after_its_start_are_recorded(tmp_path):
+    host = {"/srv/db": replace(ON_DISK, has_files=False)}
+    records = records_of(host, tmp_path / "sources.json")
+    await records.check(["/srv/db"])
+    host["/srv/db"] = ON_DISK
+    await records.refresh()
+    host["/srv/db"] = ON_ROOT
+    assert list(await records.changes_within("/srv")) == ["/srv/db"]
+
+
+def test_a_link_stands_for_its_target(tmp_path):
+    (tmp_path / "link").symlink_to(tmp_path / "data")
+    assert not source_state(str(tmp_path / "link")).has_files
+    (tmp_path / "data").mkdir()
+    (tmp_path / "data" / "row").touch()
+    assert source_state(str(tmp_path / "link")) == source_state(str(tmp_path / "data"))
+    assert source_state(str(tmp_path / "link")).has_files
+    assert host_directory.find(str(tmp_path / "link")) == tmp_path / "data"
