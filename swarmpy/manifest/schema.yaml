@@ -111,7 +111,7 @@ services open{} - The stack's services: &service
     cron text|closed - Runs the service on a schedule, such as "30 3 * * *": &cron
       schedule: text - A cron expression, a name such as @daily, or @every DURATION. Required. An expression can start with CRON_TZ=NAME and a field for seconds. @every counts from the cron job's creation.
       time_zone: text - The schedule's IANA time zone. The default is UTC.
-      concurrency: enum(allow,forbid,replace) - What happens if the previous run is still active. With allow, runs overlap. forbid waits for it, and replace stops it. The default is forbid if the job mounts writable data, and otherwise allow.
+      concurrency: enum(allow,forbid,replace) - What happens if the previous run is still active. With allow, runs overlap. forbid waits for it, and replace stops it. The default is forbid if the job mounts writable data or its image has a VOLUME, and otherwise allow.
       starting_deadline: duration - Skips a run that is later than this.
       suspend: boolean - Starts no runs.
       successful_history: integer - Successful runs to keep. The default is 3.

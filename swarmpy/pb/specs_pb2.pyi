@@ -385,6 +385,7 @@ class ContainerSpec(_message.Message):
     TERMINATION_MESSAGE_PATH_FIELD_NUMBER: _builtins.int
     TERMINATION_MESSAGE_FROM_LOG_FIELD_NUMBER: _builtins.int
     POD_FIELDS_FIELD_NUMBER: _builtins.int
+    RESTART_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """unique in its task"""
     image: _builtins.str
@@ -426,6 +427,8 @@ class ContainerSpec(_message.Message):
     """Kubernetes pods only. The file for its termination message; empty: /dev/termination-log."""
     termination_message_from_log: _builtins.bool
     """after a failure, if that file is empty"""
+    restart: Global___ContainerRestart.ValueType
+    """in a pod; if set, it replaces TaskSpec.container_restart"""
     @_builtins.property
     def command(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """replaces the image's entrypoint"""
@@ -572,10 +575,11 @@ class ContainerSpec(_message.Message):
         termination_message_path: _builtins.str = ...,
         termination_message_from_log: _builtins.bool = ...,
         pod_fields: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        restart: Global___ContainerRestart.ValueType = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["dns", b"dns", "health_check", b"health_check", "host", b"host", "limits", b"limits", "liveness_probe", b"liveness_probe", "post_start", b"post_start", "pre_stop", b"pre_stop", "readiness_probe", b"readiness_probe", "reservations", b"reservations", "startup_probe", b"startup_probe"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["args", b"args", "cap_add", b"cap_add", "cap_drop", b"cap_drop", "command", b"command", "configs", b"configs", "data", b"data", "device_node_ids", b"device_node_ids", "device_requests", b"device_requests", "devices", b"devices", "dns", b"dns", "environment", b"environment", "environment_from", b"environment_from", "environment_order", b"environment_order", "expands", b"expands", "extra_hosts", b"extra_hosts", "health_check", b"health_check", "host", b"host", "hostname", b"hostname", "image", b"image", "init", b"init", "labels", b"labels", "limits", b"limits", "liveness_probe", b"liveness_probe", "log_driver", b"log_driver", "log_options", b"log_options", "mounts", b"mounts", "name", b"name", "no_args", b"no_args", "no_entrypoint", b"no_entrypoint", "no_stop_grace", b"no_stop_grace", "pod_fields", b"pod_fields", "post_start", b"post_start", "pre_stop", b"pre_stop", "pull_policy", b"pull_policy", "read_only", b"read_only", "readiness_probe", b"readiness_probe", "reservations", b"reservations", "run_as_non_root", b"run_as_non_root", "secrets", b"secrets", "service_account_files", b"service_account_files", "sidecar_position", b"sidecar_position", "startup_probe", b"startup_probe", "stdin_once", b"stdin_once", "stdin_open", b"stdin_open", "stop_grace_s", b"stop_grace_s", "stop_signal", b"stop_signal", "termination_message_from_log", b"termination_message_from_log", "termination_message_path", b"termination_message_path", "tty", b"tty", "user", b"user", "working_dir", b"working_dir"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["args", b"args", "cap_add", b"cap_add", "cap_drop", b"cap_drop", "command", b"command", "configs", b"configs", "data", b"data", "device_node_ids", b"device_node_ids", "device_requests", b"device_requests", "devices", b"devices", "dns", b"dns", "environment", b"environment", "environment_from", b"environment_from", "environment_order", b"environment_order", "expands", b"expands", "extra_hosts", b"extra_hosts", "health_check", b"health_check", "host", b"host", "hostname", b"hostname", "image", b"image", "init", b"init", "labels", b"labels", "limits", b"limits", "liveness_probe", b"liveness_probe", "log_driver", b"log_driver", "log_options", b"log_options", "mounts", b"mounts", "name", b"name", "no_args", b"no_args", "no_entrypoint", b"no_entrypoint", "no_stop_grace", b"no_stop_grace", "pod_fields", b"pod_fields", "post_start", b"post_start", "pre_stop", b"pre_stop", "pull_policy", b"pull_policy", "read_only", b"read_only", "readiness_probe", b"readiness_probe", "reservations", b"reservations", "restart", b"restart", "run_as_non_root", b"run_as_non_root", "secrets", b"secrets", "service_account_files", b"service_account_files", "sidecar_position", b"sidecar_position", "startup_probe", b"startup_probe", "stdin_once", b"stdin_once", "stdin_open", b"stdin_open", "stop_grace_s", b"stop_grace_s", "stop_signal", b"stop_signal", "termination_message_from_log", b"termination_message_from_log", "termination_message_path", b"termination_message_path", "tty", b"tty", "user", b"user", "working_dir", b"working_dir"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1815,6 +1819,7 @@ class CronJobSpec(_message.Message):
     SUCCESSFUL_HISTORY_FIELD_NUMBER: _builtins.int
     FAILED_HISTORY_FIELD_NUMBER: _builtins.int
     JOB_FIELD_NUMBER: _builtins.int
+    MAY_WAIT_FOR_DATA_FIELD_NUMBER: _builtins.int
     RESUME_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """unique among cron jobs; in a stack "stack_name" """
@@ -1830,6 +1835,8 @@ class CronJobSpec(_message.Message):
     """completed runs kept; default 3"""
     failed_history: _builtins.int
     """failed runs kept; default 1"""
+    may_wait_for_data: _builtins.bool
+    """once its image turns out to have a VOLUME, overlaps are forbidden"""
     resume: _builtins.bool
     """only in a StackSpec: the deployment also ends a suspension by a command"""
     @_builtins.property
@@ -1851,11 +1858,12 @@ class CronJobSpec(_message.Message):
         successful_history: _builtins.int | None = ...,
         failed_history: _builtins.int | None = ...,
         job: Global___ServiceSpec | None = ...,
+        may_wait_for_data: _builtins.bool = ...,
         resume: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_failed_history", b"_failed_history", "_starting_deadline_s", b"_starting_deadline_s", "_successful_history", b"_successful_history", "failed_history", b"failed_history", "job", b"job", "starting_deadline_s", b"starting_deadline_s", "successful_history", b"successful_history"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_failed_history", b"_failed_history", "_starting_deadline_s", b"_starting_deadline_s", "_successful_history", b"_successful_history", "concurrency_policy", b"concurrency_policy", "failed_history", b"failed_history", "job", b"job", "labels", b"labels", "name", b"name", "resume", b"resume", "schedule", b"schedule", "starting_deadline_s", b"starting_deadline_s", "successful_history", b"successful_history", "suspend", b"suspend", "time_zone", b"time_zone"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_failed_history", b"_failed_history", "_starting_deadline_s", b"_starting_deadline_s", "_successful_history", b"_successful_history", "concurrency_policy", b"concurrency_policy", "failed_history", b"failed_history", "job", b"job", "labels", b"labels", "may_wait_for_data", b"may_wait_for_data", "name", b"name", "resume", b"resume", "schedule", b"schedule", "starting_deadline_s", b"starting_deadline_s", "successful_history", b"successful_history", "suspend", b"suspend", "time_zone", b"time_zone"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__failed_history: _TypeAlias = _typing.Literal["failed_history"]  # noqa: Y015
     _WhichOneofArgType__failed_history: _TypeAlias = _typing.Literal["_failed_history", b"_failed_history"]  # noqa: Y015

@@ -2,6 +2,7 @@
 
 import os
 import signal
+import time
 
 from tests.e2e.cluster import until
 from tests.e2e.hosts import Host, run_detached
@@ -20,6 +21,23 @@ GUARDED_BY_PID_FILE: Edit = (
 """Like Apache's httpd, it exits with 0 if it finds the pid file of an earlier run."""
 
 
+DISK = "/srv/uploads"
+UPLOADS_ON_A_DISK: Edit = ("compose.yaml", "- uploads:/uploads", f"- {DISK}:/uploads")
+SEED_SCRIPT: Edit = (
+    "compose.yaml",
+    "  db:\n    image",
+    """  seed:
+    image: localhost:5000/nginx:1
+    command: [sh, -c, 'sleep 8; mkdir /uploads/seeded || rm -r /uploads/*']
+    volumes: ["uploads:/uploads"]
+    depends_on: [web]
+
+  db:
+    image""",
+)
+"""A script without `restart`, whose second run deletes the uploads."""
+
+
 def keep_files_outside_volumes(site: Site) -> None:
     """The worker is left out, because it exits if it starts before its database."""
     services, file = ("nginx", "web", "db"), site.directory / "kept"
@@ -27,12 +45,57 @@ def keep_files_outside_volumes(site: Site) -> None:
     for service in services:
         for container in site.containers(service):  # a pod's sandbox may be read-only
             site.host.docker("cp", str(file), f"{container}:/kept", check=False)
-    for interrupt in (reboot, cut_power, _restart_engine):
+    for interrupt in (_crash, _stop_and_start, reboot, cut_power, _restart_engine):
         interrupt(site)
         _wait_until_serving(site)
         for service in services:
             changes = "".join(site.host.docker("diff", one) for one in site.containers(service))
             assert "A /kept" in changes, f"{service} has lost it after {interrupt.__name__}"
+
+
+def _crash(site: Site) -> None:
+    for service in ("nginx", "web"):
+        main = site.containers(service)[0]  # in a pod, the sandbox is the oldest
+        os.kill(int(site.host.docker("inspect", "-f", "{{.State.Pid}}", main)), signal.SIGKILL)
+    time.sleep(2)
+
+
+def _stop_and_start(site: Site) -> None:
+    for verb in ("stop", "start"):
+        if isinstance(site, SwarmSite):
+            site.swarmpy("stack", verb, "shop")
+        else:
+            site.compose(verb)
+
+
+def boot_without_disk(site: Site) -> None:
+    """Compose starts on the empty mount point, and what it writes there has to be merged."""
+    host = site.host
+    site.exec("web", "touch", "/uploads/before")
+    site.power_off(host)
+    site.boot(lambda: host.mount_own_directory("/srv"))
+    if isinstance(site, SwarmSite):
+        site.expect_status("DiskNotMounted")
+        assert (site.containers("web"), host.exec("ls", DISK)) == ([], "")
+        host.exec("mount", "--bind", f"{DISK}.disk", DISK)
+        return
+    _wait_until_serving(site)
+    assert "before" not in site.exec("web", "ls", "/uploads")
+    site.compose("stop", "web")
+    host.exec("cp", "-a", f"{DISK}/.", f"{DISK}.disk")
+    host.exec("mount", "--bind", f"{DISK}.disk", DISK)
+    site.compose("start", "web")
+    site.compose("restart", "nginx")
+
+
+def attach_disk(site: Site) -> None:
+    site.host.mount_own_directory("/srv")
+    site.host.exec("mkdir", "-m", "777", DISK, f"{DISK}.disk")
+    site.host.exec("mount", "--bind", f"{DISK}.disk", DISK)
+
+
+def wait_for_second_run(site: Site) -> None:
+    time.sleep(25)
 
 
 def _restart_engine(site: Site) -> None:

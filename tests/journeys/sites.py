@@ -152,8 +152,9 @@ class Site(ABC):
 
         until(is_off, WAIT_S, f"{host.name} has no processes")
 
-    def boot(self) -> None:
+    def boot(self, mount: Callable[[], None] = lambda: None) -> None:
         self.host.reset_kernel_state()
+        mount()
         self._start_host(self.host)
         self.start_daemon()
 

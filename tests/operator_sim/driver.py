@@ -19,7 +19,7 @@ from tests.operator_sim.observations import (
     StepResult,
     Task,
 )
-from tests.operator_sim.scenario import OTHER_STACK, STACK, Step, data_name
+from tests.operator_sim.scenario import DISK_PATH, OTHER_STACK, STACK, Step, data_name
 
 REQUEST_INTERVAL_S = 0.5
 REQUEST_TIMEOUT_S = 60
@@ -34,11 +34,14 @@ FAULTS = {
     "firewall": "drop the packets between {node} and other nodes' tasks for {number} s",
     "flush": "flush the firewall of {node}, and restart its dockerd after {number} s",
     "clock": "set the clock of {node} a day ahead, and correct it after {number} s",
+    "unmount": f"unmount the disk at {DISK_PATH} on {{node}}, and mount it after {{number}} s",
     "lose": "switch {node} off permanently",
     "kill": "kill the container of {name}",
     "hang": f"run sh -c '{HANG}' in {{number}} of the containers of {{name}}",
     "chaos": "inject random host, network and disk faults for {number} s",
 }
+COMBINED_FAULTS = ({"unplug", "power-cut"}, {"unmount", "power-cut"})
+"""The faults that one node can have at the same time."""
 
 
 class Swarm(Protocol):
@@ -221,7 +224,7 @@ class Driver:
     async def _inject(self, step: Step, node: str) -> None:
         swarm, fault = self._swarm, Fault(step.action, node, self._swarm.now())
         is_overlapping = any(
-            (other.node == node and {other.kind, step.action} != {"unplug", "power-cut"})
+            (other.node == node and {other.kind, step.action} not in COMBINED_FAULTS)
             or "chaos" in {other.kind, step.action}
             for other in self._active_faults()
         )

@@ -12,6 +12,7 @@ from tests.operator_sim.health_incidents import HealthIncident
 from tests.operator_sim.probation import edits, with_next_commands, with_secret
 from tests.operator_sim.scenario import (
     CODE_PATH,
+    DISK_PATH,
     OTHER_STACK,
     SEEDED_PATH,
     SHARED_VOLUME,
@@ -78,6 +79,8 @@ HEALTH_SHARE = 0.2
 """Of all seeds, those that end with a slow start, a failing check or a server that hangs."""
 SHORT_CUTS_SHARE = 0.2
 """Of the seeds with several nodes, those that end with short network cuts."""
+UNMOUNTED_SHARE = 0.1
+"""Of all seeds, those that end with a host that boots without the disk of a service."""
 SLIP_SHARE = 0.1
 """Of all seeds, those that end with a risky file whose risk is not accepted."""
 MERGE_SHARE = 0.05
@@ -156,6 +159,8 @@ def without_commits(seed: int) -> Scenario:
         steps += short_cuts(cuts_rng, _last_deployment(steps))
     if (merge_rng := random.Random(f"merges {seed}")).random() < MERGE_SHARE:
         steps += _rename_onto_other_volume(merge_rng, _last_deployment(steps))
+    if (disk_rng := random.Random(f"disks {seed}")).random() < UNMOUNTED_SHARE:
+        steps += _boot_without_disk(disk_rng, _last_deployment(steps))
     if (slip_rng := random.Random(f"slips {seed}")).random() < SLIP_SHARE:
         steps += slip_after(slip_rng, _last_deployment(steps))
     elif (restore_rng := random.Random(f"restores {seed}")).random() < FAILED_RESTORE_SHARE:
@@ -193,6 +198,17 @@ def _rename_onto_other_volume(rng: random.Random, last: Step) -> list[Step]:
     renamed = replace(inbox, name="mailbox", renamed_from=inbox.key, mounts=archive.mounts)
     files = (replace(last.file, services=(*others, archive, one)) for one in (inbox, renamed))
     return [Step("deploy", file=file, client=last.client, wait_s=30) for file in files]
+
+
+def _boot_without_disk(rng: random.Random, last: Step) -> list[Step]:
+    """Add a service with data on a disk. Its node then boots before that disk is there."""
+    others = [one.repaired for one in last.file.services]
+    ledger = Service("ledger", mounts=(Mount("/mnt/ledger", DISK_PATH),), published=8060)
+    return [
+        Step("deploy", file=replace(last.file, services=(*others, ledger)), wait_s=30),
+        Step("power-cut", node="@ledger", number=10, in_background=True, wait_s=2),
+        Step("unmount", node="@cut", number=rng.choice((30, 120)), wait_s=30),
+    ]
 
 
 def restore_after_failure(rng: random.Random, last: Step) -> list[Step]:

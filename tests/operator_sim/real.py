@@ -28,7 +28,14 @@ from tests.operator_sim import sdk_deploy
 from tests.operator_sim.compose import HANG
 from tests.operator_sim.driver import Driver
 from tests.operator_sim.observations import Command, Line, Records, Run, Task
-from tests.operator_sim.scenario import HOST_PATHS, OUTSIDER_ADDRESS, PREFIX, READY_PATH, Scenario
+from tests.operator_sim.scenario import (
+    DISK_PATH,
+    HOST_PATHS,
+    OUTSIDER_ADDRESS,
+    PREFIX,
+    READY_PATH,
+    Scenario,
+)
 from tests.operator_sim.simulated import names_of
 
 CLIENT = hosts.ROOT / "client"
@@ -80,7 +87,8 @@ def _start_cluster(scenario: Scenario) -> Cluster:
             host.docker("tag", "busybox", f"busybox:{tag}")
         for path in ("/srv", PROJECTS_DIRECTORY, str(CLIENT)):
             host.mount_own_directory(path)
-        host.exec("mkdir", *HOST_PATHS, READY_PATH)
+        host.exec("mkdir", *HOST_PATHS, DISK_PATH, READY_PATH)
+        _mount_disk(host)
     cluster.init(first)
     for host in cluster.hosts[1:]:
         cluster.join(host, "worker")
@@ -95,6 +103,12 @@ def _start_cluster(scenario: Scenario) -> Cluster:
     _identity(ADMIN).touch(0o600)
     _identity(ADMIN).write_text(create("token", ADMIN, "--duration=24h"))
     return cluster
+
+
+def _mount_disk(host: Host) -> None:
+    """The disk is another directory below /srv, so its records are found while it is unmounted."""
+    host.exec("mkdir", "-p", f"{DISK_PATH}.disk")
+    host.exec("mount", "--bind", f"{DISK_PATH}.disk", DISK_PATH)
 
 
 def _assign_names_and_roles(cluster: Cluster, scenario: Scenario) -> None:
@@ -302,6 +316,8 @@ class RealSwarm:
             )
         elif fault == "flush":
             await asyncio.to_thread(host.exec, "nft", "flush", "ruleset")
+        elif fault == "unmount":
+            await asyncio.to_thread(host.exec, "umount", DISK_PATH)
         else:
             self._unplugged.add(node)
             await asyncio.to_thread(host.unplug)
@@ -320,6 +336,8 @@ class RealSwarm:
             await asyncio.to_thread(self._cluster.start_node, host)
         elif fault == "stop":
             await self._on_node(host, "start")
+        elif fault == "unmount":
+            await asyncio.to_thread(_mount_disk, host)
         elif fault == "firewall":
             await asyncio.to_thread(hosts.run, "nft", "delete", "table", "bridge", node)
 

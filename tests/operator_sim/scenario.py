@@ -11,6 +11,8 @@ STACK = "shop"
 OTHER_STACK = "blog"
 HOST_PATHS = ("/srv/db", "/srv/media", "/srv/disk")
 """These directories exist on every node, on separate disks."""
+DISK_PATH = "/srv/ledger"
+"""The mount point of a separate disk on each node."""
 READY_PATH = "/srv/ready"
 """Exists on every node. The step `provide` creates the file that the flaw "dependency" needs."""
 SHARED_VOLUME = f"{STACK}_data"

@@ -8,7 +8,7 @@ from tests.operator_sim import commands, sdk_deploy
 from tests.operator_sim.compose import PROJECT_FILES, WORKLOAD, compose_text, edited_files
 from tests.operator_sim.driver import FAULTS
 from tests.operator_sim.observations import LEFTOVER, Run, StepResult
-from tests.operator_sim.scenario import HOST_PATHS, PREFIX, READY_PATH, Step
+from tests.operator_sim.scenario import DISK_PATH, HOST_PATHS, PREFIX, READY_PATH, Step
 
 REQUESTS = """\
 requests() { # ENTRY CURL-ARG...: print each change in the answers
@@ -39,7 +39,7 @@ def _preamble(run: Run) -> Iterator[str]:
     services = [one for _, file in scenario.files for one in file.services]
     yield f"# Needs a swarm of {', '.join(scenario.nodes)} (m: manager) with the image busybox."
     yield "# Run it on another machine, whose context is that swarm."
-    if paths := [path for path in (*HOST_PATHS, READY_PATH) if path in texts]:
+    if paths := [path for path in (*HOST_PATHS, DISK_PATH, READY_PATH) if path in texts]:
         yield f"# On every node: mkdir -p {' '.join(paths)}"
     for tag in scenario.image_tags:
         yield f"# On every node: docker tag busybox busybox:{tag}"

@@ -24,6 +24,7 @@ from tests.operator_sim.compose import MISSING_PROGRAM, START_INTERVAL_S
 from tests.operator_sim.driver import Driver
 from tests.operator_sim.observations import Command, Records, Run, Task, record_file
 from tests.operator_sim.scenario import (
+    DISK_PATH,
     HOST_PATHS,
     OUTSIDER_ADDRESS,
     PREFIX,
@@ -114,7 +115,8 @@ class SimulatedSwarm:
             host.path_prober = FakePathProber(functools.partial(self._probe, host.name))
             runtime = host.runtime
             runtime.has_other_paths = False
-            runtime.directories.update({path: {} for path in (*HOST_PATHS, READY_PATH)})
+            runtime.directories.update({path: {} for path in (*HOST_PATHS, DISK_PATH, READY_PATH)})
+            runtime.mount(DISK_PATH)
             runtime.settings_of = self._settings_of
             runtime.on_start = functools.partial(self._start, host, runtime.on_start)
 
@@ -335,11 +337,16 @@ class SimulatedSwarm:
             self._hosts[node].faults.append(OUTBOUND_NAT_LOST)
         elif fault == "clock":
             cluster.skew(node, 86_400)
+        elif fault == "unmount":
+            self._hosts[node].runtime.unmount(DISK_PATH)
         else:
-            self._unplugged.add(node)
-            for other in (*self._hosts, simulation.PEOPLE):
-                if other != node:
-                    cluster.partition(node, other)
+            self._unplug(node)
+
+    def _unplug(self, node: str) -> None:
+        self._unplugged.add(node)
+        for other in (*self._hosts, simulation.PEOPLE):
+            if other != node:
+                self.cluster.partition(node, other)
 
     async def repair_node(self, fault: str, node: str) -> None:
         if fault == "engine":
@@ -350,6 +357,8 @@ class SimulatedSwarm:
             self._hosts[node].faults.clear()
         elif fault == "clock":
             self.cluster.skew(node, 0)
+        elif fault == "unmount":
+            self._hosts[node].runtime.mount(DISK_PATH)
         elif fault == "unplug":
             self._unplugged.remove(node)
             for other in (*self._hosts, simulation.PEOPLE):

@@ -39,6 +39,8 @@ SAFE_TO_IGNORE: dict[str, str] = {
     "Volume.other_options": "it only leads to a problem in the status",
     "Volume.backup_stack": "it backs that volume up by itself, outside the restore points",
     "StackBackup.exclude": "it covers no host path unless the file lists it",
+    "ContainerSpec.restart": "its nodes restart that container like the others",
+    "CronJobSpec.may_wait_for_data": "it lets those runs overlap, as it always has",
     "StackInputs.set_variables": "only clients read it",
     "DeploymentOrigin.unread_files": "only clients read it",
 }

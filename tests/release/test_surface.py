@@ -37,6 +37,7 @@ DELIBERATE_BREAKS = {
     "RollbackWithoutDataProtection: removed": "RollbackWithoutDataProtection",
     "RestartedAfterSuccess: removed": "RestartedAfterSuccess",
     "WritableLayerReset: removed": "WritableLayerReset",
+    "SidecarRestarted: removed": "SidecarRestarted",
     "RestorePointUploading: removed": "RestorePointUploading",
     **{f"{code}: removed": code for code in NOW_CAUSES},
 }

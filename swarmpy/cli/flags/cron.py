@@ -65,6 +65,7 @@ def apply_cron_flags(spec: CronJobSpec, flags: CronFlags) -> None:
     spec.time_zone = flags.time_zone or spec.time_zone
     if flags.concurrency:
         spec.concurrency_policy = parse_choice(POLICIES, flags.concurrency, "--concurrency")
+        spec.may_wait_for_data = False
     if flags.starting_deadline:
         spec.starting_deadline_s = duration_s(flags.starting_deadline)
     if flags.suspend is not None:

@@ -146,7 +146,8 @@ def should_restart_container(spec: TaskSpec, status: ContainerStatus) -> bool:
         return False
     if is_sidecar(spec, status.name):
         return True
-    match spec.container_restart:
+    own = next((one.restart for one in spec.containers if one.name == status.name), None)
+    match own or spec.container_restart:
         case policy if policy == CONTAINER_RESTART_ALWAYS:
             return True
         case policy if policy == CONTAINER_RESTART_ON_FAILURE:

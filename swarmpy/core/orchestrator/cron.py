@@ -21,6 +21,7 @@ crontab(5); robfig/cron, for seconds, `?` and `@every`; cronsim, which does the 
 """
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from copy import deepcopy
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from zoneinfo import ZoneInfo
@@ -41,8 +42,16 @@ from swarmpy.core.model.actions import (
 from swarmpy.core.model.clock_steps import CLOCK_STEPPED, SCHEDULE_CONTINUES, is_in_future
 from swarmpy.core.model.durations import duration_s
 from swarmpy.core.model.service import active_runs, is_job_finished, phase
+from swarmpy.core.model.volumes import data_kind
 from swarmpy.errors import InvalidInput
-from swarmpy.pb.objects_pb2 import JOB_STATE_COMPLETE, JOB_STATE_FAILED, CronJob, ImagePins, Service
+from swarmpy.pb.objects_pb2 import (
+    JOB_STATE_COMPLETE,
+    JOB_STATE_FAILED,
+    CronJob,
+    ImagePins,
+    Service,
+    Volume,
+)
 from swarmpy.pb.specs_pb2 import CONCURRENCY_POLICY_FORBID, CONCURRENCY_POLICY_REPLACE, ServiceSpec
 
 MACROS = {
@@ -225,6 +234,19 @@ def reconcile(
     return batch_steps(
         (*steps, *_prune_history(cron_job, remaining, now_ms)), requeue_at_ms=schedule.after(now_ms)
     )
+
+
+def with_data_policy(cron_job: CronJob, volumes: Iterable[Volume]) -> CronJob:
+    """Return a cron job whose runs do not overlap if they keep data in an anonymous volume.
+
+    `volumes` are the rows of its workload. A file cannot tell whether an image has a VOLUME.
+    """
+    anonymous = (row.anonymous for row in volumes if data_kind(row).is_anonymous)
+    if not cron_job.spec.may_wait_for_data or all(one.disposable for one in anonymous):
+        return cron_job
+    changed = deepcopy(cron_job)
+    changed.spec.concurrency_policy = CONCURRENCY_POLICY_FORBID
+    return changed
 
 
 def new_run(cron_job: CronJob, *, name: str, scheduled_at_ms: int = 0) -> Service:

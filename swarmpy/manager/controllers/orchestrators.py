@@ -28,6 +28,7 @@ from swarmpy.core.model.task import (
     is_terminated,
 )
 from swarmpy.core.orchestrator.cron import reconcile as reconcile_cron
+from swarmpy.core.orchestrator.cron import with_data_policy
 from swarmpy.core.orchestrator.depends_on import dependencies_of
 from swarmpy.core.orchestrator.eviction import orphan_tasks
 from swarmpy.core.orchestrator.global_mode import reconcile as reconcile_global_mode
@@ -136,6 +137,7 @@ class CronController(Controller):
         check = None
         if cron_job.subject_to_quota and self.kubernetes is not None:
             check = partial(self._scheduled.check, self.kubernetes, view)
+        cron_job = with_data_policy(cron_job, view.volumes.by("workload", cron_job.spec.name))
         return reconcile_cron(cron_job, view.services.by("cron_job_id", key), now_ms, check)
 
 

@@ -102,7 +102,9 @@ class Preview:
                    *(as_service(CronJob(spec=one)) for one in spec.cron_jobs))  # fmt: skip
         self._after = {row.spec.name: row for row in planned}
         self._overlapping = {
-            one.name for one in spec.cron_jobs if one.concurrency_policy == CONCURRENCY_POLICY_ALLOW
+            one.name
+            for one in spec.cron_jobs
+            if one.concurrency_policy == CONCURRENCY_POLICY_ALLOW and not one.may_wait_for_data
         }
         self._before = {row.spec.name: row for row in self._stored_workloads()}
         for name in self._after.keys() & self._before.keys():
@@ -186,12 +188,16 @@ class Preview:
         self._rows.update((key, row) for row in self._paths for key in lookup_keys(row))
 
     def apply_backup_settings(self, spec: StackSpec, all_stacks: Callable[[], list[Stack]]) -> None:
-        """Predict the policies of host paths, given the stacks after the deployment.
+        """Predict the policies of undeclared data, given the stacks after the deployment.
 
         They are read only if needed, because that read conflicts with every other deployment.
         """
         self._has_backup = spec.HasField("backup")
-        stacks = all_stacks() if self._paths else []
+        declared = {one.name for one in spec.volumes}
+        external = [one.after for one in self._volumes if one.after.spec.name not in declared]
+        stacks = all_stacks() if self._paths or (external and self._has_backup) else []
+        if self._has_backup:
+            self._rows.update((row.spec.name, with_stack_policy(row, stacks)) for row in external)
         for row in self._paths or ():
             row.CopyFrom(with_stack_policy(row, stacks))
 

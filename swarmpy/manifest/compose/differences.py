@@ -180,16 +180,6 @@ def _finished_service(service: Service, project: Project) -> Iterator[Finding]:
         yield service.finding("restart", codes.NOT_RUN_AGAIN, service=service.spec.name)
 
 
-def _shared_network_namespace(service: Service, project: Project) -> Iterator[Finding]:
-    name = next(iter(joined_services(service.section).values()), "")
-    if name not in project.services:
-        return
-    if service.section.has("restart") and (
-        service.spec.task.restart.condition == RESTART_CONDITION_NONE
-    ):
-        yield service.finding("restart", codes.SIDECAR_RESTARTED, other=name)
-
-
 def _ambiguous_links(service: Service, project: Project) -> Iterator[Finding]:
     for name, alias in read_links(service.section):
         owners = (project.name_owners.get((network, alias), ()) for network in service.networks)
@@ -348,7 +338,6 @@ CHECKS: Sequence[Callable[[Service, Project], Iterator[Finding]]] = (
     _health_check,
     _postgres_data,
     _finished_service,
-    _shared_network_namespace,
     _ambiguous_links,
     _generated_names,
     _virtual_ip,

@@ -122,11 +122,12 @@ def export_service(spec: ServiceSpec, short: ShortName) -> tuple[dict[str, Any],
 def export_cron_job(spec: CronJobSpec, short: ShortName) -> tuple[dict[str, Any], list[str]]:
     """Return a cron job as a Compose service, and the fields that have no key."""
     keys, missing = export_service(spec.job, short)
+    concurrency = keyword_for(POLICIES, spec.concurrency_policy)
     cron: dict[str, Any] = non_empty(
         {
             "schedule": spec.schedule,
             "time_zone": spec.time_zone,
-            "concurrency": keyword_for(POLICIES, spec.concurrency_policy),
+            "concurrency": "" if spec.may_wait_for_data else concurrency,
             "suspend": spec.suspend,
             "starting_deadline": duration(spec.starting_deadline_s),
         }

@@ -32,9 +32,9 @@ def test_phases(row, expected):
 @pytest.mark.parametrize(
     ("fields", "expected"),
     [
-        ({}, "binds_volumes records_host_paths pulls_first reverts_failures"),
-        ({"docker": {}}, "is_docker pulls_first reverts_failures"),
-        ({"task": {"pod": {}}}, "is_kubernetes binds_volumes"),
+        ({}, "records_host_paths pulls_first reverts_failures"),
+        ({"docker": {}}, "is_docker records_host_paths pulls_first reverts_failures"),
+        ({"task": {"pod": {}}}, "is_kubernetes"),
         ({"task": {"pod": {}}, "docker": {}}, "is_kubernetes is_docker"),
     ],
 )

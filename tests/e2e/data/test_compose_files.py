@@ -14,6 +14,7 @@ from tests.e2e.data.site import (
     WAIT_S,
     Site,
     add_image_volume,
+    at,
     bind_volume,
     has_volume,
     service,
@@ -342,20 +343,18 @@ def test_start_first_stops_first_for_files_in_an_anonymous_volume(site):
     assert site.shell("sf_app", READ) == ["1", "2"]
 
 
-def test_host_paths_wait_for_a_stopped_engine_and_an_anonymous_volume_is_reported(site):
+def test_single_replicas_wait_for_a_stopped_engine(site):
     first, host, last = site.hosts
     site.make_directories("/srv/db", "/srv/opt")
     mounts = {"path": "/srv/db:/data", "option": "disk:/data", "anonymous": "/data"}
     services = {name: service("echo started >>/data/rows", one) for name, one in mounts.items()}
     site.write("left", services, {"disk": bind_volume("/srv/opt")})
-    assert "it starts on another node without that data" in site.plan("left")
     for other in (first, last):
         site.set_availability(other, "pause")
     site.deploy("left")
     for other in (first, last):
         site.set_availability(other, "active")
-    [name] = site.anonymous_volumes("left_anonymous")
-    engine_name = site.engine_volume("left_anonymous")
+    site.anonymous_volumes("left_anonymous")
     containers = host.docker("ps", "-q").split()
     pids = host.docker("inspect", "-f", "{{.State.Pid}}", *containers).split()
 
@@ -363,14 +362,40 @@ def test_host_paths_wait_for_a_stopped_engine_and_an_anonymous_volume_is_reporte
     try:
         for pid in pids:  # as an engine without live-restore does
             os.kill(int(pid), 9)
-        until(lambda: "DataLeftBehind" in site.status(), WAIT_S, "status reports the volume")
-        assert site.shell("left_anonymous", READ) == ["started"]
-        assert site.containers("left_path") | site.containers("left_option") == {}
+        is_reported = lambda: "waiting for it: left_anonymous" in site.status()  # noqa: E731
+        until(is_reported, WAIT_S, "status reports the volume")
+        assert not any(site.containers(f"left_{name}") for name in mounts)
     finally:
         host.start_engine()
-    for waiting in ("left_path", "left_option"):
+    for waiting in ("left_path", "left_option", "left_anonymous"):
         site.until_reused(waiting, containers)
         until(lambda one=waiting: site.cluster.running_on(first, one), WAIT_S, "it is reported")
         assert site.shell(waiting, READ) == ["started"] * 2
-    assert stays(host, engine_name)
-    assert f"swarmpy volume reattach {name} {host.name}" in site.status()
+
+
+def test_the_options_of_an_existing_volume_are_not_ignored(site):
+    host = site.hosts[1]
+    site.make_directories("/srv/wanted")
+    leave_volume(host, "opts_data", "orders")
+    site.write(
+        "opts", {"db": service("", "data:/data", on=at(host))}, {"data": bind_volume("/srv/wanted")}
+    )
+    assert "opts_data on h2 exists with no driver_opts" in site.deploy("opts", code=1)
+    site.write("opts", {"db": service("", "data:/data", on=at(host))}, {"data": {}})
+    site.deploy("opts")
+    assert site.shell("opts_db", READ) == ["orders"]
+
+
+def test_a_container_keeps_its_files_and_each_task_its_log(site):
+    site.write("keep", {"app": service("echo run >>/runs; wc -l </runs", "/data", init=True)})
+    site.deploy("keep")
+    before = site.containers("keep_app")
+    site.swarmpy("stack", "stop", "keep")
+    site.swarmpy("stack", "start", "keep")
+    site.swarmpy("service", "exec", "keep_app", "--", "killall", "sleep", code=None)
+
+    def lines():
+        return re.findall(r"\| (\d+)", site.swarmpy("service", "logs", "keep_app"))
+
+    until(lambda: lines() == ["1", "2", "3"], WAIT_S, "it has run three times in one container")
+    assert site.containers("keep_app") == before

@@ -330,11 +330,11 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
             "post_start pre_stop limits reservations environment_from device_requests "
             "stdin_open host dns stdin_once expands no_entrypoint no_args no_stop_grace "
             "environment_order sidecar_position data termination_message_path "
-            "termination_message_from_log pod_fields"
+            "termination_message_from_log pod_fields restart"
         ),
         "CronJobSpec": (
             "schedule time_zone concurrency_policy starting_deadline_s suspend successful_history "
-            "failed_history job resume"
+            "failed_history job resume may_wait_for_data"
         ),
         "DeleteObjectsRequest": "dry_run",
         "DeploymentOrigin": "repository path commit has_changes compose_files env_files user "

@@ -210,7 +210,6 @@ def _not_inherited(history: History, uses: list[Use], losses: list[Loss]) -> Ite
         if _follows_a_reader(reader, earlier, uses[:index]):
             continue
         facts = _circumstances(history, earlier, at_s)
-        faults = history.faults(earlier.task.started_s, at_s)
         codes = []
         files = (one.after.file for one in history.between(earlier.task.started_s, at_s))
         services = filter(None, (file and file.service(reader.service.key) for file in files))
@@ -232,13 +231,8 @@ def _not_inherited(history: History, uses: list[Use], losses: list[Loss]) -> Ite
             codes.append("UpdateStartsEmpty")
         if reader.service.role == "cron" and any(_overlaps(one, uses) for one in (earlier, reader)):
             codes.append("OverlappingRunStartsEmpty")
-        if earlier.task.node != reader.task.node:
-            # To the only manager, all other nodes are down while it is cut off.
-            managers = {"m1"} if history.run.scenario.managers == 1 else set()
-            cut_off = (one.kind == "unplug" and one.node in managers for one in faults)
-            is_down = any(one.node in {"", earlier.task.node} for one in faults) or any(cut_off)
-            if is_down or "several-replicas" in facts:
-                codes.append("AnonymousVolume")
+        if earlier.task.node != reader.task.node and "several-replicas" in facts:
+            codes.append("AnonymousVolume")
         message = f"{reader} found {found} of the {expected} records of {earlier}"
         yield _missing_data(history, earlier, reader, message, " ".join(codes))
 

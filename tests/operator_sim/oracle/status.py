@@ -26,6 +26,8 @@ OUTAGES = {
     "flush": {"OutboundNatLost"},
 }
 """The reasons that name each fault of a node."""
+SERVICE_FAULTS = {"hang": "Unhealthy", "unmount": "DiskNotMounted"}
+"""The reason that names each fault of a service."""
 FAILING = {"TasksFailing", "RolloutPaused", "RolledBack", "JobFailed"}
 WAITING = {"TasksPending", "TasksNotReady", "UpdateBlocked", "VolumeUnreachable", "VolumeMissing"}
 FLAWS = {
@@ -90,8 +92,8 @@ def _failing_requests(history: History, status: Command) -> Iterator[Violation]:
                     ]
                 elif any(owner.name in state.stopped for state in states):
                     continue
-            if any(fault.kind == "hang" for fault in faults):
-                causes.append((f"{STACK}_{service.name}", {"Unhealthy"}))
+            reasons = (SERVICE_FAULTS.get(fault.kind) for fault in faults)
+            causes += [(f"{STACK}_{service.name}", {one}) for one in reasons if one]
             causes += _causes_after_rollback(history, service, entry, at_s)
             # A good deployment may just have ended the failures.
             latest = history.between(at_s - SLICE_S, at_s)[0]

@@ -26,12 +26,6 @@ CONTAINER_NAME_ONLY_DNS = _detail(
     "{objects}: other services resolve the name, but docker exec does not find it",
     "to name the container too, set x-swarmpy.container_names: true at the top level",
 )
-SIDECAR_RESTARTED = warning(
-    "SidecarRestarted",
-    "{objects}: the service is restarted whenever it exits, because it shares the network of "
-    "{other}",
-    "end its command with sleep infinity",
-)
 AMBIGUOUS_LINK = warning(
     "AmbiguousLink",
     "{objects}: '{alias}' also names {other}, because a link's alias applies to the whole network",

@@ -181,6 +181,7 @@ def read_cron_job(service: Reader, cron: Reader, spec: ServiceSpec) -> CronJobSp
         concurrency_policy=cron.choice("concurrency", POLICIES, _default_policy(service, spec)),
         suspend=cron.boolean("suspend"),
     )
+    cron_job.may_wait_for_data = not (cron.has("concurrency") or cron_job.concurrency_policy)
     cron_job.resume = cron.has("suspend") and not cron_job.suspend
     if cron.has("starting_deadline"):
         cron_job.starting_deadline_s = cron.duration_s("starting_deadline")

@@ -20,10 +20,14 @@ from swarmpy.manifest.problems import suggest_name
 from swarmpy.manifest.reader import Reader
 from swarmpy.pb.specs_pb2 import (
     CONTAINER_RESTART_ALWAYS,
+    CONTAINER_RESTART_NEVER,
+    CONTAINER_RESTART_ON_FAILURE,
     CONTAINER_RESTART_UNSPECIFIED,
+    ContainerRestart,
     Dependency,
     ServiceSpec,
 )
+from swarmpy.pb.types_pb2 import RESTART_CONDITION_NONE, RESTART_CONDITION_ON_FAILURE
 
 KEYS = ("network_mode", "ipc", "pid")
 
@@ -138,6 +142,16 @@ def _add_dependencies(spec: ServiceSpec, entries: Iterable[Dependency]) -> None:
             spec.depends_on.append(entry)
 
 
+def _own_restart(moved: ServiceSpec) -> ContainerRestart.ValueType:
+    """Return the restart policy of a service that may run once; the others get their pod's."""
+    condition = moved.task.restart.condition
+    if condition == RESTART_CONDITION_NONE:
+        return CONTAINER_RESTART_NEVER
+    if condition == RESTART_CONDITION_ON_FAILURE or moved.may_be_script:
+        return CONTAINER_RESTART_ON_FAILURE
+    return CONTAINER_RESTART_UNSPECIFIED
+
+
 def _move(name: str, moved: ServiceSpec, host: ServiceSpec, context: Context) -> None:
     container = moved.task.containers[0]
     container.ClearField("hostname")
@@ -145,6 +159,7 @@ def _move(name: str, moved: ServiceSpec, host: ServiceSpec, context: Context) ->
         container.host.no_network = False
     container.limits.CopyFrom(moved.task.limits)
     container.reservations.CopyFrom(moved.task.reservations)
+    container.restart = _own_restart(moved)
     host.task.containers.append(container)
     host.engine_names.update(moved.engine_names)
     host.task.init_containers.extend(moved.task.init_containers)

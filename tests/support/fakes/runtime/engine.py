@@ -50,7 +50,7 @@ class EngineState:
         A file is listed only under the deepest of these paths that contains it, so a mount of a
         parent does not show it."""
         self.mount_points: set[str] = set()
-        self._unmounted: dict[str, dict[str, Files]] = {}
+        self.unmounted: dict[str, dict[str, Files]] = {}
         """The directories on each disk that is not mounted."""
         self.has_other_paths = True
         """Whether all other paths exist, apart from those that a deployment would create."""
@@ -72,12 +72,12 @@ class EngineState:
     def unmount(self, point: str) -> None:
         """Leave the empty mount point of a disk."""
         names = [path for path in self.directories if f"{path}/".startswith(f"{point}/")]
-        self._unmounted[point] = {path: self.directories.pop(path) for path in names}
+        self.unmounted[point] = {path: self.directories.pop(path) for path in names}
         self.directories[point] = {}
         self.mount_points.remove(point)
 
     def mount(self, point: str) -> None:
-        self.directories.update(self._unmounted.pop(point, {}))
+        self.directories.update(self.unmounted.pop(point, {}))
         self.mount_points.add(point)
 
     def is_paused(self, task_id: str) -> bool:

@@ -267,6 +267,8 @@ class FakeMounts:
 
     def stored(self) -> Iterator[Files]:
         yield from self.host_paths.stored()
+        for disk in self._engine.unmounted.values():
+            yield from disk.values()
 
     # --- VolumeEngine
 
