@@ -59,9 +59,6 @@ EXAMPLES = {
             "healthcheck: {test: x}, x-swarmpy: {replace_unhealthy: never}",
         ],
     ),
-    "`restart`, without a volume": Example(
-        [], ["restart: always"], ["restart: always, volumes: [data:/data]", "restart: 'no'"]
-    ),
     "`PGDATA` outside a volume": Example(
         ["environment: {PGDATA: /data/pg}", "environment: {PGDATA: /data2}, volumes: [data:/data]"],
         [],
@@ -70,42 +67,7 @@ EXAMPLES = {
             "environment: {PGDATA: /var/lib/postgresql/data/pg}",
         ],
     ),
-    "No `restart`, in a service that may be a script": Example(
-        [],
-        [
-            *(f" |  | {name}: *image" for name in ("migrate", "db-init", "createbuckets")),
-            "command: [bash, convert.sh]",
-            "build: .",
-            "depends_on: [db]",
-            "command: [lint, web]",
-            "image: postgres, command: [psql, -h, postgres]",
-            "command: /bin/true | depends_on: [web], ports: ['80:80']",
-        ],
-        [
-            "command: [run], restart: always",
-            "command: [run], ports: ['127.0.0.1:80:80']",
-            "command: [run], expose: [80]",
-            "command: [run], deploy: {mode: global}",
-            "command: [celery, worker]",
-            "image: postgres, command: [-c, fsync=off]",
-            "build: ., labels: [traefik.enable=true]",
-            "command: [bash], tty: true",
-            "command: [run] | depends_on: [web], ports: ['80:80']",
-            "command: [run] | environment: {URL: 'http://web/'}",
-            " |  | minitest: *image",
-            " |  | migrate: {<<: *image, restart: always}",
-            " |  | migrate: {<<: *image, x-cron: '@daily'}",
-            " |  | setup: {<<: *image, ports: ['80:80']}",
-            "depends_on: {seed: {condition: service_completed_successfully}}, expose: [80]"
-            " |  | seed: *image",
-        ],
-    ),
     '`restart: "no"`': Example([], ["restart: 'no'"], ["restart: always"]),
-    '`network_mode: service:NAME` with `restart: "no"`': Example(
-        ["network_mode: 'service:db', restart: 'no'", "pid: 'service:db', restart: 'no'"],
-        [],
-        ["network_mode: 'service:db'"],
-    ),
     "A `links` alias that also names another service": Example(
         ["links: ['db:peer'], networks: {default: {aliases: [peer]}}", "links: ['db:web']"],
         [],

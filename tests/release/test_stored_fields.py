@@ -41,6 +41,7 @@ SAFE_TO_IGNORE: dict[str, str] = {
     "StackBackup.exclude": "it covers no host path unless the file lists it",
     "ContainerSpec.restart": "its nodes restart that container like the others",
     "CronJobSpec.may_wait_for_data": "it lets those runs overlap, as it always has",
+    "CopyCheck.removed_hostnames": "it reads the last one as removed_hostname, and keeps waiting",
     "StackInputs.set_variables": "only clients read it",
     "DeploymentOrigin.unread_files": "only clients read it",
 }

@@ -38,6 +38,7 @@ DELIBERATE_BREAKS = {
     "RestartedAfterSuccess: removed": "RestartedAfterSuccess",
     "WritableLayerReset: removed": "WritableLayerReset",
     "SidecarRestarted: removed": "SidecarRestarted",
+    "swarmpy.v1.CopyCheck.removed_hostname: removed": "removed_hostname",
     "RestorePointUploading: removed": "RestorePointUploading",
     **{f"{code}: removed": code for code in NOW_CAUSES},
 }

@@ -7,6 +7,7 @@ from swarmpy.daemon.restore.disaster_recovery import check_volume_copies
 from swarmpy.interfaces.volume_data import Staging
 from swarmpy.pb import control_pb2 as api
 from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_PINNED
+from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER
 from tests.simulation.test_volume_archives import NEW, OLD
 from tests.simulation.test_volume_identity import BOTH_KINDS, simulate, simulated
 from tests.support.fakes.runtime.volume_data import StagedFiles
@@ -74,7 +75,32 @@ async def test_removing_a_lost_node_ends_the_wait_for_it(scene):
 
 
 @simulated
-async def test_a_standby_on_a_former_manager_may_have_become_the_source(scene):
+async def test_a_volume_waits_for_a_former_manager_until_that_is_declared_lost(scene):
+    await scene.start(VOLUME_SCOPE_PINNED)
+    await scene.scale(0)
+    await scene.swarm.crash(scene.other)
+    await scene.swarm.run_for(30)
+
+    def as_manager(tx):
+        with tx.nodes.edit(scene.other) as node:
+            node.role = NODE_ROLE_MANAGER
+
+    def restore(tx):
+        check_volume_copies(tx, tx.view, tx.view.volumes, [scene.other])
+        tx.nodes.delete(scene.other)
+
+    await scene.write(as_manager)
+    await scene.write(restore)
+    await scene.scale(1)
+    await scene.swarm.run_for(120)
+    assert scene.mounted() == {}
+    assert f"declare it lost: swarmpy node rm {scene.other}" in scene.waiting_reason()
+    await scene.call("RemoveNode", api.RemoveNodeRequest(node=scene.other), 10)
+    assert scene.mounted() == {scene.home: OLD}
+
+
+@simulated
+async def test_a_former_manager_that_joins_again_ends_the_wait(scene):
     await scene.start(VOLUME_SCOPE_PINNED)
 
     def with_standby(tx):
@@ -82,6 +108,11 @@ async def test_a_standby_on_a_former_manager_may_have_become_the_source(scene):
             volume.standby.node_id = scene.other
         check_volume_copies(tx, tx.view, tx.view.volumes, [scene.other])
 
+    await scene.swarm.crash(scene.other)
+    await scene.swarm.run_for(30)
     await scene.write(with_standby)
     await scene.swarm.run_for(30)
     assert f"the former manager {scene.other} may have the current copy" in scene.row.missing
+    scene.swarm.restart(scene.other)
+    await scene.swarm.run_for(30)
+    assert not scene.row.missing

@@ -323,8 +323,10 @@ async def test_a_single_replica_takes_its_anonymous_volume_along_on_a_drain(scen
 
 @simulated
 async def test_an_outage_leaves_an_anonymous_volume_behind_and_says_so(scene):
-    assert "node is down, it starts on another node" in await scene.apply(user(ANONYMOUS))
-    node = scene.fill()
+    several = await scene.apply(user(ANONYMOUS, replicas=2), dry_run=True)
+    assert "it starts on another node without that data" in several
+    await scene.apply(user(ANONYMOUS))
+    node = scene.fill()  # after the node's last report
     await scene.swarm.stop(node)
     await scene.swarm.run_for(120)
     assert (scene.nodes(), scene.files()) == ([other(node)], {})
@@ -342,6 +344,98 @@ async def test_an_outage_leaves_an_anonymous_volume_behind_and_says_so(scene):
     await scene.reattach(old.spec.name, node)
     await scene.apply(user(ANONYMOUS))
     assert (scene.files(), scene.problems()) == (ROW, {})
+
+
+@for_each("anonymous", "docker-anonymous", "docker-s_data", f"docker-{PATH}")
+async def test_a_single_replica_waits_for_its_node_whoever_created_it(scene, kind):
+    spec = user(kind.removeprefix("docker-").removesuffix("anonymous"))
+    if kind.startswith("docker"):
+        spec.docker.SetInParent()
+    await scene.call("CreateService", api.CreateServiceRequest(spec=spec), 10)
+    node = scene.fill()
+    await scene.swarm.run_for(15)
+    await scene.swarm.crash(node)
+    await scene.swarm.run_for(600)
+    assert not scene.runtime(other(node)).running()
+    assert "s_db" in scene.problems()["VolumeUnreachable"].cause
+    scene.swarm.restart(node)
+    await scene.swarm.run_for(30)
+    assert (scene.nodes(), scene.files(), scene.problems()) == ([node], ROW, {})
+
+
+@simulated
+async def test_an_unbound_volume_of_the_docker_api_is_bound_without_a_restart(scene):
+    spec = user("s_data", replicas=2)
+    spec.docker.SetInParent()
+    await scene.call("CreateService", api.CreateServiceRequest(spec=spec), 10)
+    before = {task.id: task.node_id for task in scene.tasks("db")}
+    await scene.call("ScaleService", api.ScaleServiceRequest(service="s_db", replicas=1), 30)
+    [task], [row] = scene.tasks("db"), scene.view.volumes
+    assert (row.binding, row.node_ids) == (o.VOLUME_BINDING_BOUND, [before[task.id]])
+    assert all(scene.runtime(node).volume_data.key_of("s_data") for node in before.values())
+
+
+@for_each(*ON_HOST)
+async def test_a_task_waits_for_a_disk_that_is_not_mounted(scene, kind):
+    for host in scene.swarm.hosts.values():
+        host.runtime.mount(PATH)
+    await scene.apply(user(kind))
+    node = scene.fill()
+    runtime = scene.runtime(node)
+
+    async def boot_without_disk():
+        await scene.swarm.crash(node)
+        runtime.unmount(PATH)
+        scene.swarm.restart(node)
+        await scene.swarm.run_for(60)
+        assert not runtime.running()
+        assert scene.problems()["DiskNotMounted"].remedy.endswith(f"reattach {PATH} {node}")
+
+    await boot_without_disk()
+    runtime.mount(PATH)
+    await scene.swarm.run_for(5)
+    assert (scene.files(), scene.problems()) == (ROW, {})
+    await boot_without_disk()
+    await scene.reattach(PATH, node)
+    await scene.swarm.run_for(5)
+    assert (scene.files(), scene.problems()) == ({}, {})
+
+
+@simulated
+async def test_a_volume_with_other_options_is_refused_at_first_and_reported_in_use(scene):
+    node = WORKERS[0]
+    data, spec = scene.runtime(node).volume_data, user("s_sized", "db", on(node))
+    data.create_external("s_sized")
+    with pytest.raises(WrongState, match=f"s_sized on {node} exists with no driver_opts"):
+        await scene.apply(spec)
+
+    data.delete("s_sized")
+    data.create_external("s_sized", options={"size": "1g"}).update(ROW)
+    await scene.apply(spec)
+    data.stored()["s_sized"].options.options["size"] = "2g"  # as if 0.7 had ignored that
+    await scene.swarm.run_for(15)
+    assert "another option size" in scene.problems()["VolumeOptionsIgnored"].cause
+    await scene.apply(user("s_sized", "db", on(node), version=2), wait_s=30)
+    assert scene.files() == ROW
+
+    async def deploy_with(size):
+        volumes = [s.VolumeSpec(name="s_sized", options={"size": size})]
+        stack = s.StackSpec(name="s", services=[spec], volumes=volumes)
+        await scene.call("DeployStack", api.DeployStackRequest(spec=stack), 30)
+
+    with pytest.raises(WrongState, match="another option size"):
+        await deploy_with("3g")
+    await deploy_with("2g")
+    assert (scene.files(), scene.problems()) == (ROW, {})
+
+
+@simulated
+async def test_cron_runs_do_not_overlap_on_the_volume_of_their_image(scene):
+    spec = cron_job_spec("s_report", "@every 60s")
+    spec.job.task.containers[0].labels["fake.volumes"] = "/data"
+    spec.may_wait_for_data = True
+    await scene.apply(cron_jobs=[spec], wait_s=200)
+    assert len(list(filter(is_live, scene.view.tasks))) == 1
 
 
 @for_each("written", "empty", "forbid")

@@ -400,6 +400,21 @@ async def test_a_script_without_a_restart_key_runs_once(scene, keys, runs_once):
     await scene.run_for(30)
 
 
+@pytest.mark.parametrize(("restart", "runs_once"), [(None, True), ("no", True), ("always", False)])
+@simulated
+async def test_a_script_in_the_network_of_another_service_runs_once(scene, restart, runs_once):
+    with contextlib.suppress(SwarmPyError):
+        await scene.deploy(
+            web=web(), seed=SCRIPT | {"network_mode": "service:web", "restart": restart}
+        )
+    await scene.run_for(120)
+    [runs] = (count for key, count in scene.host.runtime.starts.items() if key.endswith("/seed"))
+    assert (runs == 1) == runs_once
+    assert not (runs_once and scene.problems())
+    await scene.client.stop_services(stack="shop")
+    await scene.run_for(30)
+
+
 @simulated
 async def test_a_script_that_a_reboot_has_interrupted_runs_only_once_more(scene):
     await scene.deploy(seed=SCRIPT | {"environment": {"fake.exit_after_s": "50"}})

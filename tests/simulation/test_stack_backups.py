@@ -1,10 +1,15 @@
 """One backup setting for a whole stack, in a whole swarm."""
 
+from dataclasses import replace
+
+import grpc
 import pytest
 
 from swarmpy.pb import backups_pb2 as pb
 from swarmpy.pb import control_pb2 as api
+from swarmpy.pb.restore_points_pb2 import BackupStackRequest
 from swarmpy.pb.specs_pb2 import StackSpec
+from swarmpy.pb.users_pb2 import AddUserRequest
 from swarmpy.pb.what_if_pb2 import NodeWhatIfRequest
 from tests.simulation.test_backups import BackupSite
 from tests.simulation.test_bind_mounts import DATA, Shop
@@ -21,6 +26,11 @@ services:
 volumes: {named: }
 """
 SAVED = "x-swarmpy: {backup: {schedule: '@every 20s'}}" + PLAIN
+UNDECLARED = """
+services:
+  db: {image: app, volumes: [/srv/db:/db, ./acme.json:/acme.json, "legacy:/legacy"]}
+volumes: {legacy: {external: true}}
+"""
 TARGETS = ("/data", "/logs", "/named", "/anonymous")
 
 
@@ -72,17 +82,51 @@ def test_a_rollback_keeps_the_setting_and_its_removal_is_a_risk(simulate):
 
 
 @pytest.mark.accepts("LessProtection")
-def test_another_host_path_is_covered_only_by_name_and_a_projects_file_always(simulate, tmp_path):
+def test_host_paths_and_external_volumes_are_covered_unless_excluded(simulate, tmp_path):
     (tmp_path / "acme.json").touch()
-    text = "\nservices: {db: {image: app, volumes: [/srv/db:/db, ./acme.json:/acme.json]}}"
+    file = DATA.replace("data", "acme.json")
 
     async def scenario(shop):
-        response, _ = await shop.deploy("x-swarmpy: {backup: {paths: [/srv/db]}}" + text)
-        assert covered(shop) == ["/srv/db", DATA.replace("data", "acme.json")]
+        shop.swarm.hosts["w1"].runtime.volume_data.create_external("legacy")["row"] = b"1"
+        response, _ = await shop.deploy("x-swarmpy: {backup: true}" + UNDECLARED)
+        assert covered(shop) == ["/srv/db", file, "legacy"]
         assert not objects(response, "DataUnprotected")
-        response, _ = await shop.deploy("x-swarmpy: {backup: true}" + text)
-        assert objects(response, "LessProtection") == ["/srv/db"]
-        assert "/srv/db" not in covered(shop)
+        point = await shop.swarm.client().BackupStack(BackupStackRequest(stack="shop"))
+        assert sorted(one.volume for one in point.members) == covered(shop)
+        with pytest.raises(grpc.aio.AioRpcError, match="no service mounts"):
+            await shop.deploy("x-swarmpy: {backup: {exclude: [/srv/bd]}}" + UNDECLARED)
+        setting = "x-swarmpy: {backup: {exclude: [/srv/db, legacy, ./acme.json]}}"
+        response, _ = await shop.deploy(setting + UNDECLARED)
+        assert objects(response, "LessProtection") == ["/srv/db", file, "legacy"]
+        assert covered(shop) == []
+
+    simulate(scenario)
+
+
+def test_a_host_path_that_members_could_read_from_its_backups_is_a_risk(simulate):
+    text = "\nservices: {db: {image: app, volumes: [/srv/db:/db]}}"
+
+    async def scenario(shop):
+        await shop.deploy(text)
+        await shop.swarm.client().AddUser(AddUserRequest(name="ann", namespace="shop", role="view"))
+        for setting, expected in (("true", ["/srv/db"]), ("{paths: [/srv/db]}", [])):
+            response, _ = await shop.deploy(f"x-swarmpy: {{backup: {setting}}}{text}", dry_run=True)
+            assert objects(response, "LessProtection") == expected
+
+    simulate(scenario)
+
+
+def test_data_that_does_not_fit_twice_is_a_risk(simulate):
+    async def scenario(shop):
+        runtime = shop.swarm.hosts["w1"].runtime
+        runtime.volume_data.create_external("legacy")["row"] = b"1" * 2**20
+        runtime.space = replace(runtime.space, free_bytes=runtime.space.total_bytes // 10 + 2**10)
+        text = UNDECLARED.replace("/srv/db:/db, ./acme.json:/acme.json, ", "")
+        response, _ = await shop.deploy("x-swarmpy: {backup: true}" + text, dry_run=True)
+        [risk] = (one for one in response.findings if one.code == "LessProtection")
+        assert (risk.facts["cause"], "backup.exclude" in risk.remedy) == ("BackupDoesNotFit", True)
+        response, _ = await shop.deploy("x-swarmpy: {backup: {exclude: [legacy]}}" + text)
+        assert not objects(response, "LessProtection")
 
     simulate(scenario)
 

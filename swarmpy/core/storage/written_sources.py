@@ -51,4 +51,4 @@ def source_change(recorded: SourceState, current: SourceState) -> str:
 
 def source_remedy(path: str, node: str) -> str:
     accept = shlex.join(["swarmpy", "volume", "reattach", path, node])
-    return f"mount its disk on {node}; or, to continue with what the path has now, run: {accept}"
+    return f"mount its disk on {node}; or, to continue without the files on it, run: {accept}"

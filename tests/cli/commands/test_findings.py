@@ -18,7 +18,11 @@ volumes: {%s: {}}
 """
 OLD, RENAMED = DB % (("old",) * 3), DB % (("new",) * 3)
 IGNORED_KEY = "services: {a: &a {image: 'web:1', mac_address: '02:00:00:00:00:01'}, b: *a}\n"
-ANONYMOUS = "services: {a: {image: 'web:1', volumes: [/a]}, b: {image: 'web:1', volumes: [/b]}}"
+ANONYMOUS = """
+services:
+  a: {image: "web:1", scale: 2, volumes: [/a]}
+  b: {image: "web:1", scale: 2, volumes: [/b]}
+"""
 
 
 @pytest.fixture

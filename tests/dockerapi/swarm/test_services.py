@@ -345,7 +345,8 @@ async def test_data_that_does_not_bind_its_tasks_is_announced(docker, api):
         {"Type": "bind", "Source": "/srv/db", "Target": "/db"},
         {"Type": "bind", "Source": "/srv/conf", "Target": "/conf", "ReadOnly": True},
     ]
-    created = await docker.create(service(container={"Mounts": mounts}, Labels=SHOP))
+    several = {"Replicated": {"Replicas": 2}}
+    created = await docker.create(service(container={"Mounts": mounts}, Labels=SHOP, Mode=several))
     assert "each node has a separate copy of data, /srv/db, so" in created["Warnings"][0]
     assert await docker.update("web") == (200, {"Warnings": None})
     _, body = await docker.update("web", lambda spec: container_of(spec).update(Image="hello:2"))

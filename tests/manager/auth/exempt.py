@@ -116,9 +116,9 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
     "A random name that only a client with access to the node's engine can have created.": {
         "ImageOffer": "engine_tag",
     },
-    "Checked in manager/auth/rbac.py and manager/storage/backups/stack_policy.py.": {
+    "Checked in manager/auth/rbac.py and manager/storage/backups/coverage.py.": {
         "StackSpec": "backup",
-        "StackBackup": "policy paths before_deploy",
+        "StackBackup": "policy paths exclude before_deploy",
     },
     "A signed credential, which the handler verifies.": {
         "CreateDashboardLinkRequest": "token",

@@ -27,7 +27,9 @@ def host(tmp_path):
 
         def do_GET(self):
             host.paths.append(self.path.removeprefix("/v1.41"))
-            body = json.dumps({"ApiVersion": "1.41", "Number": len(host.paths)}).encode()
+            body = json.dumps(
+                {"ApiVersion": "1.41", "Id": "c0ffee", "Number": len(host.paths)}
+            ).encode()
             host.responding.wait()
             self.send_response(200)
             self.send_header("Content-Length", str(len(body)))

@@ -318,6 +318,7 @@ class FakeMounts:
             shared=not found.is_local and not data._device_of(name),
             fingerprint=found.identity,
             identity=found.identity,
+            options=found.options,
         )
 
     def _new_volume(self) -> str:

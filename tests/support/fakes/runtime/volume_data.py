@@ -36,6 +36,7 @@ from swarmpy.interfaces import StoredVolume
 from swarmpy.interfaces.transfer import MAX_FRAME_BYTES, TransferStream
 from swarmpy.interfaces.volume_data import CopyResult, Pause, Progress, Staging, Usage
 from swarmpy.pb.objects_pb2 import Task, Volume
+from swarmpy.pb.storage_pb2 import EngineOptions
 from tests.support.fakes.runtime.engine import EngineState, Files
 from tests.support.fakes.runtime.host_paths import HostPaths
 
@@ -119,7 +120,8 @@ class FakeVolumeData:
             self._external_counts[name] += 1
             suffix = f"/{count}" if count else ""
             identity = f"{EXTERNAL_IDENTITY}{self._engine.engine_id}/{creator}{suffix}"
-            stored = StoredVolume(name, identity, is_local=not options)
+            own = EngineOptions(driver="local", options=options)
+            stored = StoredVolume(name, identity, is_local=not options, options=own)
             self._create(name, name, stored, options or {})
         return self._files(self.key_of(name))
 
