@@ -363,16 +363,17 @@ async def test_a_single_replica_waits_for_its_node_whoever_created_it(scene, kin
     assert (scene.nodes(), scene.files(), scene.problems()) == ([node], ROW, {})
 
 
-@simulated
-async def test_an_unbound_volume_of_the_docker_api_is_bound_without_a_restart(scene):
-    spec = user("s_data", replicas=2)
+@for_each("s_data", PATH)
+async def test_unbound_data_of_the_docker_api_is_bound_without_a_restart(scene, source):
+    spec = user(source, replicas=2)
     spec.docker.SetInParent()
     await scene.call("CreateService", api.CreateServiceRequest(spec=spec), 10)
     before = {task.id: task.node_id for task in scene.tasks("db")}
     await scene.call("ScaleService", api.ScaleServiceRequest(service="s_db", replicas=1), 30)
     [task], [row] = scene.tasks("db"), scene.view.volumes
     assert (row.binding, row.node_ids) == (o.VOLUME_BINDING_BOUND, [before[task.id]])
-    assert all(scene.runtime(node).volume_data.key_of("s_data") for node in before.values())
+    copies = (scene.runtime(node).volume_data.key_of(source) for node in before.values())
+    assert source == PATH or all(copies)
 
 
 @for_each(*ON_HOST)

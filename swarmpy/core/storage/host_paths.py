@@ -97,9 +97,9 @@ class PathState:
     nodes: Mapping[str, Node]
 
 
-def keeps_own_model(service: Service) -> bool:
+def keeps_own_model(service: Service, tasks: Iterable[Task] = ()) -> bool:
     """Return whether the host paths of a service are not data."""
-    is_spread = concurrency(service) is None or expects_copies_per_node(service)
+    is_spread = concurrency(service) is None or expects_copies_per_node(service, tasks)
     return is_spread or not rules_of(service.spec).records_host_paths
 
 
@@ -110,7 +110,9 @@ def path_uses(state: PathState) -> dict[tuple[str, str], PathUse]:
     for workload in state.workloads:
         spec = workload.service.spec
         # An update through the Docker API does not separate a service from its data.
-        is_exempt = keeps_own_model(workload.service) and spec.name not in recorded
+        is_exempt = spec.name not in recorded and keeps_own_model(
+            workload.service, workload.tasks()
+        )
         for data in () if is_exempt else _mounted_data(workload, state.find_volume):
             use = PathUse(workload, data)
             is_local = data.path and data.location is Location.NODE and not is_template(data.path)

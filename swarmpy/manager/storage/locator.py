@@ -12,6 +12,7 @@ from swarmpy.core.auth.pod_security import runs_host_processes
 from swarmpy.core.model.actions import Action, BindVolume, Decision, DeleteRow
 from swarmpy.core.model.binds import bind_mounts
 from swarmpy.core.model.node import is_down, is_ready
+from swarmpy.core.model.service import desired_replicas, rules_of
 from swarmpy.core.model.task import has_node, is_live
 from swarmpy.core.model.template_text import is_template
 from swarmpy.core.model.volumes import (
@@ -195,11 +196,14 @@ class DataLocator(Controller):
         self, service_id: str, changes: Sequence[RowChange]
     ) -> Iterable[str]:
         view = self.store.view
-        service = view.services.find(service_id) if view.volumes else None
-        names = () if service is None else mounted_volumes(service.spec.task)
-        return [
-            name for name in names if not all(row.binding for row in view.volumes.by("name", name))
-        ]
+        if (service := view.services.find(service_id)) is None:
+            return
+        for name in mounted_volumes(service.spec.task):
+            if not all(row.binding for row in view.volumes.by("name", name)):
+                yield name
+        is_single = rules_of(service.spec).is_docker and desired_replicas(service) == 1
+        if is_single and any(mount_sources(service.spec.task)):
+            yield HOST_PATHS  # it may just have had several replicas
 
     def decide(self, view: View, key: str, now_ms: int) -> Decision:
         survey = Survey(self._survey.facts, discarded=self._survey.discarded)

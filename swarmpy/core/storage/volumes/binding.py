@@ -82,7 +82,7 @@ class VolumeUsers:
 
     def deciding(self) -> list[Service]:
         """Return the services that can bind it."""
-        services = (item for item in self.services if not expects_copies_per_node(item))
+        services = (x for x in self.services if not expects_copies_per_node(x, self.all_tasks))
         return [item for item in services if concurrency(item) != 0]
 
     def writers(self) -> list[Service]:
@@ -355,10 +355,16 @@ def concurrency(service: Service) -> int | None:
     return min(job.completions, job.parallelism or job.completions)
 
 
-def expects_copies_per_node(service: Service) -> bool:
-    """Return whether a service keeps Swarm's model: it has several tasks, from the Docker API."""
+def expects_copies_per_node(service: Service, tasks: Iterable[Task] = ()) -> bool:
+    """Return whether a service keeps Swarm's model: it has several replicas, from the Docker API.
+
+    With its `tasks`, that lasts until a scale-down has shown which replica stays.
+    """
+    if not rules_of(service.spec).is_docker:
+        return False
     count = concurrency(service)
-    return rules_of(service.spec).is_docker and (count is None or count > 1)
+    slots = {task.slot for task in tasks if task.service_id == service.id and occupies_slot(task)}
+    return count is None or max(count, len(slots)) > 1
 
 
 def sharing_obstacle(services: Sequence[Service], nodes: Collection[Node]) -> str:
