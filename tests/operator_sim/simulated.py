@@ -420,7 +420,7 @@ class _App:
         self.host = host
         self.has_exited = asyncio.Event()
         self._task_id = task.id
-        self._container = host.runtime.container(task.id)
+        self._own_container = host.runtime.container(task.id)
         spec = task.spec.containers[0]
         self._variables = spec.environment
         self.needs = spec.environment.get("DEPENDS", "")
@@ -433,6 +433,11 @@ class _App:
         for mount in self._mounts:
             self.seen.found[mount.target] = _records(host.runtime.files_at(task.id, mount.target))
         self._append(now_s)
+
+    @property
+    def _container(self):
+        """Once a later task has taken it over, this is the container as it was until then."""
+        return self.host.runtime.earlier_runs.get((self._task_id, ""), self._own_container)
 
     def write(self, now_s: float) -> None:
         if not self.host.runtime.is_paused(self._task_id):

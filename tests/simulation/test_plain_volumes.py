@@ -346,7 +346,7 @@ async def test_a_service_waits_if_its_volumes_cannot_share_a_node(scene):
 
 
 def through_docker_api():
-    spec = user()
+    spec = user(replicas=2)
     spec.docker.format, spec.docker.json = 1, "{}"
     return spec
 
@@ -360,7 +360,7 @@ def spread():
 NOT_BOUND = {
     "an explicit scope": ([user()], {"per_node": True}, 0),
     "NFS": ([user()], {"options": {"type": "nfs", "device": ":/x"}}, 0),
-    "the Docker API": ([through_docker_api()], {}, 0),
+    "replicas of the Docker API": ([through_docker_api()], {}, 0),
     "one replica for each node": ([spread()], {}, PER_NODE),
     "a global service": ([user(), user("agent", replicas=None)], {}, PER_NODE),
     "conflicting constraints": ([user("db", on("w1")), user("web", on("w2"))], {}, PER_NODE),

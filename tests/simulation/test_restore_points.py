@@ -180,7 +180,7 @@ def test_a_set_has_each_kind_of_data_under_the_stacks_setting(simulate):
         subvolume = site.view.volumes.resolve("shop_subvolume")
         assert "backup-source" not in await runtime.volume_snapshots.snapshots(subvolume.id)
 
-    simulate(scenario, saved(ALL_KINDS, "@every 20s"))
+    simulate(scenario, saved(ALL_KINDS, "@every 20s", exclude=["/srv/other"]))
 
 
 @pytest.mark.long

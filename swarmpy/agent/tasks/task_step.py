@@ -26,6 +26,7 @@ from swarmpy.core.container.restarts.offline_restart import (
     restart_due_ms,
 )
 from swarmpy.core.container.restarts.reuse import (
+    begin_task_trial,
     begin_trial,
     fail_trial,
     has_passed_trial,
@@ -199,9 +200,7 @@ def _before_start(task: Task, observed: ObservedState, now_ms: int) -> Step:
     if state < TASK_STATE_READY:
         report = _report(observed, TASK_STATE_READY, now_ms)
         if task.is_on_trial:
-            begin_trial(
-                report.status.offline_restarts, TaskStatus(listening=task.previous_listening)
-            )
+            begin_task_trial(task, report.status)
         return report
     if task.desired_state < TASK_STATE_RUNNING:
         return Idle()

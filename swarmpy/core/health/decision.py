@@ -102,7 +102,8 @@ def replacement_wait_ms(task: Task) -> int | None:
     if not _is_replaceable(task):
         return None
     rule, has_data = task.health_rule, writes_data(task)
-    is_reused = task.status.offline_restarts.is_on_trial and rule.version_was_healthy
+    record = task.status.offline_restarts
+    is_reused = bool(record.is_on_trial and record.count) and rule.version_was_healthy  # a reboot
     if rule.policy.HasField("wait_s"):
         wait_ms = int(rule.policy.wait_s * 1000)
     elif has_data:

@@ -113,11 +113,13 @@ def _by_preference(task: Task, rows: Sequence[Volume], in_slot: Sequence[Task]) 
     version = task.service_id, task.spec_version
     same = {one.id for one in in_slot if (one.service_id, one.spec_version) == version}
     working = {one.id for one in in_slot if is_working(one)}
+    crashing = {one.id for one in in_slot if one.previous.failures > 1}
     last_node_id = owner_id(max(rows, key=lambda row: row.anonymous.task_sequence))
 
     def rank(row: Volume) -> tuple[bool, int, bool, int]:
         one = row.anonymous
         works = one.task_id in working and not one.stranded  # a node that is down reports nothing
+        works &= has_files(row) or one.task_id not in crashing  # it may be between two crashes
         return (
             one.task_id in same,
             row.created_at_ms if works else 0,

@@ -9,7 +9,7 @@ it for its health check or its ports. That uses up no restart attempt. The exit 
 recorded as those of a restart without a leader (offline_restart.py).
 
 After a crash or a stop, the leader puts a new task on trial (orchestrator/kept_containers.py). Its
-exits are ordinary ones, which the leader counts.
+exits are ordinary ones, which the leader counts, and its health check has the ordinary limits.
 """
 
 from dataclasses import replace
@@ -68,6 +68,15 @@ def begin_trial(record: OfflineRestarts, before: TaskStatus) -> None:
     ports = listening.open_ports if listening.awaited_ports else listening.other_ports
     record.is_on_trial = True
     record.closed_ports[:] = before.offline_restarts.closed_ports or ports
+
+
+def begin_task_trial(task: Task, status: TaskStatus) -> None:
+    """Mark the status of a new task that the leader has put on trial.
+
+    With data, closed ports prove nothing: it may be recovering from its crash.
+    """
+    listening = None if writes_data(task) else task.previous_listening
+    begin_trial(status.offline_restarts, TaskStatus(listening=listening))
 
 
 def check_earlier_ports(

@@ -86,9 +86,9 @@ class FakeContainer:
         """Take the place of a container that a later task would get."""
         self.task, self.spec, self.ports = planned.task, planned.spec, planned.ports
         self.task_ids.append(self.task.id)
-        self.started_at, self.ended_at, self.exit, self.runs = None, math.inf, None, 0
+        self.started_at, self.ended_at, self.exit = None, math.inf, None
         if self._settings is self._image_settings:
-            self._image_settings = planned._settings
+            self._image_settings, self.runs = planned._settings, 0
             self._configure(planned._settings)
 
     def _configure(self, settings: Mapping[str, str]) -> None:

@@ -97,7 +97,7 @@ class FakeRuntime(EngineState):
             self, host_paths, self.volume_data, node_id, clock, self._check_available
         )
         self._ports = FakePorts()
-        self._earlier_runs = {}
+        self.earlier_runs = {}
         """The containers of tasks as they were when another task took them over."""
         self.pauses: Counter[str] = Counter()
         """Pause count per task id."""
@@ -255,7 +255,7 @@ class FakeRuntime(EngineState):
         self.prepared.pop(kept[0].task.id, None)
         self.prepared[task.id], self.made[task.id] = needs, task
         for fake, new in zip(kept, planned, strict=True):
-            self._earlier_runs[fake.task.id, fake.name] = copy(fake)
+            self.earlier_runs[fake.task.id, fake.name] = copy(fake)
             self._containers[task.id, fake.name] = self._containers.pop((fake.task.id, fake.name))
             fake._move_to(new)
         for fake in kept:
@@ -475,7 +475,7 @@ class FakeRuntime(EngineState):
             await self._mounts.anonymous_volumes.remove_all()
 
     async def logs(self, task_id: str, options: LogOptions) -> AsyncGenerator[LogLine]:
-        earlier = self._earlier_runs.get((task_id, options.container))
+        earlier = self.earlier_runs.get((task_id, options.container))
         container = earlier or self._require(task_id, options.container)
         at_ms = int(self._clock.now() * 1000)
         origin = LogLine(task_id=task_id, node_id=self._node_id, at_ms=at_ms)
