@@ -2550,8 +2550,14 @@ class KeptContainers(_message.Message):
     TASK_ID_FIELD_NUMBER: _builtins.int
     NODE_ID_FIELD_NUMBER: _builtins.int
     ADDRESSES_FIELD_NUMBER: _builtins.int
+    FAILURES_FIELD_NUMBER: _builtins.int
+    CONTAINER_ID_FIELD_NUMBER: _builtins.int
     task_id: _builtins.str
     node_id: _builtins.str
+    failures: _builtins.int
+    """how often in a row they have failed since their last trial"""
+    container_id: _builtins.str
+    """of a plain task"""
     @_builtins.property
     def addresses(self) -> _containers.RepeatedCompositeFieldContainer[Global___NetworkAddress]:
         """a container cannot change them"""
@@ -2562,10 +2568,12 @@ class KeptContainers(_message.Message):
         task_id: _builtins.str = ...,
         node_id: _builtins.str = ...,
         addresses: _abc.Iterable[Global___NetworkAddress] | None = ...,
+        failures: _builtins.int = ...,
+        container_id: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["addresses", b"addresses", "node_id", b"node_id", "task_id", b"task_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["addresses", b"addresses", "container_id", b"container_id", "failures", b"failures", "node_id", b"node_id", "task_id", b"task_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -3178,7 +3186,7 @@ class Task(_message.Message):
     reuse_from_ms: _builtins.int
     """From then on, it starts in its own container after a reboot; unset: never. Only in assignments"""
     is_on_trial: _builtins.bool
-    """if it does not work, its slot tries other containers"""
+    """if its node has to stop it, its slot tries other containers"""
     may_be_script: _builtins.bool
     """as in its service's spec; set only in assignments"""
     may_force_start: _builtins.bool

@@ -36,7 +36,7 @@ SAFE_TO_IGNORE: dict[str, str] = {
     "Task.may_be_script": "it is only in assignments",
     "ServiceSpec.may_be_script": "it restarts the service after exit code 0, as it always has",
     "TaskStatus.changed_sources": "the node makes the task wait, and says why in its message",
-    "Volume.other_options": "it only leads to a problem in the status",
+    "Volume.other_options": "it only leads to a problem, and keeps a backup from failing",
     "Volume.backup_stack": "it backs that volume up by itself, outside the restore points",
     "StackBackup.exclude": "it covers no host path unless the file lists it",
     "ContainerSpec.restart": "its nodes restart that container like the others",

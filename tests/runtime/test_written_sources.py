@@ -7,7 +7,9 @@ from pathlib import Path
 import pytest
 
 from swarmpy.core.storage.written_sources import SourceState, source_change
+from swarmpy.runtime.storage.host_paths import REPLACED
 from swarmpy.runtime.storage.volume_data import host_directory
+from swarmpy.runtime.storage.volume_data.mount_point import replace_content
 from swarmpy.runtime.storage.written_sources import SourceRecords, source_state
 
 GOLDEN = Path(__file__).parent / "golden" / "sources.v1.json"
@@ -22,6 +24,7 @@ IN_MEMORY = replace(DISK, file_system_type="tmpfs")
     [
         (DISK, DISK, False),
         (DISK, ON_ROOT, True),
+        (DISK, replace(DISK, is_half_restored=True), True),
         (DISK, replace(ON_ROOT, has_files=True), True),
         (DISK, replace(DISK, has_files=False), False),
         (DISK, replace(DISK, has_files=False, born_ns=2), True),
@@ -74,3 +77,21 @@ def test_a_link_stands_for_its_target(tmp_path):
     assert source_state(str(tmp_path / "link")) == source_state(str(tmp_path / "data"))
     assert source_state(str(tmp_path / "link")).has_files
     assert host_directory.find(str(tmp_path / "link")) == tmp_path / "data"
+
+
+def test_the_content_of_a_mount_point_is_replaced_without_leftovers(tmp_path):
+    disk, tree = tmp_path / "disk", tmp_path / "tree"
+    for path in (
+        "disk/lost+found",
+        "disk/old",
+        f"disk/{REPLACED}/half",
+        "tree/lost+found",
+        "tree/new",
+    ):
+        (tmp_path / path).mkdir(parents=True)
+    (tree / "new" / "row").write_text("1")
+    tree.chmod(0o750)
+    assert source_state(str(disk)).is_half_restored
+    replace_content(disk, tree)
+    found = sorted(str(path.relative_to(disk)) for path in disk.rglob("*"))
+    assert (found, disk.stat().st_mode & 0o777) == (["lost+found", "new", "new/row"], 0o750)

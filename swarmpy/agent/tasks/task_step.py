@@ -271,6 +271,8 @@ def _once_exited(
                 return Wait(due_ms)
             return wait_to_restart(task, observed, now_ms) or Restart()
         if new := record_exit(task, status, container.run_id, reason, failed=failed, now_ms=now_ms):
+            if is_reused:
+                new.failures = 1  # as in the engine, its restart ends a back-off
             report = _report(observed, max(status.state, TASK_STATE_STARTING), now_ms)
             report.status.offline_restarts.CopyFrom(new)
             return report

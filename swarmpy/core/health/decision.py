@@ -24,6 +24,7 @@ from swarmpy.core.model.task import (
     should_run,
     unhealthy_since_ms,
 )
+from swarmpy.core.orchestrator.kept_containers import is_replacement
 from swarmpy.core.orchestrator.restart import policy_refusal, uses_attempt
 from swarmpy.core.storage.model import writes_data
 from swarmpy.pb.health_pb2 import HealthRule, ReplicaHealth
@@ -103,7 +104,8 @@ def replacement_wait_ms(task: Task) -> int | None:
         return None
     rule, has_data = task.health_rule, writes_data(task)
     record = task.status.offline_restarts
-    is_reused = bool(record.is_on_trial and record.count) and rule.version_was_healthy  # a reboot
+    is_compared = record.is_on_trial and (record.count > 0 or is_replacement(task))
+    is_reused = is_compared and rule.version_was_healthy  # after a reboot, or in its place
     if rule.policy.HasField("wait_s"):
         wait_ms = int(rule.policy.wait_s * 1000)
     elif has_data:

@@ -625,6 +625,8 @@ def nonlocal_data_reason(spec: VolumeSpec) -> str:
 
 def backup_obstacle(volume: Volume) -> str:
     """Return why a row's data cannot be backed up or restored, or ""."""
+    if any(node_id in volume.other_options for node_id in volume.node_ids):
+        return "the engine's volume has a driver or driver_opts that the file does not state"
     if not data_kind(volume).is_host_path:
         return nonlocal_data_reason(volume.spec)
     if is_backed_up(volume) or stack_of(volume.host_path.path):

@@ -9,8 +9,8 @@ A file can also keep a program from starting, as a stale pid file does. A trial 
                                            └─── fails too: back to the old one
 
 The new container starts right after the old one has failed, so that both meet the same conditions.
-After a return, there is no further trial until a task has stayed up. The node's part of a trial is
-in container/restarts/reuse.py.
+If the old one keeps exiting after a return, there may have been two causes, so the trial is
+repeated. The node's part of a trial is in container/restarts/reuse.py.
 """
 
 from collections.abc import Iterable
@@ -30,8 +30,11 @@ from swarmpy.core.model.slots import slots_of
 from swarmpy.core.model.task import may_have_started, ran_ms
 from swarmpy.pb.objects_pb2 import KeptContainers, Service, Task
 
-TRIAL_EXITS = 5
-"""A container fails its trial with this many consecutive failures."""
+TRIAL_EXITS = 8
+"""A container is set aside after this many failures in a row, which takes at least 15 s.
+
+With fewer, the end of a database's restart would often be taken for the success of a new container.
+"""
 WORKED_MS = 10_000
 
 
@@ -61,35 +64,37 @@ def reuse_after_stop(service: Service, stopped: Task, task: Task) -> None:
 
 
 def reuse_after_exit(
-    service: Service, ended: Task, task: Task, *, failures: int, has_stayed_up: bool, now_ms: int
+    service: Service, ended: Task, task: Task, *, has_stayed_up: bool, now_ms: int
 ) -> list[Action]:
-    """Choose the containers of the task that restarts one, and return the events about that.
-
-    `failures` are the slot's consecutive ones, including that of `ended`.
-    """
+    """Choose the containers of the task that restarts one, and return the events about that."""
     from_ms = reuse_from_ms(service)
     if from_ms is None or now_ms < from_ms or not is_current_version(service, ended):
         return []
     has_failed_trial = ended.status.offline_restarts.is_on_trial
-    if is_replacement(ended) and (has_failed_trial or not (has_stayed_up or _ran_longer(ended))):
+    has_worked = not has_failed_trial and (has_stayed_up or _ran_longer(ended))
+    if is_replacement(ended) and not has_worked:
         task.reuses.CopyFrom(ended.set_aside)
         task.predecessor_node_id = task.reuses.node_id
         message = "a new container has failed too, so it returns to the one that has its files"
         return [events.task_event(ended, "ContainerReturned", message)]
     if not _has_containers(ended):
         return []
-    if has_failed_trial or (ended.is_on_trial and failures >= TRIAL_EXITS):
+    failures = 1 if has_worked else ended.reuses.failures + 1
+    if has_failed_trial or (failures >= TRIAL_EXITS and not needs_sandbox(ended.spec)):
         task.set_aside.CopyFrom(_containers_of(ended))
-        task.is_on_trial = True
-        container = ended.status.container_id[:12]
-        message = (
-            f"container {container} does not work again, so it gets a new one, without the files "
-            f"outside its volumes; to get them, run docker cp {container}:PATH . on that host"
-        )
+        task.set_aside.failures, task.is_on_trial = 0, True
+        message = f"it does not work again, so it gets a new container; {set_aside_text(task)}"
         return [events.task_event(ended, "ContainerReplaced", message, warning=True)]
-    is_on_trial = has_stayed_up or not _has_returned(ended)
-    _reuse(task, _containers_of(ended), ended, is_on_trial=is_on_trial)
+    _reuse(
+        task, _containers_of(ended), ended, is_on_trial=has_stayed_up or not _has_returned(ended)
+    )
+    task.reuses.failures = failures
     return []
+
+
+def set_aside_text(task: Task) -> str:
+    """Say where the files of the container are that a trial has replaced."""
+    return f"the files outside its volumes are in container {task.set_aside.container_id[:12]}"
 
 
 def is_replacement(task: Task) -> bool:
@@ -122,7 +127,12 @@ def _has_containers(task: Task) -> bool:
 def _containers_of(task: Task) -> KeptContainers:
     if not may_have_started(task):
         return task.reuses
-    return KeptContainers(task_id=task.id, node_id=task.node_id, addresses=task.addresses)
+    return KeptContainers(
+        task_id=task.id,
+        node_id=task.node_id,
+        addresses=task.addresses,
+        container_id=task.status.container_id,
+    )
 
 
 def _ran_longer(task: Task) -> bool:

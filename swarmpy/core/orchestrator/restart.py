@@ -175,7 +175,7 @@ def _decide_restart(
         replacement.predecessor_node_id = node_id  # that node has the images
     has_stayed_up = ran_ms(task) >= BACKOFF_RESET_MS
     container_events = reuse_after_exit(
-        service, task, replacement, failures=failures, has_stayed_up=has_stayed_up, now_ms=now_ms
+        service, task, replacement, has_stayed_up=has_stayed_up, now_ms=now_ms
     )
     if is_replacement(replacement):
         wait_ms = 0

@@ -13,6 +13,7 @@ from swarmpy.core.model.volumes import (
     host_path_remedy,
     is_per_node,
     is_single,
+    nonlocal_data_reason,
 )
 from swarmpy.core.status.backup import volume_backup_problems
 from swarmpy.core.status.problem import Problem
@@ -42,7 +43,8 @@ def volume_problems(
         yield from _path_problems(volume, users, nodes) if users and is_single(volume) else ()
     elif not is_per_node(volume) and not volume.HasField("restore"):
         yield from _data_problems(volume, users, nodes)
-    yield from _ignored_options(volume, nodes) if users else ()
+    if users and nonlocal_data_reason(volume.spec):
+        yield from _ignored_options(volume, nodes)
     yield from volume_backup_problems(volume, now_ms)
     yield from standby_problems(volume, nodes, now_ms)
 

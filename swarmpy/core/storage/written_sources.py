@@ -26,6 +26,7 @@ class SourceState:
     file_system_type: str
     born_ns: int
     """When the root of that mount was created; 0 if that is unknown."""
+    is_half_restored: bool = False
 
 
 def written_sources(spec: TaskSpec, find: VolumeLookup) -> list[str]:
@@ -38,6 +39,8 @@ def source_change(recorded: SourceState, current: SourceState) -> str:
     """Return why a path may not have the data that it had, or ""."""
     if recorded.is_mount_point and not current.is_mount_point:
         return "is no longer a mount point"
+    if current.is_half_restored and not recorded.is_half_restored:
+        return "has only a part of its files, because a restore was interrupted; repeat that"
     if current.has_files or not recorded.has_files:
         return ""
     if recorded.mount_point != current.mount_point:
@@ -51,4 +54,4 @@ def source_change(recorded: SourceState, current: SourceState) -> str:
 
 def source_remedy(path: str, node: str) -> str:
     accept = shlex.join(["swarmpy", "volume", "reattach", path, node])
-    return f"mount its disk on {node}; or, to continue without the files on it, run: {accept}"
+    return f"mount its disk; or, to continue without the files on it, run: {accept}"

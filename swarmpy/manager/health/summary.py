@@ -49,6 +49,7 @@ from swarmpy.manager.auth.rbac import namespace_of, permission_for
 from swarmpy.manager.health.backup_notes import backup_notes
 from swarmpy.manager.health.causes import is_planned, lost_nodes, mark_consequences
 from swarmpy.manager.health.certificates import certificate_states, dns_problems, expiry_problems
+from swarmpy.manager.health.container_notes import container_notes
 from swarmpy.manager.health.error_origin import with_way_out
 from swarmpy.manager.health.gateway import (
     gateway_problems,
@@ -350,6 +351,7 @@ class _Summary:
                     reason="StandbyNeedsQuorum", kind="volume", id=row.id, name=name,
                     namespace=namespace, cause=f"volume {name}: {obstacle[0]}", remedy=obstacle[1],
                 )  # fmt: skip
+        yield from container_notes(view, filter(self._may_read_workload, view.services))
         scheduled = view.volumes.by("has_backup", "yes")
         yield from backup_notes(x for x in scheduled if self._may_read("persistentvolumeclaims", x))
         if self._may_list_nodes:

@@ -12,6 +12,7 @@ from swarmpy.core.model.service import is_current_version, rules_of
 from swarmpy.core.model.task import has_node, is_live
 from swarmpy.core.model.template_text import is_template
 from swarmpy.core.model.volumes import (
+    bound_path,
     data_kind,
     engine_name,
     export_of,
@@ -366,6 +367,9 @@ class Preview:
                 )
             is_used = is_own and self._has_other_users(row)
             is_other_kind = is_slot_volume(row) or row.standalone or row.HasField("claim")
+            is_other_kind |= bool(bound_path(row.spec)) and not is_derived(
+                row
+            )  # see its path's row
             if is_own and row.node_ids and not (row.removing or is_used or is_other_kind):
                 found.append(row)
         return found

@@ -152,7 +152,7 @@ class DockerRuntime:
         self._pauses = Pauses(self._hold.hold, self._volumes_of)
         self._pools = LazyPools(self._engine, node_id, self._remove_from_engine)
         directories = EngineVolumeDirectories(self._engine, node_id, self._pools)
-        self.volume_data = LocalVolumeData(directories, clock, self.written_sources)
+        self.volume_data = LocalVolumeData(directories, clock, self.written_sources, node_id)
         self.before_remove: Callable[[str], Awaitable[None]] | None = None
         """Called with a task's id before its containers are removed, whatever the cause."""
         self.before_remove_run: Callable[[str, str, int], Awaitable[None]] | None = None

@@ -82,7 +82,10 @@ class EngineVolumeDirectories:
     async def create_staging(self, volume: Volume, staging: Staging) -> Path:
         name, labels = self._staging_name(staging), {STAGING_LABEL: self._node_id}
         is_path = data_kind(volume).is_host_path
-        if is_path and staging.id != COPY_ID:
+        is_disk = is_path and await asyncio.to_thread(
+            host_directory.is_own_disk, volume.host_path.path
+        )
+        if is_path and staging.id != COPY_ID and not is_disk:
             parent = await asyncio.to_thread(host_directory.staging_parent, volume.host_path)
             directory = parent / f"{UNFINISHED}{staging.id}"
             await self._create(name, {**labels, DIRECTORY_LABEL: str(directory)})

@@ -33,6 +33,8 @@ from swarmpy.runtime.storage.volume_tree import descriptor_path
 
 UNFINISHED = ".swarmpy-new-"
 """Starts the name of a path while its content is being written."""
+REPLACED = ".swarmpy-replaced"
+"""The directory in a mount point that has its old files while a restore replaces them."""
 
 
 @contextmanager

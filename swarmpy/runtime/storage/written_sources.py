@@ -13,7 +13,7 @@ from swarmpy.core.model.binds import is_within
 from swarmpy.core.storage.written_sources import SourceState, source_change
 from swarmpy.pb.binds_pb2 import PATH_STATE_PRESENT, PATH_STATE_UNKNOWN
 from swarmpy.runtime.json_file import read_records, replace_json
-from swarmpy.runtime.storage.host_paths import path_state
+from swarmpy.runtime.storage.host_paths import REPLACED, path_state
 from swarmpy.runtime.storage.survey import MOUNTS, mount_of
 from swarmpy.system.linux import birth_time_ns
 
@@ -36,7 +36,8 @@ def source_state(path: str) -> SourceState | None:
         return None
     if state == PATH_STATE_UNKNOWN:
         return None
-    return SourceState(point == resolved, state == PATH_STATE_PRESENT, point, kind, born_ns)
+    has_files, is_half_restored = state == PATH_STATE_PRESENT, os.path.lexists(Path(path, REPLACED))
+    return SourceState(point == resolved, has_files, point, kind, born_ns, is_half_restored)
 
 
 async def no_sources(_paths: Sequence[str]) -> Mapping[str, SourceState | None]:

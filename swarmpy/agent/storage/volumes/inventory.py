@@ -9,7 +9,7 @@ import structlog
 from swarmpy.agent.tasks.dependencies import DependencyCache
 from swarmpy.core.model.volumes import GENERATED_NAME, engine_name, has_identity
 from swarmpy.core.storage.volumes.identity import discarded_keys, is_discarded_data
-from swarmpy.core.storage.volumes.options import ignored_options
+from swarmpy.core.storage.volumes.options import option_difference
 from swarmpy.errors import SwarmPyError
 from swarmpy.interfaces import Clock, Runtime, StoredVolume
 from swarmpy.pb.dispatcher_pb2 import VolumeInventory, VolumesRemoved
@@ -120,7 +120,7 @@ class VolumeSync:
         return {
             volume.id: difference
             for volume in self._dependencies.volumes.values()
-            if (difference := ignored_options(volume.spec, options.get(engine_name(volume))))
+            if (difference := option_difference(volume.spec, options.get(engine_name(volume))))
         }
 
     def _expected(self) -> dict[str, str]:

@@ -9,7 +9,8 @@ it for its health check or its ports. That uses up no restart attempt. The exit 
 recorded as those of a restart without a leader (offline_restart.py).
 
 After a crash or a stop, the leader puts a new task on trial (orchestrator/kept_containers.py). Its
-exits are ordinary ones, which the leader counts, and its health check has the ordinary limits.
+exits are ordinary ones, which the leader counts. In a reused container, its health check has the
+ordinary limits.
 """
 
 from dataclasses import replace
@@ -26,6 +27,7 @@ from swarmpy.core.container.state import Container, Exit, Listeners
 from swarmpy.core.container.step import ObservedState, should_stop
 from swarmpy.core.findings.causes import coded, set_message
 from swarmpy.core.health.decision import DATA_WAIT_MS
+from swarmpy.core.orchestrator.kept_containers import is_replacement
 from swarmpy.core.orchestrator.restart import BACKOFF_RESET_MS
 from swarmpy.core.storage.model import writes_data
 from swarmpy.pb.causes_pb2 import CAUSE_INTERRUPTED
@@ -73,9 +75,10 @@ def begin_trial(record: OfflineRestarts, before: TaskStatus) -> None:
 def begin_task_trial(task: Task, status: TaskStatus) -> None:
     """Mark the status of a new task that the leader has put on trial.
 
-    With data, closed ports prove nothing: it may be recovering from its crash.
+    With data, the closed ports of a reused container prove nothing: it may be recovering.
     """
-    listening = None if writes_data(task) else task.previous_listening
+    may_recover = writes_data(task) and not is_replacement(task)
+    listening = None if may_recover else task.previous_listening
     begin_trial(status.offline_restarts, TaskStatus(listening=listening))
 
 

@@ -113,7 +113,7 @@ BIND_SOURCE_UNCHECKED = warning(
 BIND_SOURCE_MISSING = warning(
     "BindSourceMissing",
     "{path} is missing on {nodes}, so {objects} cannot start there; {reason_text}",
-    "restore or create it, or add a placement constraint",
+    "mount its disk, restore or create it, or add a placement constraint",
 )
 PROJECT_FILES_KEPT = warning(
     "ProjectFilesKept",

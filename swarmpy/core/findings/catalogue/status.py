@@ -242,6 +242,8 @@ REASONS: Final = {one.code: one for one in (
         "it."),
     Reason("FirstBackupPending", "note", "This data has a backup schedule, and gets its first "
         "backup within five minutes of its first use."),
+    Reason("ContainerReplaced", "note", "A task runs in a new container, because its "
+        "[old one](../operations/restart.md#containers-are-kept) did not start again."),
     Reason("BackupOnSameHost", "note", "The last backup of this data went to a directory or a "
         "server on its own host."),
     Reason("PathsUnobserved", "note", "The paths to these nodes cannot be probed: they advertise "

@@ -16,14 +16,12 @@ RENAME_REMEDY = "give it another name in the file, which creates a new volume, a
 
 def ignored_options(spec: VolumeSpec, found: EngineOptions | None) -> str:
     """Like `option_difference`, but a spec without a driver and options accepts any volume."""
-    is_templated = any(map(is_template, spec.options.values()))
-    is_stated = bool(nonlocal_data_reason(spec)) and not is_templated
-    return option_difference(spec, found) if is_stated else ""
+    return option_difference(spec, found) if nonlocal_data_reason(spec) else ""
 
 
 def option_difference(spec: VolumeSpec, found: EngineOptions | None) -> str:
     """Describe what the engine's volume has in place of the spec's settings, or return ""."""
-    if found is None:
+    if found is None or any(map(is_template, spec.options.values())):
         return ""
     wanted, actual = (one.removesuffix(":latest") or "local" for one in (spec.driver, found.driver))
     if wanted != actual:

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 
 from swarmpy.core.model.binds import PROJECTS_DIRECTORY, is_within, stack_of
-from swarmpy.core.model.volumes import data_kind, is_dispensable, path_key
+from swarmpy.core.model.volumes import bound_path, data_kind, is_dispensable, path_key
 from swarmpy.core.storage.model import data_of
 from swarmpy.core.storage.restore_points.decisions import outside_reason
 from swarmpy.manager.auth.namespaces import Namespaces
@@ -75,6 +75,8 @@ def _owner(view: View, row: Volume) -> str:
 def _is_data(row: Volume) -> bool:
     if row.removing or row.anonymous.superseded or data_kind(row).is_template:
         return False
+    if bound_path(row.spec) and not data_kind(row).is_host_path:
+        return False  # the row of that path stands for it
     return row.binding != VOLUME_BINDING_DISPOSABLE and not row.anonymous.disposable
 
 

@@ -33,6 +33,17 @@ def find(path: str) -> Path | None:
     return directory
 
 
+def is_own_disk(path: str) -> bool:
+    """Return whether a path is a directory that is a mount point, with no other one below it."""
+    real = location(path).resolve()
+    inside = {point for point in _mount_points() if point.is_relative_to(real)}
+    return inside == {real} and real.is_dir() and not os.path.lexists(real / ".git")
+
+
+def _mount_points() -> list[Path]:
+    return [Path(point or "/") for point, _ in mount_points(os.fsdecode(MOUNTS.read_bytes()))]
+
+
 def staging_parent(row: HostPath) -> Path:
     """Return a directory from which a copy can be renamed to the path, whose parents it creates.
 
@@ -41,7 +52,7 @@ def staging_parent(row: HostPath) -> Path:
     """
     directory, projects = location(row.path), Path(PROJECTS_DIRECTORY).resolve()
     real = directory.resolve()
-    points = [Path(point or "/") for point, _ in mount_points(os.fsdecode(MOUNTS.read_bytes()))]
+    points = _mount_points()
     # A task that sees the copy could redirect the download with a link. None sees `projects`.
     is_hidden = stack_of(row.path) and all(
         real.is_relative_to(point) == projects.is_relative_to(point) for point in points
@@ -55,7 +66,8 @@ def staging_parent(row: HostPath) -> Path:
     for reason in (reason for reason, holds in obstacles.items() if holds):
         raise WrongState(
             f"cannot replace {row.path}: {reason}",
-            remedy="restore it with --into VOLUME, and copy the files that you need from there",
+            remedy=f"run swarmpy volume restore {row.path} --into VOLUME, and copy the files that "
+            "you need from there; restore other data with one volume restore each",
         )
     with opened(directory.parent, create=True):
         return projects if is_hidden else real.parent

@@ -45,9 +45,14 @@ _ID = re.compile(r"[A-Za-z0-9][A-Za-z0-9-]{0,99}")
 
 class LocalVolumeData:
     def __init__(
-        self, directories: VolumeDirectories, clock: Clock, sources: SourceRecords | None = None
+        self,
+        directories: VolumeDirectories,
+        clock: Clock,
+        sources: SourceRecords | None = None,
+        node_id: str = "",
     ) -> None:
         self._sources = sources or SourceRecords()
+        self._node_id = node_id
         self._directories = directories
         self._clock = clock
         self._locks: WeakValueDictionary[Staging, asyncio.Lock] = WeakValueDictionary()
@@ -225,7 +230,7 @@ class LocalVolumeData:
     async def _existing(self, volume: Volume, totals: Totals) -> Path:
         if data_kind(volume).is_host_path:
             for path, change in (await self._sources.changes_within(volume.host_path.path)).items():
-                raise WrongState(f"{path} {change}", remedy=source_remedy(path, "NODE"))
+                raise WrongState(f"{path} {change}", remedy=source_remedy(path, self._node_id))
         directory = await self._directories.find(volume)
         if directory is None:
             raise NotFound(

@@ -20,9 +20,10 @@ from swarmpy.core.model.binds import stack_of
 from swarmpy.core.storage.backups.files import SINGLE_FILE
 from swarmpy.errors import WrongState
 from swarmpy.runtime.storage import host_paths
-from swarmpy.runtime.storage.volume_data import manifest, sync
+from swarmpy.runtime.storage.volume_data import host_directory, manifest, sync
 from swarmpy.runtime.storage.volume_data.archive_reader import read_archive
 from swarmpy.runtime.storage.volume_data.entry import Totals
+from swarmpy.runtime.storage.volume_data.mount_point import replace_content
 from swarmpy.runtime.storage.volume_data.pipe import Pipe
 from swarmpy.runtime.storage.volume_data.syscalls import exchange, sync_file_system
 from swarmpy.runtime.storage.volume_data.tree_update import TreeUpdate
@@ -163,6 +164,10 @@ class StagingCopy:
 
     def commit_to_host_path(self, destination: Path, suffix: str) -> None:
         """Like `commit`. Outside a stack's own directory, `clear` keeps the replaced files."""
+        if host_directory.is_own_disk(str(destination)):
+            replace_content(destination, self._tree)
+            self._tree.rename(self._directory / "committed")
+            return
         if not (stack_of(str(destination)) or self._keep.is_symlink()):
             self._keep.symlink_to(f"{destination.name[:40]}.before-{suffix}")
             sync_directory(self._directory)
