@@ -320,6 +320,7 @@ class SyncClient:
     stacks = _blocking(Client.stacks)
     stack = _blocking(Client.stack)
     remove_stack = _blocking(Client.remove_stack)
+    hand_over_data = _blocking(Client.hand_over_data)
 
     add_user = _blocking(Client.add_user)
     users = _blocking(Client.users)

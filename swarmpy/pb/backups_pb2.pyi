@@ -316,6 +316,7 @@ class VolumeRestore(_message.Message):
     FINISHED_AT_MS_FIELD_NUMBER: _builtins.int
     HISTORY_START_MS_FIELD_NUMBER: _builtins.int
     SOURCE_ID_FIELD_NUMBER: _builtins.int
+    IS_BY_MEMBER_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     repository: _builtins.str
     """its name"""
@@ -354,6 +355,8 @@ class VolumeRestore(_message.Message):
     """
     source_id: _builtins.str
     """if `source` exists; its snapshots count in every namespace"""
+    is_by_member: _builtins.bool
+    """the snapshots of earlier namespaces of that name do not count"""
     def __init__(
         self,
         *,
@@ -379,10 +382,11 @@ class VolumeRestore(_message.Message):
         finished_at_ms: _builtins.int = ...,
         history_start_ms: _builtins.int = ...,
         source_id: _builtins.str = ...,
+        is_by_member: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["created_volume", b"created_volume", "error", b"error", "error_class", b"error_class", "failures", b"failures", "finished_at_ms", b"finished_at_ms", "force", b"force", "has_requested_node", b"has_requested_node", "history_start_ms", b"history_start_ms", "hostname", b"hostname", "id", b"id", "is_automatic", b"is_automatic", "is_committing", b"is_committing", "namespace", b"namespace", "node_id", b"node_id", "not_after_ms", b"not_after_ms", "owner_id", b"owner_id", "remedy", b"remedy", "repository", b"repository", "snapshot_at_ms", b"snapshot_at_ms", "snapshot_id", b"snapshot_id", "source", b"source", "source_id", b"source_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["created_volume", b"created_volume", "error", b"error", "error_class", b"error_class", "failures", b"failures", "finished_at_ms", b"finished_at_ms", "force", b"force", "has_requested_node", b"has_requested_node", "history_start_ms", b"history_start_ms", "hostname", b"hostname", "id", b"id", "is_automatic", b"is_automatic", "is_by_member", b"is_by_member", "is_committing", b"is_committing", "namespace", b"namespace", "node_id", b"node_id", "not_after_ms", b"not_after_ms", "owner_id", b"owner_id", "remedy", b"remedy", "repository", b"repository", "snapshot_at_ms", b"snapshot_at_ms", "snapshot_id", b"snapshot_id", "source", b"source", "source_id", b"source_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -647,6 +647,11 @@ class ControlStub:
                 request_serializer=swarmpy_dot_pb_dot_control__pb2.RemoveStackRequest.SerializeToString,
                 response_deserializer=swarmpy_dot_pb_dot_control__pb2.RemoveStackResponse.FromString,
                 _registered_method=True)
+        self.HandOverData = channel.unary_unary(
+                '/swarmpy.v1.Control/HandOverData',
+                request_serializer=swarmpy_dot_pb_dot_control__pb2.HandOverDataRequest.SerializeToString,
+                response_deserializer=swarmpy_dot_pb_dot_control__pb2.HandOverDataResponse.FromString,
+                _registered_method=True)
         self.ApplyObjects = channel.unary_unary(
                 '/swarmpy.v1.Control/ApplyObjects',
                 request_serializer=swarmpy_dot_pb_dot_control__pb2.ApplyObjectsRequest.SerializeToString,
@@ -1552,6 +1557,13 @@ class ControlServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def HandOverData(self, request, context):
+        """Gives a namespace the data and the backups that earlier namespaces of its name have left.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def ApplyObjects(self, request, context):
         """Atomically creates or updates objects in any stacks. Other objects are left unchanged.
         """
@@ -2356,6 +2368,11 @@ def add_ControlServicer_to_server(servicer, server):
                     servicer.RemoveStack,
                     request_deserializer=swarmpy_dot_pb_dot_control__pb2.RemoveStackRequest.FromString,
                     response_serializer=swarmpy_dot_pb_dot_control__pb2.RemoveStackResponse.SerializeToString,
+            ),
+            'HandOverData': grpc.unary_unary_rpc_method_handler(
+                    servicer.HandOverData,
+                    request_deserializer=swarmpy_dot_pb_dot_control__pb2.HandOverDataRequest.FromString,
+                    response_serializer=swarmpy_dot_pb_dot_control__pb2.HandOverDataResponse.SerializeToString,
             ),
             'ApplyObjects': grpc.unary_unary_rpc_method_handler(
                     servicer.ApplyObjects,
@@ -5699,6 +5716,33 @@ class Control:
             '/swarmpy.v1.Control/RemoveStack',
             swarmpy_dot_pb_dot_control__pb2.RemoveStackRequest.SerializeToString,
             swarmpy_dot_pb_dot_control__pb2.RemoveStackResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def HandOverData(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarmpy.v1.Control/HandOverData',
+            swarmpy_dot_pb_dot_control__pb2.HandOverDataRequest.SerializeToString,
+            swarmpy_dot_pb_dot_control__pb2.HandOverDataResponse.FromString,
             options,
             channel_credentials,
             insecure,

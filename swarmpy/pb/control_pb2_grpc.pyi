@@ -211,6 +211,8 @@ class ControlStub:
     GetStack: _grpc.UnaryUnaryMultiCallable[_control_pb2.GetStackRequest, _control_pb2.GetStackResponse]
     ListStackRevisions: _grpc.UnaryUnaryMultiCallable[_control_pb2.ListStackRevisionsRequest, _control_pb2.ListStackRevisionsResponse]
     RemoveStack: _grpc.UnaryUnaryMultiCallable[_control_pb2.RemoveStackRequest, _control_pb2.RemoveStackResponse]
+    HandOverData: _grpc.UnaryUnaryMultiCallable[_control_pb2.HandOverDataRequest, _control_pb2.HandOverDataResponse]
+    """Gives a namespace the data and the backups that earlier namespaces of its name have left."""
     ApplyObjects: _grpc.UnaryUnaryMultiCallable[_control_pb2.ApplyObjectsRequest, _control_pb2.ApplyObjectsResponse]
     """Atomically creates or updates objects in any stacks. Other objects are left unchanged."""
     DeleteObjects: _grpc.UnaryUnaryMultiCallable[_control_pb2.DeleteObjectsRequest, _control_pb2.DeleteObjectsResponse]
@@ -429,6 +431,8 @@ class ControlAsyncStub(ControlStub):
     GetStack: _aio.UnaryUnaryMultiCallable[_control_pb2.GetStackRequest, _control_pb2.GetStackResponse]  # type: ignore[assignment]
     ListStackRevisions: _aio.UnaryUnaryMultiCallable[_control_pb2.ListStackRevisionsRequest, _control_pb2.ListStackRevisionsResponse]  # type: ignore[assignment]
     RemoveStack: _aio.UnaryUnaryMultiCallable[_control_pb2.RemoveStackRequest, _control_pb2.RemoveStackResponse]  # type: ignore[assignment]
+    HandOverData: _aio.UnaryUnaryMultiCallable[_control_pb2.HandOverDataRequest, _control_pb2.HandOverDataResponse]  # type: ignore[assignment]
+    """Gives a namespace the data and the backups that earlier namespaces of its name have left."""
     ApplyObjects: _aio.UnaryUnaryMultiCallable[_control_pb2.ApplyObjectsRequest, _control_pb2.ApplyObjectsResponse]  # type: ignore[assignment]
     """Atomically creates or updates objects in any stacks. Other objects are left unchanged."""
     DeleteObjects: _aio.UnaryUnaryMultiCallable[_control_pb2.DeleteObjectsRequest, _control_pb2.DeleteObjectsResponse]  # type: ignore[assignment]
@@ -1352,6 +1356,14 @@ class ControlServicer(metaclass=_abc_1.ABCMeta):
         request: _control_pb2.RemoveStackRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_control_pb2.RemoveStackResponse, _abc.Awaitable[_control_pb2.RemoveStackResponse]]: ...
+
+    @_abc_1.abstractmethod
+    def HandOverData(
+        self,
+        request: _control_pb2.HandOverDataRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_control_pb2.HandOverDataResponse, _abc.Awaitable[_control_pb2.HandOverDataResponse]]:
+        """Gives a namespace the data and the backups that earlier namespaces of its name have left."""
 
     @_abc_1.abstractmethod
     def ApplyObjects(

@@ -326,6 +326,7 @@ class Cluster(_message.Message):
     RECOVERIES_FIELD_NUMBER: _builtins.int
     FORMER_NODES_FIELD_NUMBER: _builtins.int
     RAFT_LOG_FIELD_NUMBER: _builtins.int
+    FORMER_STACKS_FIELD_NUMBER: _builtins.int
     FOREIGN_MEMBERS_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     version: _builtins.int
@@ -395,6 +396,10 @@ class Cluster(_message.Message):
         """orders the backups"""
 
     @_builtins.property
+    def former_stacks(self) -> _containers.RepeatedCompositeFieldContainer[Global___Stack]:
+        """What the next namespace of each name begins with, oldest first. A deleted one has no id."""
+
+    @_builtins.property
     def foreign_members(self) -> _containers.RepeatedCompositeFieldContainer[_recovery_pb2.ForeignMember]:
         """gossip ignores them; never returned by the control API"""
 
@@ -425,11 +430,12 @@ class Cluster(_message.Message):
         recoveries: _abc.Iterable[_recovery_pb2.RecoveryProof] | None = ...,
         former_nodes: _abc.Iterable[Global___Node] | None = ...,
         raft_log: _backups_pb2.RaftLog | None = ...,
+        former_stacks: _abc.Iterable[Global___Stack] | None = ...,
         foreign_members: _abc.Iterable[_recovery_pb2.ForeignMember] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["acme_dns", b"acme_dns", "acme_external_account", b"acme_external_account", "ca_rotation", b"ca_rotation", "dashboard_tickets", b"dashboard_tickets", "gossip_keys", b"gossip_keys", "raft_log", b"raft_log", "spec", b"spec", "sso", b"sso"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["acme_dns", b"acme_dns", "acme_external_account", b"acme_external_account", "acme_key_pem", b"acme_key_pem", "ca_certificate_pem", b"ca_certificate_pem", "ca_key_pem", b"ca_key_pem", "ca_rotation", b"ca_rotation", "clock_stepped_at_ms", b"clock_stepped_at_ms", "created_at_ms", b"created_at_ms", "dashboard_tickets", b"dashboard_tickets", "faults", b"faults", "foreign_members", b"foreign_members", "former_nodes", b"former_nodes", "gossip_keys", b"gossip_keys", "id", b"id", "kubernetes_format", b"kubernetes_format", "pushed_images_format", b"pushed_images_format", "raft_log", b"raft_log", "recoveries", b"recoveries", "removed_node_ids", b"removed_node_ids", "required_capabilities", b"required_capabilities", "spec", b"spec", "sso", b"sso", "unlock_key", b"unlock_key", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["acme_dns", b"acme_dns", "acme_external_account", b"acme_external_account", "acme_key_pem", b"acme_key_pem", "ca_certificate_pem", b"ca_certificate_pem", "ca_key_pem", b"ca_key_pem", "ca_rotation", b"ca_rotation", "clock_stepped_at_ms", b"clock_stepped_at_ms", "created_at_ms", b"created_at_ms", "dashboard_tickets", b"dashboard_tickets", "faults", b"faults", "foreign_members", b"foreign_members", "former_nodes", b"former_nodes", "former_stacks", b"former_stacks", "gossip_keys", b"gossip_keys", "id", b"id", "kubernetes_format", b"kubernetes_format", "pushed_images_format", b"pushed_images_format", "raft_log", b"raft_log", "recoveries", b"recoveries", "removed_node_ids", b"removed_node_ids", "required_capabilities", b"required_capabilities", "spec", b"spec", "sso", b"sso", "unlock_key", b"unlock_key", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -4365,6 +4371,10 @@ class Stack(_message.Message):
     REVISION_PINS_FIELD_NUMBER: _builtins.int
     RESTORE_FIELD_NUMBER: _builtins.int
     LAST_RESTORE_FIELD_NUMBER: _builtins.int
+    DIRECTORY_SUFFIX_FIELD_NUMBER: _builtins.int
+    FIRST_CREATED_AT_MS_FIELD_NUMBER: _builtins.int
+    HAD_BACKUPS_FIELD_NUMBER: _builtins.int
+    HAS_EARLIER_DATA_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     version: _builtins.int
     created_at_ms: _builtins.int
@@ -4378,6 +4388,16 @@ class Stack(_message.Message):
     """its services prefer one node"""
     colocate_by_default: _builtins.bool
     """0.5 or later deployed its first service from a Compose file"""
+    directory_suffix: _builtins.str
+    """The rest says which data belongs to it; see manager/auth/leftovers.py.
+    of its project directory, if an earlier namespace has that path
+    """
+    first_created_at_ms: _builtins.int
+    """set if it was created again with the same id"""
+    had_backups: _builtins.bool
+    """when it was last removed"""
+    has_earlier_data: _builtins.bool
+    """an administrator has given it the data of its name"""
     @_builtins.property
     def labels(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
         """matched by the namespace selectors of network policies"""
@@ -4437,10 +4457,14 @@ class Stack(_message.Message):
         revision_pins: _abc.Iterable[_restore_points_pb2.RevisionPin] | None = ...,
         restore: _stack_restore_pb2.StackRestore | None = ...,
         last_restore: _stack_restore_pb2.StackRestore | None = ...,
+        directory_suffix: _builtins.str = ...,
+        first_created_at_ms: _builtins.int = ...,
+        had_backups: _builtins.bool = ...,
+        has_earlier_data: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["backup", b"backup", "backup_status", b"backup_status", "dropped", b"dropped", "last_restore", b"last_restore", "restore", b"restore"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup", b"backup", "backup_directories", b"backup_directories", "backup_status", b"backup_status", "colocate", b"colocate", "colocate_by_default", b"colocate_by_default", "created_at_ms", b"created_at_ms", "data_node_ids", b"data_node_ids", "dropped", b"dropped", "fail_on", b"fail_on", "id", b"id", "labels", b"labels", "last_restore", b"last_restore", "name", b"name", "removing", b"removing", "restore", b"restore", "revision_pins", b"revision_pins", "source", b"source", "times_emptied", b"times_emptied", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup", b"backup", "backup_directories", b"backup_directories", "backup_status", b"backup_status", "colocate", b"colocate", "colocate_by_default", b"colocate_by_default", "created_at_ms", b"created_at_ms", "data_node_ids", b"data_node_ids", "directory_suffix", b"directory_suffix", "dropped", b"dropped", "fail_on", b"fail_on", "first_created_at_ms", b"first_created_at_ms", "had_backups", b"had_backups", "has_earlier_data", b"has_earlier_data", "id", b"id", "labels", b"labels", "last_restore", b"last_restore", "name", b"name", "removing", b"removing", "restore", b"restore", "revision_pins", b"revision_pins", "source", b"source", "times_emptied", b"times_emptied", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

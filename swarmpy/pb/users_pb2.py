@@ -25,33 +25,33 @@ _sym_db = _symbol_database.Default()
 from swarmpy.pb import objects_pb2 as swarmpy_dot_pb_dot_objects__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x16swarmpy/pb/users.proto\x12\nswarmpy.v1\x1a\x18swarmpy/pb/objects.proto\"\xee\x01\n\x04User\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x11\n\tnamespace\x18\x02 \x01(\t\x12\r\n\x05roles\x18\x03 \x03(\t\x12$\n\x05state\x18\x04 \x01(\x0e\x32\x15.swarmpy.v1.UserState\x12 \n\x18invitation_expires_at_ms\x18\x05 \x01(\x03\x12 \n\x18\x63redential_expires_at_ms\x18\x06 \x01(\x03\x12\x10\n\x08\x61\x64\x64\x65\x64_by\x18\x07 \x01(\t\x12\x15\n\rcreated_at_ms\x18\x08 \x01(\x03\x12\x12\n\naccount_id\x18\t \x01(\t\x12\x0f\n\x07subject\x18\n \x01(\t\"\x9c\x01\n\x0e\x41\x64\x64UserRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x11\n\tnamespace\x18\x02 \x01(\t\x12\x0c\n\x04role\x18\x03 \x01(\t\x12\x18\n\x10invitation_ttl_s\x18\x04 \x01(\x01\x12\x18\n\x10\x63redential_ttl_s\x18\x05 \x01(\x01\x12\x14\n\x0cpod_security\x18\x06 \x01(\t\x12\x11\n\taddresses\x18\x07 \x03(\t\"\xa5\x01\n\x0f\x41\x64\x64UserResponse\x12\x1e\n\x04user\x18\x01 \x01(\x0b\x32\x10.swarmpy.v1.User\x12\x12\n\ninvitation\x18\x02 \x01(\t\x12\x0f\n\x07\x63reated\x18\x03 \x01(\x08\x12\x19\n\x11\x63reated_namespace\x18\x04 \x01(\x08\x12\x14\n\x0cpod_security\x18\x05 \x01(\t\x12\x1c\n\x14\x63hanged_pod_security\x18\x06 \x01(\x08\"%\n\x10ListUsersRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\"4\n\x11ListUsersResponse\x12\x1f\n\x05users\x18\x01 \x03(\x0b\x32\x10.swarmpy.v1.User\"4\n\x11RemoveUserRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x11\n\tnamespace\x18\x02 \x01(\t\"\x14\n\x12RemoveUserResponse\"*\n\x17\x41\x63\x63\x65ptInvitationRequest\x12\x0f\n\x07\x63sr_pem\x18\x01 \x01(\x0c\"\x9c\x01\n\x18\x41\x63\x63\x65ptInvitationResponse\x12\x1e\n\x04user\x18\x01 \x01(\x0b\x32\x10.swarmpy.v1.User\x12\x17\n\x0f\x63\x65rtificate_pem\x18\x02 \x01(\x0c\x12\x1a\n\x12\x63\x61_certificate_pem\x18\x03 \x01(\x0c\x12+\n\x08managers\x18\x04 \x03(\x0b\x32\x19.swarmpy.v1.ManagerStatus\"\x83\x01\n\x11InvitationContent\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x11\n\tnamespace\x18\x02 \x01(\t\x12\x11\n\taddresses\x18\x03 \x03(\t\x12\x11\n\troots_der\x18\x04 \x03(\x0c\x12\x17\n\x0f\x63\x65rtificate_der\x18\x05 \x01(\x0c\x12\x0e\n\x06secret\x18\x06 \x01(\x0c*n\n\tUserState\x12\x1a\n\x16USER_STATE_UNSPECIFIED\x10\x00\x12\x16\n\x12USER_STATE_INVITED\x10\x01\x12\x15\n\x11USER_STATE_ACTIVE\x10\x02\x12\x16\n\x12USER_STATE_EXPIRED\x10\x03\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x16swarmpy/pb/users.proto\x12\nswarmpy.v1\x1a\x18swarmpy/pb/objects.proto\"\xee\x01\n\x04User\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x11\n\tnamespace\x18\x02 \x01(\t\x12\r\n\x05roles\x18\x03 \x03(\t\x12$\n\x05state\x18\x04 \x01(\x0e\x32\x15.swarmpy.v1.UserState\x12 \n\x18invitation_expires_at_ms\x18\x05 \x01(\x03\x12 \n\x18\x63redential_expires_at_ms\x18\x06 \x01(\x03\x12\x10\n\x08\x61\x64\x64\x65\x64_by\x18\x07 \x01(\t\x12\x15\n\rcreated_at_ms\x18\x08 \x01(\x03\x12\x12\n\naccount_id\x18\t \x01(\t\x12\x0f\n\x07subject\x18\n \x01(\t\"\xad\x01\n\x0e\x41\x64\x64UserRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x11\n\tnamespace\x18\x02 \x01(\t\x12\x0c\n\x04role\x18\x03 \x01(\t\x12\x18\n\x10invitation_ttl_s\x18\x04 \x01(\x01\x12\x18\n\x10\x63redential_ttl_s\x18\x05 \x01(\x01\x12\x14\n\x0cpod_security\x18\x06 \x01(\t\x12\x11\n\taddresses\x18\x07 \x03(\t\x12\x0f\n\x06\x61\x63\x63\x65pt\x18\xc6\x0f \x03(\t\"\xa5\x01\n\x0f\x41\x64\x64UserResponse\x12\x1e\n\x04user\x18\x01 \x01(\x0b\x32\x10.swarmpy.v1.User\x12\x12\n\ninvitation\x18\x02 \x01(\t\x12\x0f\n\x07\x63reated\x18\x03 \x01(\x08\x12\x19\n\x11\x63reated_namespace\x18\x04 \x01(\x08\x12\x14\n\x0cpod_security\x18\x05 \x01(\t\x12\x1c\n\x14\x63hanged_pod_security\x18\x06 \x01(\x08\"%\n\x10ListUsersRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\"4\n\x11ListUsersResponse\x12\x1f\n\x05users\x18\x01 \x03(\x0b\x32\x10.swarmpy.v1.User\"4\n\x11RemoveUserRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x11\n\tnamespace\x18\x02 \x01(\t\"\x14\n\x12RemoveUserResponse\"*\n\x17\x41\x63\x63\x65ptInvitationRequest\x12\x0f\n\x07\x63sr_pem\x18\x01 \x01(\x0c\"\x9c\x01\n\x18\x41\x63\x63\x65ptInvitationResponse\x12\x1e\n\x04user\x18\x01 \x01(\x0b\x32\x10.swarmpy.v1.User\x12\x17\n\x0f\x63\x65rtificate_pem\x18\x02 \x01(\x0c\x12\x1a\n\x12\x63\x61_certificate_pem\x18\x03 \x01(\x0c\x12+\n\x08managers\x18\x04 \x03(\x0b\x32\x19.swarmpy.v1.ManagerStatus\"\x83\x01\n\x11InvitationContent\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x11\n\tnamespace\x18\x02 \x01(\t\x12\x11\n\taddresses\x18\x03 \x03(\t\x12\x11\n\troots_der\x18\x04 \x03(\x0c\x12\x17\n\x0f\x63\x65rtificate_der\x18\x05 \x01(\x0c\x12\x0e\n\x06secret\x18\x06 \x01(\x0c*n\n\tUserState\x12\x1a\n\x16USER_STATE_UNSPECIFIED\x10\x00\x12\x16\n\x12USER_STATE_INVITED\x10\x01\x12\x15\n\x11USER_STATE_ACTIVE\x10\x02\x12\x16\n\x12USER_STATE_EXPIRED\x10\x03\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'swarmpy.pb.users_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
-  _globals['_USERSTATE']._serialized_start=1138
-  _globals['_USERSTATE']._serialized_end=1248
+  _globals['_USERSTATE']._serialized_start=1155
+  _globals['_USERSTATE']._serialized_end=1265
   _globals['_USER']._serialized_start=65
   _globals['_USER']._serialized_end=303
   _globals['_ADDUSERREQUEST']._serialized_start=306
-  _globals['_ADDUSERREQUEST']._serialized_end=462
-  _globals['_ADDUSERRESPONSE']._serialized_start=465
-  _globals['_ADDUSERRESPONSE']._serialized_end=630
-  _globals['_LISTUSERSREQUEST']._serialized_start=632
-  _globals['_LISTUSERSREQUEST']._serialized_end=669
-  _globals['_LISTUSERSRESPONSE']._serialized_start=671
-  _globals['_LISTUSERSRESPONSE']._serialized_end=723
-  _globals['_REMOVEUSERREQUEST']._serialized_start=725
-  _globals['_REMOVEUSERREQUEST']._serialized_end=777
-  _globals['_REMOVEUSERRESPONSE']._serialized_start=779
-  _globals['_REMOVEUSERRESPONSE']._serialized_end=799
-  _globals['_ACCEPTINVITATIONREQUEST']._serialized_start=801
-  _globals['_ACCEPTINVITATIONREQUEST']._serialized_end=843
-  _globals['_ACCEPTINVITATIONRESPONSE']._serialized_start=846
-  _globals['_ACCEPTINVITATIONRESPONSE']._serialized_end=1002
-  _globals['_INVITATIONCONTENT']._serialized_start=1005
-  _globals['_INVITATIONCONTENT']._serialized_end=1136
+  _globals['_ADDUSERREQUEST']._serialized_end=479
+  _globals['_ADDUSERRESPONSE']._serialized_start=482
+  _globals['_ADDUSERRESPONSE']._serialized_end=647
+  _globals['_LISTUSERSREQUEST']._serialized_start=649
+  _globals['_LISTUSERSREQUEST']._serialized_end=686
+  _globals['_LISTUSERSRESPONSE']._serialized_start=688
+  _globals['_LISTUSERSRESPONSE']._serialized_end=740
+  _globals['_REMOVEUSERREQUEST']._serialized_start=742
+  _globals['_REMOVEUSERREQUEST']._serialized_end=794
+  _globals['_REMOVEUSERRESPONSE']._serialized_start=796
+  _globals['_REMOVEUSERRESPONSE']._serialized_end=816
+  _globals['_ACCEPTINVITATIONREQUEST']._serialized_start=818
+  _globals['_ACCEPTINVITATIONREQUEST']._serialized_end=860
+  _globals['_ACCEPTINVITATIONRESPONSE']._serialized_start=863
+  _globals['_ACCEPTINVITATIONRESPONSE']._serialized_end=1019
+  _globals['_INVITATIONCONTENT']._serialized_start=1022
+  _globals['_INVITATIONCONTENT']._serialized_end=1153
 # @@protoc_insertion_point(module_scope)

@@ -112,6 +112,7 @@ class AddUserRequest(_message.Message):
     CREDENTIAL_TTL_S_FIELD_NUMBER: _builtins.int
     POD_SECURITY_FIELD_NUMBER: _builtins.int
     ADDRESSES_FIELD_NUMBER: _builtins.int
+    ACCEPT_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     namespace: _builtins.str
     """created if it does not exist"""
@@ -127,6 +128,10 @@ class AddUserRequest(_message.Message):
     def addresses(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """host:port at which the user reaches managers; empty: all known"""
 
+    @_builtins.property
+    def accept(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """as in DeployStackRequest"""
+
     def __init__(
         self,
         *,
@@ -137,10 +142,11 @@ class AddUserRequest(_message.Message):
         credential_ttl_s: _builtins.float = ...,
         pod_security: _builtins.str = ...,
         addresses: _abc.Iterable[_builtins.str] | None = ...,
+        accept: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["addresses", b"addresses", "credential_ttl_s", b"credential_ttl_s", "invitation_ttl_s", b"invitation_ttl_s", "name", b"name", "namespace", b"namespace", "pod_security", b"pod_security", "role", b"role"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["accept", b"accept", "addresses", b"addresses", "credential_ttl_s", b"credential_ttl_s", "invitation_ttl_s", b"invitation_ttl_s", "name", b"name", "namespace", b"namespace", "pod_security", b"pod_security", "role", b"role"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -265,6 +265,8 @@ SCHEMAS: tuple[Schema, ...] = (
                 else ()
             ),
             "kind": _volume_kind,
+            "engine_name": lambda volume: (volume.engine_name,) if volume.engine_name else (),
+            "origin_stack": lambda volume: (volume.origin_stack,) if volume.origin_stack else (),
             "persistent_volume": lambda volume: tuple(
                 filter(None, [persistent_volume_name(volume)])
             ),

@@ -28,7 +28,10 @@ SEED_SCRIPT: Edit = (
     "  db:\n    image",
     """  seed:
     image: localhost:5000/nginx:1
-    command: [sh, -c, 'sleep 8; mkdir /uploads/seeded || rm -r /uploads/*']
+    command:
+      - sh
+      - -c
+      - busybox sleep 8; test -e /uploads/seeded && busybox rm /uploads/*; >/uploads/seeded
     volumes: ["uploads:/uploads"]
     depends_on: [web]
 
@@ -71,7 +74,7 @@ def _stop_and_start(site: Site) -> None:
 def boot_without_disk(site: Site) -> None:
     """Compose starts on the empty mount point, and what it writes there has to be merged."""
     host = site.host
-    site.exec("web", "touch", "/uploads/before")
+    site.exec("web", "sh", "-c", ": >/uploads/before")
     site.power_off(host)
     site.boot(lambda: host.mount_own_directory("/srv"))
     if isinstance(site, SwarmSite):
@@ -80,7 +83,7 @@ def boot_without_disk(site: Site) -> None:
         host.exec("mount", "--bind", f"{DISK}.disk", DISK)
         return
     _wait_until_serving(site)
-    assert "before" not in site.exec("web", "ls", "/uploads")
+    assert "before" not in site.exec("web", "busybox", "ls", "/uploads")
     site.compose("stop", "web")
     host.exec("cp", "-a", f"{DISK}/.", f"{DISK}.disk")
     host.exec("mount", "--bind", f"{DISK}.disk", DISK)

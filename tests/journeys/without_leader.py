@@ -12,7 +12,7 @@ from tests.journeys.sites import WAIT_S, Site, SwarmSite
 FILES_AND_HOOK: tuple[Edit, ...] = (
     ROUTE,
     ("compose.yaml", "/conf.d", "/conf.d:ro"),
-    ("compose.yaml", "  web:\n", "  web:\n    pre_stop: [{command: sync}]\n"),
+    ("compose.yaml", "  web:\n", "  web:\n    pre_stop: [{command: [sh, -c, exit]}]\n"),
 )
 """Read-only project files are in memory, and a service with a hook runs as a pod."""
 STANDBY = "{every: 5s, failover: manual, pool_size: 512m}"

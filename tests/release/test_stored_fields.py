@@ -19,9 +19,9 @@ from swarmpy.store.tables import SCHEMAS
 from tests.release.checkout import LATEST, environment_for, release_tree
 
 REQUESTS_WITH_RISKS = (
-    "ApplyObjects", "CreateLoadBalancer", "CreateService", "DeleteObjects", "RemoveStack",
-    "RestartService", "RollbackService", "ScaleService", "UpdateConfig", "UpdateSecret",
-    "UpdateService", "UpdateStackVariables", "WriteKubernetesObjects",
+    "AddUser", "ApplyObjects", "CreateLoadBalancer", "CreateService", "DeleteObjects",
+    "RemoveStack", "RestartService", "RollbackService", "ScaleService", "UpdateConfig",
+    "UpdateSecret", "UpdateService", "UpdateStackVariables", "WriteKubernetesObjects",
 )  # fmt: skip
 SAFE_TO_IGNORE: dict[str, str] = {
     **{f"{name}Request.accept": "it refuses no risk" for name in REQUESTS_WITH_RISKS},
@@ -42,6 +42,11 @@ SAFE_TO_IGNORE: dict[str, str] = {
     "ContainerSpec.restart": "its nodes restart that container like the others",
     "CronJobSpec.may_wait_for_data": "it lets those runs overlap, as it always has",
     "CopyCheck.removed_hostnames": "it reads the last one as removed_hostname, and keeps waiting",
+    **dict.fromkeys(
+        ("Cluster.former_stacks", "Stack.first_created_at_ms", "Stack.had_backups"),
+        "it gives a namespace the data of its name, as it always has",
+    ),
+    "VolumeRestore.is_by_member": "it selects snapshots by their namespace's name",
     "StackInputs.set_variables": "only clients read it",
     "DeploymentOrigin.unread_files": "only clients read it",
 }

@@ -222,6 +222,19 @@ def rm(
             client.wait_gone(stacks=stacks, timeout_s=flags.timeout)
 
 
+@app.command("hand-over")
+def hand_over(stack: Annotated[str, typer.Argument(metavar="STACK")]) -> None:
+    """Give a namespace's members the data of earlier namespaces of its name.
+
+    They get the volumes, the project directories and all backups. Nothing is overwritten.
+    """
+    with SyncClient.connect() as client:
+        given = client.hand_over_data(stack)
+    for name in (*given.volumes, *given.directories):
+        render.echo(name)
+    render.note(f"the members of {stack} can now read every backup that was made under its name")
+
+
 _REVISION_COLUMNS: Columns[StackRevision] = {
     "REVISION": lambda row: str(row.number),
     "SERVICES": lambda row: str(len(row.spec.services) + len(row.spec.cron_jobs)),

@@ -5,6 +5,7 @@ from typing import TYPE_CHECKING
 
 from swarmpy.client.accounts import Membership
 from swarmpy.client.api.calls import Calls
+from swarmpy.core.findings.catalogue import accepted_codes
 from swarmpy.errors import WrongState
 from swarmpy.pb.access_pb2 import AccessQuestion, AccessRule
 from swarmpy.pb.audit_pb2 import AuditEntries, AuditQuery
@@ -49,6 +50,7 @@ class AccountCalls(Calls):
         credential_ttl_s: float = 0,
         pod_security: str = "",
         addresses: Sequence[str] = (),
+        accept: Sequence[str] = (),
     ) -> AddUserResponse:
         """Create a member of a namespace, and return a one-time invitation for it.
 
@@ -61,6 +63,7 @@ class AccountCalls(Calls):
             PermissionDenied: the user would have a permission that the caller lacks.
             AlreadyExists: a service account has the name.
             NotFound: the role does not exist.
+            StateConflict: it would get a removed stack's data, and `accept` lacks LessProtection.
         """
         request = AddUserRequest(
             name=name,
@@ -70,6 +73,7 @@ class AccountCalls(Calls):
             credential_ttl_s=credential_ttl_s,
             pod_security=pod_security,
             addresses=addresses,
+            accept=accepted_codes(accept),
         )
         return await self.connection.write(lambda c: c.AddUser, request)
 

@@ -13,6 +13,8 @@ from swarmpy.pb.control_pb2 import (
     DeployStackResponse,
     GetStackRequest,
     GetStackResponse,
+    HandOverDataRequest,
+    HandOverDataResponse,
     ListStackRevisionsRequest,
     ListStacksRequest,
     ObjectName,
@@ -299,3 +301,11 @@ class StackCalls(Calls):
         with reported_to(on_finding) if on_finding else nullcontext():
             request = RemoveStackRequest(stack=name, volumes=volumes, accept=accepted_codes(accept))
             return await self.connection.write(lambda c: c.RemoveStack, request)
+
+    async def hand_over_data(self, stack: str) -> HandOverDataResponse:
+        """Give a namespace's members the data and backups of earlier namespaces of its name.
+
+        It needs a cluster administrator. Raises NotFound.
+        """
+        request = HandOverDataRequest(stack=stack)
+        return await self.connection.write(lambda c: c.HandOverData, request)

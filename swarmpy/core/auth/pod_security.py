@@ -13,7 +13,7 @@ import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from swarmpy.core.container.devices import CDI
-from swarmpy.core.model.binds import is_below, stack_of
+from swarmpy.core.model.binds import is_below, root_of
 from swarmpy.core.model.pod import PROBE_AND_HOOK_FIELDS, all_containers
 from swarmpy.errors import PermissionDenied, TaskRefused
 from swarmpy.pb.objects_pb2 import Node
@@ -102,13 +102,13 @@ def violations(
     networks: Iterable[NetworkSpec] = (),
     volumes: Iterable[VolumeSpec] = (),
     *,
-    stack: str = "",
+    root: str = "",
     stack_mounts: Sequence[Mount] = (),
 ) -> list[str]:
     """Return every way in which a workload violates a level.
 
-    `networks` and `volumes` are the ones that its tasks attach to and mount. `stack_mounts` are the
-    bind mounts of all workloads of its stack.
+    `networks` and `volumes` are the ones that its tasks attach to and mount. `root` is its
+    stack's own directory, and `stack_mounts` are the bind mounts of all workloads of that stack.
     """
     if not is_weaker(PRIVILEGED, level):
         return []
@@ -122,7 +122,7 @@ def violations(
     for container in all_containers(spec.task):
         texts = [*_capabilities(container, level), *_baseline(container)]
         binds = (mount for mount in container.mounts if mount.type == MOUNT_TYPE_BIND)
-        texts += (one.message for mount in binds for one in bind_errors(mount, stack, stack_mounts))
+        texts += (one.message for mount in binds for one in bind_errors(mount, root, stack_mounts))
         if level == RESTRICTED:
             texts += _restricted(container)
         if texts:
@@ -154,17 +154,17 @@ def host_features(container: ContainerSpec) -> Iterator[tuple[str, str]]:
     yield from (("hostoptions", name) for name, is_set in favors_container.items() if is_set)
 
 
-def may_inspect(path: str, stack: str) -> bool:
-    """Return whether a stack under baseline may mount a host path, and so learn its state."""
-    return path in TIME_ZONE_FILES or stack_of(path) == stack != ""
+def may_inspect(path: str, root: str) -> bool:
+    """Return whether baseline lets the stack with this directory mount or inspect a path."""
+    return path in TIME_ZONE_FILES or root_of(path) == root != ""
 
 
 def bind_errors(
-    mount: Mount, stack: str, stack_mounts: Iterable[Mount]
+    mount: Mount, root: str, stack_mounts: Iterable[Mount]
 ) -> Iterator[PermissionDenied]:
     """Yield the ways in which a bind mount violates baseline."""
     subject = f"host path {mount.source}"
-    if not may_inspect(mount.source, stack):
+    if not may_inspect(mount.source, root):
         remedy = "use a directory of the project, such as ./data, or a named volume"
         yield PermissionDenied(subject, remedy=remedy)
     elif mount.create or mount.sub_path or mount.propagation not in {"", "private", "rprivate"}:

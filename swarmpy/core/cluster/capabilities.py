@@ -18,7 +18,12 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any, Final
 
-from swarmpy.core.model.binds import delivered_mounts, mounts_project_directory, needs_link_check
+from swarmpy.core.model.binds import (
+    delivered_mounts,
+    has_suffixed_root,
+    mounts_project_directory,
+    needs_link_check,
+)
 from swarmpy.core.model.file_versions import family_of
 from swarmpy.core.model.kubernetes.kubernetes_index import ENDPOINT_KINDS
 from swarmpy.core.model.kubernetes.kubernetes_object import INERT_KINDS, configures_webhooks
@@ -494,6 +499,12 @@ WEBHOOKS: Final = _register(
     "webhooks",
     "configure an admission or conversion webhook",
     values={"kubernetes_objects": configures_webhooks},
+)
+NAMESPACE_DATA: Final = _register_for_tasks(
+    "namespace-data",
+    "separate a namespace from the data of an earlier one",
+    has_suffixed_root,
+    fields=("Stack.directory_suffix", "Stack.has_earlier_data", "HandOverDataRequest.stack"),
 )
 RISK_CONSENT: Final = _register("risk-consent", "refuse a change that has a risk")
 

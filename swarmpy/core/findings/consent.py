@@ -29,6 +29,7 @@ _STOP_A_ROLLBACK: Final = frozenset({
     "ConcurrentWriters", "DataDirectoryChanged", "InitialPasswordChanged", "MajorVersionChanged",
     "MountMoved", "OldVersionOnChangedData", "PortExposed", "RouteExposed", "StartsEmpty",
 })  # fmt: skip
+_STOP_KUBERNETES: Final = frozenset({"LeftoversGetMember"})
 _ADDED_BY_A_RELEASE: Final = frozenset(
     {"AnonymousDataLeft", "ExternalVolumeMissing", "PolicyRemoved"}
 )
@@ -47,7 +48,7 @@ def _can_block(risk: Finding, request: Any) -> bool:
         return request.replicas > 0
     # Kubernetes' rules apply to its objects, but not to the values of a Compose stack.
     if isinstance(request, WriteKubernetesObjectsRequest | DeleteObjectsRequest):
-        return risk.code == "ValueLost"
+        return kind_name(risk) in _STOP_KUBERNETES or risk.code == "ValueLost"
     is_stack_rollback = isinstance(request, DeployStackRequest) and request.revision > 0
     if is_stack_rollback or isinstance(request, RollbackServiceRequest):
         return risk.code in _STOP_A_ROLLBACK and not _only_undoes_an_addition(risk)

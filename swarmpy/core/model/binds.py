@@ -7,6 +7,7 @@ from typing import Final, NamedTuple
 
 from swarmpy.core.model.pod import all_containers
 from swarmpy.core.model.template_text import is_template
+from swarmpy.pb.objects_pb2 import Stack
 from swarmpy.pb.specs_pb2 import TaskSpec
 from swarmpy.pb.types_pb2 import MOUNT_TYPE_BIND, Mount
 
@@ -16,6 +17,8 @@ PROJECT_FILE_LABEL: Final = "swarmpy.project-file"
 """On the secret of a project file: its path in the project."""
 PROJECTS_DIRECTORY: Final = "/var/lib/swarmpy-projects"
 """It is outside the state directory, so that leaving the swarm never deletes the data."""
+SUFFIX_SEPARATOR: Final = "@"
+"""No name of a stack has it."""
 TIMEZONE_PATH: Final = "/etc/timezone"
 """Many files mount it, and current distributions no longer have it. A node omits that mount."""
 
@@ -26,11 +29,26 @@ class BindLocation(NamedTuple):
     is_device: bool = False
 
 
-def stack_of(path: str) -> str:
-    """Return the stack whose own directory is or contains a path; "" unless it is normalized."""
+def project_root(stack: Stack) -> str:
+    """Return a stack's own directory."""
+    suffix = stack.directory_suffix and SUFFIX_SEPARATOR + stack.directory_suffix
+    return f"{PROJECTS_DIRECTORY}/{stack.name}{suffix}"
+
+
+def root_of(path: str) -> str:
+    """Return the stack's own directory that is or contains a path; "" unless it is normalized."""
     rest = path.removeprefix(f"{PROJECTS_DIRECTORY}/")
     is_literal = path == posixpath.normpath(path) and not is_template(path)
-    return rest.partition("/")[0] if is_literal and rest != path else ""
+    return f"{PROJECTS_DIRECTORY}/{rest.partition('/')[0]}" if is_literal and rest != path else ""
+
+
+def stack_of(path: str) -> str:
+    """Return the name of the stack whose own directory is or contains a path, as `root_of`."""
+    return posixpath.basename(root_of(path)).partition(SUFFIX_SEPARATOR)[0]
+
+
+def has_suffixed_root(spec: TaskSpec) -> bool:
+    return any(SUFFIX_SEPARATOR in root_of(mount.source) for mount in bind_mounts(spec))
 
 
 def is_below(path: str, directory: str) -> bool:

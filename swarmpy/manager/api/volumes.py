@@ -42,7 +42,7 @@ from swarmpy.manager.brokers.storage import StorageBroker
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.apply_actions import apply_actions
 from swarmpy.manager.events import record_user_action
-from swarmpy.manager.queries.volumes import volume_finder
+from swarmpy.manager.queries.volumes import volume_finder, with_free_engine_name
 from swarmpy.manager.storage.choices import choose_copy, return_to_anonymous
 from swarmpy.manager.storage.quorum_warnings import warn_of_new_source
 from swarmpy.manager.storage.recovery.migrations import undated_data_warnings
@@ -98,7 +98,7 @@ class Volumes:
             stored = volume_finder(tx.view)(request.spec.name)
             assign_namespace(tx.view, [volume])
             if stored is None:
-                return tx.volumes.create(volume).id
+                return tx.volumes.create(with_free_engine_name(tx.view, volume)).id
             if not stored.implicit:
                 raise AlreadyExists.named("volume", request.spec.name)
             reject_immutable_change(stored.spec, request.spec)

@@ -20,6 +20,7 @@ from swarmpy.core.model.pod import all_containers
 from swarmpy.core.model.references import task_spec
 from swarmpy.core.network.reserved_ports import HOST_DNS, port_claims
 from swarmpy.errors import InvalidInput, NotFound, PermissionDenied
+from swarmpy.manager.auth.leftovers import admit_first_members
 from swarmpy.manager.auth.namespaces import name_of
 from swarmpy.manager.auth.pod_security import enforce_pod_security, task_template
 from swarmpy.manager.auth.quotas import enforce_quotas, exempt_from_quotas
@@ -129,6 +130,7 @@ def admit[T](
 
 def _decide[T](tx: Transaction, decide: Callable[[Transaction], T]) -> T:
     result = decide(tx)
+    admit_first_members(tx)
     if RPC.get():
         protect_restores(tx)
     return result

@@ -33,6 +33,12 @@ class Namespaces:
         """
         if (stack := self.find(row.stack_id)) is not None:
             return stack.name
+        name = self._left_in(row)
+        # The id is that of a namespace that is gone, and another one has taken its name.
+        is_earlier = isinstance(row, Volume) and row.stack_id and self.named(name) is not None
+        return earlier_namespace(name) if is_earlier else name
+
+    def _left_in(self, row: Any) -> str:
         if isinstance(row, Volume) and (row.origin_stack or data_kind(row).is_host_path):
             return row.origin_stack or row.host_path.stack or NO_STACK
         has_prefix = row.stack_id or getattr(row, "implicit", False)
@@ -57,3 +63,14 @@ class Namespaces:
 def name_of(row: Any) -> str:
     """Return the name by which references refer to an object."""
     return family_of(row) if isinstance(row, Config | Secret) else str(row.spec.name)
+
+
+def earlier_namespace(name: str) -> str:
+    """Return the namespace of what earlier ones of this name have left. No role binding has it."""
+    return f"{name}@earlier"
+
+
+def planned_stack(view: View, name: str) -> Stack:
+    """Return the namespace of this name, or else what a new one begins with."""
+    former = (row for row in view.cluster.former_stacks if row.name == name)
+    return next(iter(view.stacks.by("name", name)), None) or next(former, Stack(name=name))

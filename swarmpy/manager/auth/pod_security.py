@@ -20,7 +20,7 @@ from swarmpy.core.auth.pod_security import (
     volume_violations,
 )
 from swarmpy.core.findings.catalogue.admission import POD_SECURITY_WARNED, RUN_AS_NON_ROOT_IGNORED
-from swarmpy.core.model.binds import bind_mounts, stack_of
+from swarmpy.core.model.binds import bind_mounts, project_root, stack_of
 from swarmpy.core.model.pod import all_containers
 from swarmpy.core.model.references import file_references
 from swarmpy.core.model.service import is_one_off
@@ -132,7 +132,8 @@ def _violations(cluster: Cluster, row: Checked, level: str) -> list[str]:
     mounts = list(bind_mounts(spec.task))
     if any(stack_of(mount.source) for mount in mounts):
         mounts += _stack_mounts(cluster, row.stack_id)
-    return violations(spec, level, networks, volumes, stack=stack, stack_mounts=mounts)
+    root = project_root(_namespace(cluster, row))
+    return violations(spec, level, networks, volumes, root=root, stack_mounts=mounts)
 
 
 def _stack_mounts(cluster: Cluster, stack_id: str) -> Iterator[Mount]:

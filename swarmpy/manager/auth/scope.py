@@ -119,6 +119,8 @@ class Scope:
             ]
         by_id = cluster.tx.volumes.find(name.rpartition(".")[2])
         rows = [*cluster.named("volumes", name), *filter(None, [by_id])]
+        if not rows:  # a volume that was set aside still has this name in its engine
+            rows = cluster.view.volumes.by("engine_name", name)
         return [row for row in rows if not row.implicit]  # those still belong to no namespace
 
     def foreign(self, table: str) -> Iterator[tuple[str, Any]]:

@@ -26,7 +26,7 @@ PREVIEWED_CALLS = (
     *("UpdateCronJob", "RemoveCronJob", "RemoveConfig", "RemoveSecret", "UpdateSecret"),
     *("RemoveVolume", "RestoreSnapshot", "PruneDivergedCopies", "RemoveRepository"),
     *("CreateService", "RestartService", "CreateLoadBalancer", "UpdateConfig"),
-    *("ApplyObjects", "DeleteObjects", "WriteKubernetesObjects"),
+    *("ApplyObjects", "DeleteObjects", "WriteKubernetesObjects", "AddUser"),
 )
 """Their handlers change nothing before their first transaction. Other calls have no effects."""
 

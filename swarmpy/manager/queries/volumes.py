@@ -42,3 +42,11 @@ def _is_retained_by(volume: Volume, service: Service) -> bool:
         return volume.spec.when_deleted != VOLUME_RETENTION_DELETE
     is_wanted = volume.slot in desired_slots(service)
     return is_wanted or volume.spec.when_scaled != VOLUME_RETENTION_DELETE
+
+
+def with_free_engine_name(view: View, volume: Volume) -> Volume:
+    """Return a new row, changed so that it avoids the data of a volume that once had its name."""
+    name = volume.spec.name
+    if any(row.spec.name != name for row in view.volumes.by("engine_name", name)):
+        volume.engine_name = f"{name}.{volume.id}"
+    return volume

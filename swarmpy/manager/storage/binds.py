@@ -10,7 +10,7 @@ from dataclasses import replace
 from swarmpy.core.auth.pod_security import may_inspect, runs_host_processes
 from swarmpy.core.auth.rbac import EVERYTHING
 from swarmpy.core.findings.catalogue.binds import DIRECTORY_KEPT
-from swarmpy.core.model.binds import bind_mounts
+from swarmpy.core.model.binds import bind_mounts, project_root
 from swarmpy.core.model.events import node_name
 from swarmpy.core.model.service import is_one_off
 from swarmpy.core.model.volumes import VolumeLookup, path_key
@@ -25,6 +25,7 @@ from swarmpy.core.storage.binds.sources import paths_to_inspect, sources_of, wor
 from swarmpy.core.storage.binds.state import BindState
 from swarmpy.errors import Conflict, WrongState
 from swarmpy.manager.api.lookup import caller_may
+from swarmpy.manager.auth.namespaces import planned_stack
 from swarmpy.manager.auth.pod_security import enforced_level
 from swarmpy.manager.brokers.storage import StorageBroker
 from swarmpy.manager.context import ManagerContext
@@ -78,11 +79,12 @@ async def inspect_and_plan(
     if not nodes:
         return BindPlan(spec)  # the process runtime ignores bind mounts, and says so
     deployed, started = _deployed(view, spec.name)
+    root = project_root(planned_stack(view, spec.name))
     wanted = {one.path for one in recorded(nodes.values(), spec.name)}
-    wanted.update(paths_to_inspect(sources_of(spec, described), deployed))
+    wanted.update(paths_to_inspect(sources_of(spec, described, root=root), deployed))
     wanted.update(path for *_, one in with_devices(spec) for path in device_paths(one))
     if not allows_host_paths:
-        wanted = {path for path in wanted if may_inspect(path, spec.name)}
+        wanted = {path for path in wanted if may_inspect(path, root)}
     asked = set(nodes) if wanted else set()
     paths: dict[str, Mapping[str, PathState.ValueType]] = {key: {} for key in nodes.keys() - asked}
     paths |= await broker.inspect_paths([nodes[key] for key in sorted(asked)], sorted(wanted))
@@ -91,6 +93,7 @@ async def inspect_and_plan(
         paths,
         deployed,
         started,
+        root,
         allows_host_paths,
         host_paths=view.volumes.by("kind", "host_path"),
         file=file,

@@ -46,7 +46,7 @@ from swarmpy.core.storage.volumes.options import ignored_options, option_differe
 from swarmpy.core.storage.volumes.reattach import owner_id
 from swarmpy.core.storage.volumes.relocation import delays_update, joins
 from swarmpy.errors import WrongState
-from swarmpy.manager.queries.volumes import volume_finder
+from swarmpy.manager.queries.volumes import volume_finder, with_free_engine_name
 from swarmpy.manager.storage.binds import may_use_host_paths
 from swarmpy.manager.storage.locator import binding_state, path_state, ties_host_paths, workload
 from swarmpy.manager.storage.major_versions import major_version_findings
@@ -112,7 +112,9 @@ class Preview:
             self._after[name].id = self._before[name].id
         self._stored = volume_finder(view)
         self._rows: dict[str, Volume] = {
-            one.name: Volume(spec=one) for one in spec.volumes if self._stored(one.name) is None
+            one.name: with_free_engine_name(view, Volume(spec=one))
+            for one in spec.volumes
+            if self._stored(one.name) is None
         }
         self._rows.update((row.spec.name, row) for row in written)
         tasks = [row.spec.task for row in self._after.values()]

@@ -15,7 +15,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, nullcontext, suppress
 from pathlib import Path
 
-from swarmpy.core.model.binds import PROJECTS_DIRECTORY, stack_of
+from swarmpy.core.model.binds import root_of, stack_of
 from swarmpy.core.storage.binds.tree import ENTRIES_MAX, PLACEHOLDERS, check_tree
 from swarmpy.errors import TaskRefused
 from swarmpy.pb.binds_pb2 import (
@@ -70,7 +70,7 @@ def check_source(path: str, *, is_confined: bool) -> None:
         with opened(path):
             return
     except OSError as error:
-        root = Path(PROJECTS_DIRECTORY, stack_of(path))
+        root = root_of(path)
         is_inside = Path(os.path.realpath(path)).is_relative_to(os.path.realpath(root))
         if error.errno == errno.ELOOP and (is_confined or not is_inside):
             remedy = f"replace the link by a directory; only {root} itself may be a link"

@@ -122,7 +122,7 @@ VIOLATIONS = {
 def test_pod_security_refuses_a_value_of_every_field_that_is_left_to_it():
     def check(container, networks=(), volumes=()):
         spec = ServiceSpec(task={"containers": [CONFINED | container]})
-        return violations(spec, RESTRICTED, networks, volumes, stack="a")
+        return violations(spec, RESTRICTED, networks, volumes, root="/var/lib/swarmpy-projects/a")
 
     assert check(bind()) == []
     found = {name: check(container) for name, container in VIOLATIONS.items()}

@@ -1,5 +1,6 @@
 """`swarmpy user`: manages the members of namespaces, and accepts an invitation."""
 
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
@@ -7,8 +8,9 @@ import typer
 
 from swarmpy import SyncClient
 from swarmpy.cli.commands.access.public_addresses import record_public_addresses
-from swarmpy.cli.flags.base import ListFlags, with_flags
+from swarmpy.cli.flags.base import AcceptOption, ListFlags, with_flags
 from swarmpy.cli.flags.parse import duration_s, read_input_file
+from swarmpy.cli.guard import Guard
 from swarmpy.cli.lazy import group_app
 from swarmpy.cli.output import render, time
 from swarmpy.cli.output.table import Columns
@@ -111,6 +113,7 @@ def add(  # noqa: PLR0913  # one parameter per option
     quiet: Annotated[
         bool, typer.Option("--quiet", "-q", help="Only display the invitation.")
     ] = False,
+    accept: AcceptOption = None,
 ) -> None:
     """Add a member to a namespace, and print its one-time invitation.
 
@@ -118,9 +121,11 @@ def add(  # noqa: PLR0913  # one parameter per option
     valid.
     """
     addresses = _addresses(server)
+    guard = Guard(yes=False, accept=accept)
     with SyncClient.connect() as client:
         record_public_addresses(client)
-        added = client.add_user(
+        add_user = partial(
+            client.add_user,
             name,
             namespace,
             role=role,
@@ -129,6 +134,7 @@ def add(  # noqa: PLR0913  # one parameter per option
             pod_security=pod_security,
             addresses=addresses,
         )
+        added = guard.run(add_user)
     _report_changes(added, chose_level=bool(pod_security))
     if quiet:
         render.echo(added.invitation)

@@ -1,11 +1,39 @@
 """Findings about a namespace's policies and a node's runtime."""
 
-from swarmpy.core.findings.finding import note, warning
+from swarmpy.core.findings.finding import note, risk, warning
 
 NAMESPACE_NESTED = warning(
     "NamespaceNested",
     "accounts in namespace '{parent}' may already use names that start with {object}_",
     "prefer a namespace name that does not start with {parent}_",
+)
+EARLIER_DATA_SET_ASIDE = warning(
+    "EarlierDataSetAside",
+    "the members of {object} do not get what an earlier namespace of that name has left: "
+    "{data_text}",
+    "if they are to continue with it: swarmpy stack hand-over {object}",
+)
+EARLIER_DATA_WITHHELD = risk(
+    "EarlierDataWithheld",
+    "{objects} would start empty, because the data of that name belongs to an earlier namespace",
+    "to continue with it, ask a cluster administrator to run: swarmpy stack hand-over {stack}",
+    code="StartsEmpty",
+)
+LEFTOVERS_GET_MEMBER = risk(
+    "LeftoversGetMember",
+    "the first member of {object} gets what its removed stack has left: {data_text}",
+    "to keep that from it, first run: swarmpy delete namespace {object}",
+    code="LessProtection",
+)
+EARLIER_VOLUME_UNUSED = warning(
+    "EarlierVolumeUnused",
+    "volume {object} keeps that name and is not mounted, because {name} has new data",
+    "to use it, mount a volume with `external: true` and `name: {object}`",
+)
+EARLIER_DIRECTORY_UNUSED = warning(
+    "EarlierDirectoryUnused",
+    "{objects} cannot be mounted, because the namespace uses the project directory {root}",
+    "copy the files that it needs on their node",
 )
 PORT_RESERVED = warning(
     "PortReserved",

@@ -5,6 +5,7 @@ The tags are a stored format. restic shows each as KEY=VALUE.
     swarmpy=1         the version of this format
     kind=volume
     namespace=NAME    with `volume`, what a listing selects by: both outlive the volume and swarm
+    namespace-id.v1=ID    of that namespace, which decides who reads it; 0.7 does not write it
     volume=NAME       or a host path, with %2C for a comma
     swarm=ID
     owner=ID          Repository.owner_id
@@ -29,16 +30,17 @@ A member of a restore point also has the tags of core/storage/restore_points/tag
 """
 
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
 from typing import Final
 from urllib.parse import quote, unquote
 
 from swarmpy.errors import NotFound
 from swarmpy.pb.backups_pb2 import RaftLog, Repository, VolumeRestore, VolumeSnapshot
-from swarmpy.pb.objects_pb2 import Volume
+from swarmpy.pb.objects_pb2 import Stack, Volume
 
 FORMAT_TAG: Final[Mapping[str, str]] = {"swarmpy": "1"}
+NAMESPACE_ID_TAG: Final = "namespace-id.v1"
 NODE_TAG: Final = "node"
 ROOT_TAG: Final = "root"
 ROOT_XATTR_PREFIX: Final = "root-xattr.v1."
@@ -84,6 +86,26 @@ def visible_snapshots(found: Iterable[Snapshot], namespace: str, volume_id: str)
         for item in found
         if namespace in {"", item.tags.get("namespace")} or item.tags.get("volume-id") == volume_id
     ]
+
+
+def for_members(
+    found: Iterable[Snapshot], stack: Stack, volume_ids: Collection[str]
+) -> list[Snapshot]:
+    """Return the snapshots of a namespace's name that its members may read.
+
+    `volume_ids` are those of its volumes, whose snapshots came with them.
+    """
+    # restic records only seconds.
+    since_ms = (stack.first_created_at_ms or stack.created_at_ms) // 1000 * 1000
+
+    def is_own(snapshot: Snapshot) -> bool:
+        if stack.has_earlier_data or snapshot.tags.get("volume-id") in volume_ids:
+            return True
+        if NAMESPACE_ID_TAG in snapshot.tags:
+            return snapshot.tags[NAMESPACE_ID_TAG] == stack.id
+        return snapshot.at_ms >= since_ms
+
+    return list(filter(is_own, found))
 
 
 def volume_tags(

@@ -11,6 +11,8 @@ from swarmpy.core.model.binds import (
     PROJECT_FILE_LABEL,
     PROJECTS_DIRECTORY,
     bind_mounts,
+    root_of,
+    stack_of,
 )
 from swarmpy.core.model.file_versions import secret_references
 from swarmpy.core.storage.binds.sources import relative_suffix, workloads_of
@@ -57,11 +59,10 @@ def _sources(
         secret = find_secret(reference.id)
         if secret is not None and (name := secret.spec.labels.get(PROJECT_FILE_LABEL)):
             yield reference.target, BindSource(name=name, content=_content(secret, reference))
-    root = f"{PROJECTS_DIRECTORY}/{stack}"
     for mount in bind_mounts(task):
         names = [name for name in directories if name != "." and _may_name(name, mount.source)]
-        if f"{mount.source}/".startswith(f"{root}/"):
-            names = [f".{mount.source.removeprefix(root)}"]
+        if stack_of(mount.source) == stack:
+            names = [f".{mount.source.removeprefix(root_of(mount.source))}"]
         yield from ((mount.target, BindSource(name=name)) for name in names)
 
 

@@ -17,7 +17,7 @@ from swarmpy.core.model.binds import (
     PROJECT_FILE_LABEL,
     bind_mounts,
     is_below,
-    stack_of,
+    root_of,
     without_files,
 )
 from swarmpy.core.model.pod import all_containers
@@ -78,7 +78,8 @@ def plan_binds(
     """
     plan = BindPlan(StackSpec(), directories=recorded(state.nodes.values(), spec.name))
     plan.spec.CopyFrom(spec)
-    workloads, sources = workloads_of(plan.spec), sources_of(plan.spec, described, state.file)
+    workloads = workloads_of(plan.spec)
+    sources = sources_of(plan.spec, described, state.file, state.root)
     on_nodes: list[tuple[Source, OnNodes]] = []
     errors: dict[str, SwarmPyError] = {}
     for source in sources:
@@ -147,7 +148,7 @@ def _forbidden(spec: StackSpec, state: BindState, failed: Container[str]) -> Ite
     for name, mount in mounts:
         deployed = bind_mounts(state.deployed.get(name, TaskSpec()))
         if mount.source not in failed and without_files(mount) not in map(without_files, deployed):
-            for error in bind_errors(mount, spec.name, (one for _, one in mounts)):
+            for error in bind_errors(mount, state.root, (one for _, one in mounts)):
                 message = f'{name} violates PodSecurity "{BASELINE}:latest": {error.message}'
                 yield PermissionDenied(message, remedy=error.remedy)
 
@@ -271,7 +272,7 @@ class _Locator:
         unable = state.unable(case.path)
         if any(one & unable for one in eligible.values()):
             return
-        if not state.allows_host_paths and stack_of(case.path) != source.stack:
+        if not state.allows_host_paths and root_of(case.path) != source.root:
             return
         usable = {}
         for name in names:
@@ -364,7 +365,7 @@ class _Locator:
         """Add the note about a source, and a warning for the tasks that will not find it."""
         state, path = self.state, source.uses[0].mount.source
         self.plan.findings.extend(case.findings)
-        if not (state.allows_host_paths or may_inspect(path, source.stack)):
+        if not (state.allows_host_paths or may_inspect(path, source.root)):
             return
         created = {key for key, paths in self.plan.create.items() if path in paths}
         allowed = {

@@ -49,6 +49,8 @@ class Source:
     uses: list[Use] = field(default_factory=list)
     declared: Sequence[Use] = ()
     """Its mounts in the whole file, if only some services are deployed."""
+    root: str = ""
+    """The stack's own directory. A caller that needs no `stable_path` can leave it out."""
 
     @property
     def path(self) -> str:
@@ -110,7 +112,7 @@ class Source:
             name = f"./.repository/{self.project.repository_path}"
         if name != "." and not name.startswith("./"):
             return ""
-        return posixpath.normpath(f"{PROJECTS_DIRECTORY}/{self.stack}/{name}")
+        return posixpath.normpath(f"{self.root}/{name}")
 
     @property
     def secret_name(self) -> str:
@@ -184,12 +186,12 @@ def workloads_of(spec: StackSpec) -> dict[str, ServiceSpec]:
 
 
 def sources_of(
-    spec: StackSpec, described: Iterable[BindSource], file: StackSpec | None = None
+    spec: StackSpec, described: Iterable[BindSource], file: StackSpec | None = None, root: str = ""
 ) -> list[Source]:
     """Return the sources of a stack's bind mounts, parents first.
 
     Those that the node resolves itself are omitted: templates, sub-paths, the engine's socket, and
-    absolute paths that the engine creates. `file` is as in `BindState`.
+    absolute paths that the engine creates. `file` and `root` are as in `BindState`.
 
     Raises:
         InvalidInput: a description is malformed.
@@ -205,7 +207,8 @@ def sources_of(
                 continue
             if mount.source not in found:
                 _check(project)
-                found[mount.source] = Source(spec.name, project, [], declared.get(mount.source, ()))
+                in_file = declared.get(mount.source, ())
+                found[mount.source] = Source(spec.name, project, [], in_file, root)
             found[mount.source].uses.append(Use(name, container, mount))
     return [found[path] for path in sorted(found)]
 

@@ -37,6 +37,8 @@ class BindState:
     """The stack's current services and cron jobs, by name."""
     started: Collection[str]
     """The sources that a task of the stack has started with."""
+    root: str
+    """The stack's own directory."""
     allows_host_paths: bool = True
     """False under a Pod Security Standard. Paths that the stack may not mount are unknown then."""
     host_paths: Sequence[Volume] = ()

@@ -30,6 +30,7 @@ from swarmpy.core.storage.policy_changes import Expiry
 from swarmpy.core.storage.survey import Survey
 from swarmpy.core.validation.stack import validate_stack
 from swarmpy.errors import NotFound, PermissionDenied, StateConflict
+from swarmpy.manager.api.stack.earlier_data import withheld_data
 from swarmpy.manager.api.stack.node_images import kept_digests, node_digests
 from swarmpy.manager.api.stack.request_kinds import WholeFile, kind_of
 from swarmpy.manager.api.stack.stack_changes import StackChanges
@@ -258,6 +259,8 @@ def plan(ctx: ManagerContext, intent: Intent, tx: Transaction) -> DeployStackRes
     index = stack_revisions.index(tx.view, stack.id)
     _check_index(spec.name, index, intent.check_index)
     planned = _apply(changes, stack, spec, digests, intent)
+    for finding in withheld_data(tx, stack, binds):
+        warn(finding)
     is_changed = any(one.action != "unchanged" for one in planned.changes)
     if is_changed:
         warn_of_stored_values(tx.view, request, ctx.git_backend)

@@ -35,6 +35,7 @@ from swarmpy.manager.api.workloads.service_changes import (
     warn_of_takeover,
 )
 from swarmpy.manager.api.workloads.stop import reject_if_stopped
+from swarmpy.manager.auth.leftovers import create_stack, record_removal
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.apply_actions import apply_actions
 from swarmpy.manager.events import record_user_action
@@ -54,6 +55,7 @@ from swarmpy.manager.queries.stack_state import (
     deployment_pruning,
 )
 from swarmpy.manager.queries.stack_variables import delete_variables
+from swarmpy.manager.queries.volumes import with_free_engine_name
 from swarmpy.pb.objects_pb2 import Network, Service, Stack, Volume
 from swarmpy.pb.specs_pb2 import NetworkSpec, ServiceSpec, StackSpec
 from swarmpy.rpc.call_warnings import warn
@@ -93,7 +95,7 @@ class StackChanges:
         stack = self.find_stack(name)
         if stack is None:
             row = Stack(id=self.ctx.ids.new_id(), name=name, labels={NAME_LABEL: name})
-            return self.tx.stacks.create(row)
+            return create_stack(self.tx, row)
         if stack.removing:
             raise InUse(
                 f"stack {name!r} is still being removed",
@@ -181,15 +183,17 @@ class StackChanges:
         _write_route_claims(tx, stack_id, self.ctx.now_ms)
         cron_jobs.pin_cron_jobs(tx, planned, restoration.digests)
 
-    def remove(self, stack: Stack, *, volumes: bool) -> None:
+    def remove(self, stack: Stack, *, volumes: bool, is_deleted: bool = False) -> None:
         """Mark a stack and its workloads for removal. Its volumes are removed only with `volumes`.
 
+        With `is_deleted`, its data does not pass to the next namespace of its name.
         If other stacks use any of its objects, this raises before anything is stopped.
         """
         planned = self._plan(StackSpec(name=stack.name), stack.id, PRUNE_ALL)
         self._end_restore(stack)
         with self.tx.stacks.edit(stack.id) as edited:
             edited.removing = True
+        record_removal(self.tx, stack, is_deleted=is_deleted)
         _mark_removing(self.tx, planned)
         stop_following(self.tx, stack)
         delete_variables(self.tx, stack.name)
@@ -219,13 +223,14 @@ class StackChanges:
             edited.source = ""
             edited.times_emptied += 1
             edited.ClearField("fail_on")
+        record_removal(tx, stack)
         stop_following(tx, stack)
         if volumes:
             remove_stack_volumes(tx, stack)
 
     def remove_namespace(self, stack: Stack) -> None:
         """Remove a namespace with all its objects. Of its data, only claims are reclaimed."""
-        self.remove(stack, volumes=False)
+        self.remove(stack, volumes=False, is_deleted=True)
         for login in self.tx.view.registry_credentials:
             if login.namespace == stack.name and self.tx.registry_credentials.find(login.id):
                 self.tx.registry_credentials.delete(login.id)
@@ -354,7 +359,7 @@ def _retry_waiting(tx: Transaction, stack_id: str, planned: StackPlan, now_ms: i
 
 def _write_volumes(tx: Transaction, planned: StackPlan, stack_id: str, now_ms: int) -> None:
     for volume in planned.create_volumes:
-        tx.volumes.create(volume)
+        tx.volumes.create(with_free_engine_name(tx.view, volume))
     for volume_id, spec in planned.update_volumes:
         stored = tx.view.volumes.get(volume_id)
         redeclare_volume(tx, stored, spec, now_ms)

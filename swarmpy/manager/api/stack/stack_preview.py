@@ -8,6 +8,7 @@ from swarmpy.core.auth.pod_security import may_inspect
 from swarmpy.core.container.images import validate_digests
 from swarmpy.core.findings.catalogue.binds import PROJECT_FILES_KEPT
 from swarmpy.core.findings.catalogue.traffic import STOPS_FIRST
+from swarmpy.core.model.binds import project_root
 from swarmpy.core.model.service import has_unfinished_update, phase
 from swarmpy.core.model.volumes import mount_sources
 from swarmpy.core.scheduler.colocation import located_data
@@ -21,6 +22,7 @@ from swarmpy.core.storage.survey import Survey
 from swarmpy.core.validation.stack import validate_stack
 from swarmpy.manager.api.stack.partial_deployment import whole_stack
 from swarmpy.manager.api.stack.request_kinds import WholeFile
+from swarmpy.manager.auth.namespaces import planned_stack
 from swarmpy.manager.brokers.storage import StorageBroker
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.history import stack_revisions
@@ -93,7 +95,8 @@ async def plan_storage(
         preview = Preview(view, planned, survey)
         if not may_use_host_paths(view, spec.name):
             paths = {key for key in survey.unasked if key.startswith("/")}
-            survey.unasked -= {path for path in paths if not may_inspect(path, spec.name)}
+            root = project_root(planned_stack(view, spec.name))
+            survey.unasked -= {path for path in paths if not may_inspect(path, root)}
         if not survey.unasked:
             return preview
         await broker.complete(survey)

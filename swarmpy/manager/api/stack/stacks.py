@@ -9,6 +9,7 @@ from swarmpy.core.status.service import ServiceLookup
 from swarmpy.core.storage.notes import kept_volume_notes
 from swarmpy.manager.api.lookup import caller_may
 from swarmpy.manager.api.stack.deployment import ApiCall, Origin, deploy
+from swarmpy.manager.api.stack.earlier_data import hand_over
 from swarmpy.manager.api.stack.finding_texts import report_as_text
 from swarmpy.manager.api.stack.stack_changes import NAME_LABEL, StackChanges
 from swarmpy.manager.brokers.storage import StorageBroker
@@ -36,6 +37,8 @@ from swarmpy.pb.control_pb2 import (
     DeployStackResponse,
     GetStackRequest,
     GetStackResponse,
+    HandOverDataRequest,
+    HandOverDataResponse,
     LastDeployment,
     ListStackRevisionsRequest,
     ListStackRevisionsResponse,
@@ -129,6 +132,12 @@ class Stacks:
             )
 
         return await self._ctx.write(decide)
+
+    async def hand_over_data(self, request: HandOverDataRequest) -> HandOverDataResponse:
+        """Give a namespace what earlier ones of its name have left. Raises NotFound."""
+        return await self._ctx.write(
+            lambda tx: hand_over(tx, tx.view.stacks.resolve(request.stack))
+        )
 
 
 def _keeps_namespace(view: View, stack: Stack) -> bool:

@@ -282,7 +282,8 @@ class VolumeSnapshots:
             with not_retried():
                 listing = await list_snapshots(self._ctx, repository, selector)
         listing.warn_if_incomplete()
-        found = visible_snapshots(listing.snapshots, namespace, volume.id)
+        readable = listing.for_caller(view, namespace).snapshots
+        found = visible_snapshots(readable, namespace, volume.id)
         if not (found or volume.id or listing.unreadable_ids):
             raise NotFound(
                 f"no volume is named {request.volume!r}, and repository {repository.name} has no "

@@ -17,6 +17,7 @@ from swarmpy.core.storage.backups import transfers as kinds
 from swarmpy.core.storage.backups.repositories import is_scheduled_to
 from swarmpy.core.storage.backups.schedule import busy_reason, record_attempt
 from swarmpy.core.storage.backups.snapshots import (
+    NAMESPACE_ID_TAG,
     NODE_TAG,
     Snapshot,
     sequence_tags,
@@ -155,6 +156,8 @@ class BackupAttempts:
         tags = volume_tags(
             view.cluster.id, repository, namespace, volume, is_manual=options.is_manual
         )
+        if (stack := namespaces.named(namespace)) is not None:
+            tags[NAMESPACE_ID_TAG] = stack.id
         tags[NODE_TAG] = node.id
         tags |= sequence_tags(view.index, view.cluster.raft_log)
         tags |= hostname_tags(Hostnames(view).of_volume(volume))

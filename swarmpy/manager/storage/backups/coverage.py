@@ -4,7 +4,7 @@ import posixpath
 from collections.abc import Collection
 
 from swarmpy.core.auth.rbac import EVERYTHING
-from swarmpy.core.model.binds import PROJECTS_DIRECTORY, stack_of
+from swarmpy.core.model.binds import root_of, stack_of
 from swarmpy.core.model.template_text import is_template
 from swarmpy.core.storage.backups.stack_policy import has_own_policy
 from swarmpy.core.storage.binds.plan import BindPlan
@@ -69,7 +69,8 @@ def _keys_of(entry: str, binds: BindPlan) -> set[str]:
     """Return what an entry of `exclude` can name. On a node, ./data has another path."""
     keys = {entry, *(one.path for one in binds.directories if one.name == entry)}
     if entry.startswith("./"):
-        keys.add(posixpath.normpath(f"{PROJECTS_DIRECTORY}/{binds.spec.name}/{entry}"))
+        own = (path for path in written_paths(binds.spec) if stack_of(path) == binds.spec.name)
+        keys.update(posixpath.normpath(f"{root_of(path)}/{entry}") for path in own)
     return keys
 
 

@@ -7,6 +7,7 @@ from contextlib import aclosing, contextmanager
 from typing import Final
 
 from swarmpy.concurrency.task_group import cancel_and_wait, raising_first_error
+from swarmpy.core.auth.rbac import EVERYTHING
 from swarmpy.core.findings.catalogue.protection import RESTORED_TO_DEFAULT_NAMESPACE
 from swarmpy.core.model.service import NO_STACK
 from swarmpy.core.storage.backups.files import normalized_path
@@ -15,7 +16,7 @@ from swarmpy.core.storage.backups.snapshots import OUTPUT_FILE, Snapshot, volume
 from swarmpy.core.storage.volumes.hold import check_available
 from swarmpy.core.validation.volumes import validate_volume
 from swarmpy.errors import InUse, InvalidInput, NotFound, WrongState
-from swarmpy.manager.api.lookup import assign_namespace, find_node
+from swarmpy.manager.api.lookup import assign_namespace, caller_may, find_node
 from swarmpy.manager.api.volumes import find_volume
 from swarmpy.manager.auth.namespaces import Namespaces
 from swarmpy.manager.context import ManagerContext
@@ -68,7 +69,7 @@ class VolumeRestores:
         view, engine = await self._ctx.read(), self._ctx.backup_engine()
         source, namespace = snapshot_source(view, request.volume, by_time=not request.snapshot_id)
         repository = repository_to_read(source, view.repositories, request.repository)
-        wanted = Volume(restore=_selection(request, repository, source, namespace))
+        wanted = Volume(restore=_selection(view, request, repository, source, namespace))
         # A prune would remove the files that restic is about to read.
         async with self._downloads, self._leader_state().backups.locks[repository.id].shared():
             with not_retried(), _as_plain_not_found():
@@ -108,7 +109,7 @@ class VolumeRestores:
             repository = repository_to_read(source, view.repositories, request.repository)
             row = self._target(tx, request)
             check_available(row, replaces_restore=bool(row.restore.error))
-            restore = _selection(request, repository, source, namespace)
+            restore = _selection(view, request, repository, source, namespace)
             restore.id, restore.force = ctx.ids.new_id(), request.force
             restore.has_requested_node = bool(request.node)
             is_still_new = row.restore.created_volume and not row.restore.is_committing
@@ -198,6 +199,7 @@ def _warn_if_in_default(view: View, row: Volume, snapshot: Snapshot) -> None:
 
 
 def _selection(
+    view: View,
     request: RestoreSnapshotRequest | DownloadBackupOutputRequest,
     repository: Repository,
     source: Volume,
@@ -212,6 +214,7 @@ def _selection(
         source_id=source.id,
         snapshot_id=request.snapshot_id,
         not_after_ms=request.not_after_ms,
+        is_by_member=not caller_may(view, EVERYTHING),
     )
 
 

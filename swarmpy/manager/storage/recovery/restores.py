@@ -223,6 +223,8 @@ async def find_snapshot(
     if not (restore.snapshot_id or restore.is_automatic):
         command = f"swarmpy volume snapshots {restore.source} --repository {repository.name}"
         listing.require_complete(f"choose one with --snapshot, from {command}")
+    if restore.is_by_member:
+        listing = listing.for_members(ctx.store.view, restore.namespace)
     return choose_snapshot(listing.snapshots, row, ctx.store.view.cluster.id, is_output=is_output)
 
 

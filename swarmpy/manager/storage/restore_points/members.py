@@ -5,7 +5,7 @@ from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 
-from swarmpy.core.model.binds import PROJECTS_DIRECTORY, is_within, stack_of
+from swarmpy.core.model.binds import is_within, root_of, stack_of
 from swarmpy.core.model.volumes import bound_path, data_kind, is_dispensable, path_key
 from swarmpy.core.storage.model import data_of
 from swarmpy.core.storage.restore_points.decisions import outside_reason
@@ -130,5 +130,5 @@ def _path_key(view: View, stack: str, path: str) -> str:
                 return directory.name
     if stack_of(path) != stack:
         return path
-    relative = posixpath.relpath(path, f"{PROJECTS_DIRECTORY}/{stack}")
+    relative = posixpath.relpath(path, root_of(path))
     return relative if relative == "." else f"./{relative}"

@@ -118,7 +118,8 @@ class RestorePoints:
                     command = f"swarmpy stack backup {stack_name} --list"
                     listing.require_complete(f"name a restore point from {command}")
                 listing.warn_if_incomplete()
-                points += restore_points(listing.snapshots, row.name)
+                readable = listing.for_caller(self._ctx.store.view, stack_name).snapshots
+                points += restore_points(readable, row.name)
         return oldest_first(points, point_position)
 
     async def update_schedule(self, stack: Stack) -> bool:

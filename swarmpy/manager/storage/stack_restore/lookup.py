@@ -55,7 +55,7 @@ async def _snapshots_of(
                 command = f"swarmpy volume snapshots {row.spec.name}"
                 listing.require_complete(f"name a snapshot from {command}")
             listing.warn_if_incomplete()
-            for stored in visible_snapshots(listing.snapshots, name, row.id):
+            for stored in visible_snapshots(listing.for_caller(view, name).snapshots, name, row.id):
                 snapshot = volume_snapshot(stored, repository.name)
                 members.append(RestorePointMember(volume=row.spec.name, key=key, snapshot=snapshot))
     return [member for member in members if not member.snapshot.is_output]

@@ -81,6 +81,7 @@ class World:
             self.paths,
             self.deployed,
             self.started,
+            "/var/lib/swarmpy-projects/shop",
             self.allows_host_paths,
             anonymous_volumes=self.anonymous_volumes,
         )
