@@ -138,7 +138,7 @@ class Agent:
     """If None, the node reports no memory pressure."""
     fault_sources: list[FaultSource] = field(default_factory=list)
     policy_fault: Callable[[], NodeFault | None] = lambda: None
-    """Why network policies are not enforced. `blocks_tasks` applies only to selected services."""
+    """Why network policies are not enforced. The node then gets no new selected service."""
     managers: Callable[[], Sequence[str]]
     """Returns the managers' API addresses, likely leader first. Called before every attempt."""
     manager_status: Callable[[], ManagerStatus | None]

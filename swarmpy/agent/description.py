@@ -109,7 +109,7 @@ class NodeDescriber:
         description.no_overlay = self._overlay.unable
         description.fence_error = self._fence_error()
         description.answers_probes = self._answers_probes()
-        if (fault := self._policy_fault()) and fault.blocks_tasks:
+        if fault := self._policy_fault():
             description.policy_obstacle = fault.cause
         description.encryption = self._overlay.encryption
         description.has_ingress = bool(self._ingress_ports)

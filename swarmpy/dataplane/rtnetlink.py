@@ -256,9 +256,9 @@ class Rtnetlink(Netlink):
             RTM_NEWROUTE, _REPLACE, body + (_ip(_RTA_GATEWAY, gateway) if gateway else b"")
         )
 
-    def delete_default_route(self, table: int) -> None:
-        """Delete a table's IPv4 default route if it has one."""
-        body = _ROUTE.pack(socket.AF_INET, 0, 0, 0, _SCOPE_ANY, 0, 0) + _u32(_RTA_TABLE, table)
+    def delete_default_route(self, table: int, family: int = socket.AF_INET) -> None:
+        """Delete a table's default route if it has one."""
+        body = _ROUTE.pack(family, 0, 0, 0, _SCOPE_ANY, 0, 0) + _u32(_RTA_TABLE, table)
         self.execute([Message(RTM_DELROUTE, 0, body)], missing_ok=True)
 
     def rules(self, family: int = socket.AF_INET) -> list[Rule]:
@@ -280,10 +280,10 @@ class Rtnetlink(Netlink):
 
     # Neighbours
 
-    def permanent_neighbours(self, index: int) -> dict[str, str]:
-        """Return IPv4 address -> MAC address for an interface."""
+    def permanent_neighbours(self, index: int, family: int = socket.AF_INET) -> dict[str, str]:
+        """Return IP address -> MAC address for an interface."""
         found = {}
-        for body in self.dump(Message(RTM_GETNEIGH, 0, NEIGHBOUR.pack(socket.AF_INET, 0, 0, 0))):
+        for body in self.dump(Message(RTM_GETNEIGH, 0, NEIGHBOUR.pack(family, 0, 0, 0))):
             _, its_index, state, _ = NEIGHBOUR.unpack_from(body)
             if its_index == index and state & NUD_PERMANENT:
                 attrs = attributes(body[NEIGHBOUR.size :])

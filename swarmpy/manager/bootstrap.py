@@ -1,6 +1,7 @@
 """Creates a new swarm: its Cluster object and its first Node, in one transaction."""
 
 from swarmpy.core.allocator.subnets import DEFAULT_POOLS
+from swarmpy.core.auth.pod_security import BASELINE
 from swarmpy.core.cluster.keyring import first_ring
 from swarmpy.core.cluster.settings import merge_settings
 from swarmpy.errors import WrongState
@@ -20,6 +21,7 @@ DEFAULT_SPEC = ClusterSpec(
     address_pools=DEFAULT_POOLS,
     gossip_profile="default",
     store_secrets=True,
+    default_pod_security=BASELINE,
 )
 
 

@@ -8,6 +8,7 @@ from functools import partial
 
 from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.manager.api.stack.automatic_rollback import restore
+from swarmpy.manager.auth.default_level import set_default_level
 from swarmpy.manager.auth.join import TokenExpiryController
 from swarmpy.manager.brokers.access_log import AccessLogBroker
 from swarmpy.manager.brokers.connectivity import ConnectivityBroker
@@ -147,6 +148,7 @@ class LeaderState:
             "host certificates": HostCertificateIssuer(ctx).run,
             "acme certificates": AcmeIssuer(ctx).run,
             "dns certificates": DnsIssuer(ctx).run,
+            "pod security": partial(set_default_level, ctx),
             "server checks": partial(watch_servers, ctx),
         }
         if ctx.kubernetes is not None:

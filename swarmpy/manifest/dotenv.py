@@ -80,7 +80,9 @@ def load_dotenv(
             is_literal = entry.quote == "'" or "$" not in value
             expanded = value if is_literal else expander.expand(value, entry.place, entry.name)
         except InterpolationError as error:
-            raise InvalidManifest(printable(f"{entry.place} {entry.name}: {error}")) from None
+            raise InvalidManifest(
+                printable(f"{entry.place} {entry.name}: {error.without_text}")
+            ) from None
         values[entry.name] = expanded
 
 
@@ -134,7 +136,7 @@ def read_raw(text: str, file: str) -> dict[str, str | None]:
             continue
         name, equals, value = line.partition("=")
         if not name:
-            raise _invalid_line(SourcePosition(file, number, 1), line)
+            raise _invalid_line(SourcePosition(file, number, 1))
         values[name.strip()] = value if equals else None
     return values
 
@@ -142,7 +144,7 @@ def read_raw(text: str, file: str) -> dict[str, str | None]:
 def _parse(text: str, file: str) -> Iterator[_Assignment]:
     text = _normalized(text)
     position, line, counted = 0, 1, 0
-    quote_end = None
+    quote_end, previous = None, ""
     while (start := _skip(_SKIPPED.match, text, position)) < len(text):
         line, counted = line + text.count("\n", counted, start), start
         place = SourcePosition(file, line, 1)
@@ -153,8 +155,10 @@ def _parse(text: str, file: str) -> Iterator[_Assignment]:
             what = "unexpected text after the closing quote, quote the whole value"
             raise InvalidManifest(printable(f"{place}: {what}"))
         if not match or not name or " " in name:
-            raise _invalid_line(place, text[start : start + 40].partition("\n")[0])
+            raise _invalid_line(place, previous)
         position, quote_end = match.end(), None
+        if match[2] and text[position : position + 1] not in "=\n":  # unlike the end of base64
+            previous = name
         quote = text[position : position + 1]
         if not match[2]:
             yield _Assignment(place, name, None, follows_quote=follows_quote)
@@ -186,8 +190,10 @@ def _skip(match_at: Callable[[str, int], re.Match[str] | None], text: str, posit
     return match.end() if match else position
 
 
-def _invalid_line(place: SourcePosition, line: str) -> InvalidManifest:
-    return InvalidManifest(printable(f"{place}: expected NAME=value, found {line[:40]!r}"))
+def _invalid_line(place: SourcePosition, previous: str = "") -> InvalidManifest:
+    """The line is not quoted, because it may be part of a key. `previous` is the last variable."""
+    hint = f"; if the value of {previous} has several lines, put it in quotes" if previous else ""
+    return InvalidManifest(printable(f"{place}: expected NAME=value{hint}"))
 
 
 def _unescape(entry: _Assignment) -> str | None:

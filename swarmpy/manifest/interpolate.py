@@ -35,6 +35,11 @@ _ESCAPE_HINT = "write $$ for a literal dollar sign"
 class InterpolationError(Exception):
     """A string has invalid variable syntax, or a required variable is not set."""
 
+    def __init__(self, message: str, without_text: str = "") -> None:
+        super().__init__(message)
+        self.without_text = without_text or message
+        """The message without any part of the string, which may be a password."""
+
 
 class TracedText(str):  # noqa: SLOT000  a subclass of str can have no slots
     """The value of a traced variable, or a text into which such values were substituted."""
@@ -144,13 +149,17 @@ def _parse_reference(match: re.Match[str]) -> tuple[str, str]:
     if match["bare"]:
         return match["bare"], ""
     if not match["braced"]:
-        raise InterpolationError(f"no variable name after ${{ in {text!r}, {_ESCAPE_HINT}")
+        raise InterpolationError(
+            f"no variable name after ${{ in {text!r}, {_ESCAPE_HINT}",
+            f"no variable name after ${{, {_ESCAPE_HINT}",
+        )
     if match["operator"]:
         return match["braced"], match["operator"].removesuffix("}")
     if match.end() == len(text):
         raise _unclosed(text)
     raise InterpolationError(
-        f"{match[0]} is followed by {text[match.end()]!r}, expected one of }} :- - :? ? :+ +"
+        f"{match[0]} is followed by {text[match.end()]!r}, expected one of }} :- - :? ? :+ +",
+        f"${{ is not followed by a variable's name and }}, {_ESCAPE_HINT}",
     )
 
 
@@ -175,7 +184,10 @@ def _closing_brace(text: str, start: int) -> int:
 
 
 def _unclosed(text: str) -> InterpolationError:
-    return InterpolationError(f"${{ has no closing }} in {text!r}, {_ESCAPE_HINT}")
+    return InterpolationError(
+        f"${{ has no closing }} in {text!r}, {_ESCAPE_HINT}",
+        f"${{ has no closing }}, {_ESCAPE_HINT}",
+    )
 
 
 def interpolate(

@@ -245,6 +245,7 @@ x-swarmpy closed - SwarmPy's settings for this stack:
     object: text - The service, volume or other object that it applies to.
   colocate: boolean - Whether the services prefer one node. The default for a new stack is true.
   context: text|text[] - The contexts in which commands may change the stack. A name can have * as a wildcard.
+  entry_points: pairs - The Traefik entry points with unusual names that are public, each with http or https.
   fail_on: text|text[] - Also refuses deployments with a warning or one of these codes, and makes commands ask before a service stops. The stack keeps the setting until a file changes it, and none removes it.
   container_names: boolean - Gives the running container of a single replica its container_name in the engine.
   resolve_image: enum(always,changed,never) - The default for --resolve-image. With changed, running images keep their digests, unless they are built, pushed to the swarm or always pulled.

@@ -1038,15 +1038,19 @@ class ListRevisionsRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     SERVICE_FIELD_NUMBER: _builtins.int
+    HIDE_STORED_FIELD_NUMBER: _builtins.int
     service: _builtins.str
+    hide_stored: _builtins.bool
+    """as in ListStackRevisionsRequest"""
     def __init__(
         self,
         *,
         service: _builtins.str = ...,
+        hide_stored: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["service", b"service"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["hide_stored", b"hide_stored", "service", b"service"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2816,22 +2820,28 @@ class FieldChange(_message.Message):
     FIELD_FIELD_NUMBER: _builtins.int
     BEFORE_FIELD_NUMBER: _builtins.int
     AFTER_FIELD_NUMBER: _builtins.int
+    MASKED_FIELD_NUMBER: _builtins.int
     field: _builtins.str
     """"task.containers[web].image" """
     before: _builtins.str
     """empty: the field was added"""
     after: _builtins.str
     """empty: the field was removed"""
+    @_builtins.property
+    def masked(self) -> Global___FieldChange:
+        """set if it has the value of a stored variable: the same without that"""
+
     def __init__(
         self,
         *,
         field: _builtins.str = ...,
         before: _builtins.str = ...,
         after: _builtins.str = ...,
+        masked: Global___FieldChange | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["masked", b"masked"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["after", b"after", "before", b"before", "field", b"field"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["after", b"after", "before", b"before", "field", b"field", "masked", b"masked"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -3092,15 +3102,19 @@ class ListStackRevisionsRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     STACK_FIELD_NUMBER: _builtins.int
+    HIDE_STORED_FIELD_NUMBER: _builtins.int
     stack: _builtins.str
+    hide_stored: _builtins.bool
+    """mask the values of stored variables, also if the caller may read them"""
     def __init__(
         self,
         *,
         stack: _builtins.str = ...,
+        hide_stored: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["stack", b"stack"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["hide_stored", b"hide_stored", "stack", b"stack"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -937,6 +937,8 @@ class ServiceEndpoints(_message.Message):
     PEER_IDS_FIELD_NUMBER: _builtins.int
     RESOLVES_TO_SELF_FIELD_NUMBER: _builtins.int
     CONTAINER_NAME_FIELD_NUMBER: _builtins.int
+    OWN_NAMES_FIELD_NUMBER: _builtins.int
+    HAS_ONLY_OWN_NAMES_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     """the service id"""
     name: _builtins.str
@@ -954,6 +956,8 @@ class ServiceEndpoints(_message.Message):
     """in each of its tasks, its names always resolve to that task"""
     container_name: _builtins.str
     """which of the aliases of its networks is its container name"""
+    has_only_own_names: _builtins.bool
+    """the same holds for every short name"""
     @_builtins.property
     def frontends(self) -> _containers.RepeatedCompositeFieldContainer[Global___Frontend]: ...
     @_builtins.property
@@ -992,6 +996,10 @@ class ServiceEndpoints(_message.Message):
     def peer_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """services whose tasks may resolve its name to unready_members"""
 
+    @_builtins.property
+    def own_names(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """its tasks resolve these to no service of another stack"""
+
     def __init__(
         self,
         *,
@@ -1013,10 +1021,12 @@ class ServiceEndpoints(_message.Message):
         peer_ids: _abc.Iterable[_builtins.str] | None = ...,
         resolves_to_self: _builtins.bool = ...,
         container_name: _builtins.str = ...,
+        own_names: _abc.Iterable[_builtins.str] | None = ...,
+        has_only_own_names: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["balancer", b"balancer", "canary", b"canary"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["balancer", b"balancer", "canary", b"canary", "container_name", b"container_name", "external_endpoints", b"external_endpoints", "external_name", b"external_name", "frontends", b"frontends", "hold_s", b"hold_s", "id", b"id", "lost_tasks", b"lost_tasks", "members", b"members", "name", b"name", "networks", b"networks", "orphaned_task_ids", b"orphaned_task_ids", "peer_ids", b"peer_ids", "plaintext", b"plaintext", "resolves_to_self", b"resolves_to_self", "stack", b"stack", "unready_members", b"unready_members"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["balancer", b"balancer", "canary", b"canary", "container_name", b"container_name", "external_endpoints", b"external_endpoints", "external_name", b"external_name", "frontends", b"frontends", "has_only_own_names", b"has_only_own_names", "hold_s", b"hold_s", "id", b"id", "lost_tasks", b"lost_tasks", "members", b"members", "name", b"name", "networks", b"networks", "orphaned_task_ids", b"orphaned_task_ids", "own_names", b"own_names", "peer_ids", b"peer_ids", "plaintext", b"plaintext", "resolves_to_self", b"resolves_to_self", "stack", b"stack", "unready_members", b"unready_members"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -4371,6 +4371,8 @@ class Stack(_message.Message):
     REVISION_PINS_FIELD_NUMBER: _builtins.int
     RESTORE_FIELD_NUMBER: _builtins.int
     LAST_RESTORE_FIELD_NUMBER: _builtins.int
+    DEPLOYED_NAMES_FIELD_NUMBER: _builtins.int
+    UNDEPLOYED_NAMES_FIELD_NUMBER: _builtins.int
     DIRECTORY_SUFFIX_FIELD_NUMBER: _builtins.int
     FIRST_CREATED_AT_MS_FIELD_NUMBER: _builtins.int
     HAD_BACKUPS_FIELD_NUMBER: _builtins.int
@@ -4434,6 +4436,12 @@ class Stack(_message.Message):
 
     @_builtins.property
     def last_restore(self) -> _stack_restore_pb2.StackRestore: ...
+    @_builtins.property
+    def deployed_names(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The DNS names in its last Compose file, by whether a deployed service has them."""
+
+    @_builtins.property
+    def undeployed_names(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
         self,
         *,
@@ -4457,6 +4465,8 @@ class Stack(_message.Message):
         revision_pins: _abc.Iterable[_restore_points_pb2.RevisionPin] | None = ...,
         restore: _stack_restore_pb2.StackRestore | None = ...,
         last_restore: _stack_restore_pb2.StackRestore | None = ...,
+        deployed_names: _abc.Iterable[_builtins.str] | None = ...,
+        undeployed_names: _abc.Iterable[_builtins.str] | None = ...,
         directory_suffix: _builtins.str = ...,
         first_created_at_ms: _builtins.int = ...,
         had_backups: _builtins.bool = ...,
@@ -4464,7 +4474,7 @@ class Stack(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["backup", b"backup", "backup_status", b"backup_status", "dropped", b"dropped", "last_restore", b"last_restore", "restore", b"restore"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup", b"backup", "backup_directories", b"backup_directories", "backup_status", b"backup_status", "colocate", b"colocate", "colocate_by_default", b"colocate_by_default", "created_at_ms", b"created_at_ms", "data_node_ids", b"data_node_ids", "directory_suffix", b"directory_suffix", "dropped", b"dropped", "fail_on", b"fail_on", "first_created_at_ms", b"first_created_at_ms", "had_backups", b"had_backups", "has_earlier_data", b"has_earlier_data", "id", b"id", "labels", b"labels", "last_restore", b"last_restore", "name", b"name", "removing", b"removing", "restore", b"restore", "revision_pins", b"revision_pins", "source", b"source", "times_emptied", b"times_emptied", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup", b"backup", "backup_directories", b"backup_directories", "backup_status", b"backup_status", "colocate", b"colocate", "colocate_by_default", b"colocate_by_default", "created_at_ms", b"created_at_ms", "data_node_ids", b"data_node_ids", "deployed_names", b"deployed_names", "directory_suffix", b"directory_suffix", "dropped", b"dropped", "fail_on", b"fail_on", "first_created_at_ms", b"first_created_at_ms", "had_backups", b"had_backups", "has_earlier_data", b"has_earlier_data", "id", b"id", "labels", b"labels", "last_restore", b"last_restore", "name", b"name", "removing", b"removing", "restore", b"restore", "revision_pins", b"revision_pins", "source", b"source", "times_emptied", b"times_emptied", "undeployed_names", b"undeployed_names", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

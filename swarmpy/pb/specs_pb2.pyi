@@ -1271,6 +1271,7 @@ class PodOptions(_message.Message):
     INDEXED_FIELD_NUMBER: _builtins.int
     SUBDOMAIN_FIELD_NUMBER: _builtins.int
     HOSTNAME_IS_FQDN_FIELD_NUMBER: _builtins.int
+    IS_STRICT_FIELD_NUMBER: _builtins.int
     fs_group: _builtins.int
     """the group that owns its volumes, configs and secrets"""
     fs_group_on_root_mismatch: _builtins.bool
@@ -1285,6 +1286,10 @@ class PodOptions(_message.Message):
     """see PodIdentity"""
     hostname_is_fqdn: _builtins.bool
     """with a subdomain, the kernel's hostname is fully qualified"""
+    is_strict: _builtins.bool
+    """Its template was deployed with 0.8 or later. It resolves short names only in its namespace,
+    and `run_as_non_root` is checked under every pod security level.
+    """
     @_builtins.property
     def pull_secrets(self) -> _containers.RepeatedCompositeFieldContainer[_types_pb2.FileReference]:
         """registry credentials, in Docker's config format"""
@@ -1300,10 +1305,11 @@ class PodOptions(_message.Message):
         indexed: _builtins.bool = ...,
         subdomain: _builtins.str = ...,
         hostname_is_fqdn: _builtins.bool = ...,
+        is_strict: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_fs_group", b"_fs_group", "fs_group", b"fs_group"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_fs_group", b"_fs_group", "active_deadline_s", b"active_deadline_s", "fs_group", b"fs_group", "fs_group_on_root_mismatch", b"fs_group_on_root_mismatch", "hostname_is_fqdn", b"hostname_is_fqdn", "indexed", b"indexed", "pull_secrets", b"pull_secrets", "service_links", b"service_links", "subdomain", b"subdomain"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_fs_group", b"_fs_group", "active_deadline_s", b"active_deadline_s", "fs_group", b"fs_group", "fs_group_on_root_mismatch", b"fs_group_on_root_mismatch", "hostname_is_fqdn", b"hostname_is_fqdn", "indexed", b"indexed", "is_strict", b"is_strict", "pull_secrets", b"pull_secrets", "service_links", b"service_links", "subdomain", b"subdomain"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__fs_group: _TypeAlias = _typing.Literal["fs_group"]  # noqa: Y015
     _WhichOneofArgType__fs_group: _TypeAlias = _typing.Literal["_fs_group", b"_fs_group"]  # noqa: Y015
@@ -2205,6 +2211,26 @@ class StackSpec(_message.Message):
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
+    @_typing.final
+    class EntryPointsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     NAME_FIELD_NUMBER: _builtins.int
     SERVICES_FIELD_NUMBER: _builtins.int
     NETWORKS_FIELD_NUMBER: _builtins.int
@@ -2229,6 +2255,8 @@ class StackSpec(_message.Message):
     BUILT_IMAGES_FIELD_NUMBER: _builtins.int
     RESOLVE_IMAGE_FIELD_NUMBER: _builtins.int
     BACKUP_FIELD_NUMBER: _builtins.int
+    INACTIVE_NAMES_FIELD_NUMBER: _builtins.int
+    ENTRY_POINTS_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     source: _builtins.str
     """the manifest's text, kept for display"""
@@ -2292,6 +2320,14 @@ class StackSpec(_message.Message):
 
     @_builtins.property
     def backup(self) -> _backups_pb2.StackBackup: ...
+    @_builtins.property
+    def inactive_names(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """the DNS names of the services of inactive profiles"""
+
+    @_builtins.property
+    def entry_points(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """x-swarmpy.entry_points: a name -> "http" or "https" """
+
     def __init__(
         self,
         *,
@@ -2319,10 +2355,12 @@ class StackSpec(_message.Message):
         built_images: _abc.Iterable[_builtins.str] | None = ...,
         resolve_image: _builtins.str = ...,
         backup: _backups_pb2.StackBackup | None = ...,
+        inactive_names: _abc.Iterable[_builtins.str] | None = ...,
+        entry_points: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_colocate", b"_colocate", "backup", b"backup", "colocate", b"colocate"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_colocate", b"_colocate", "accept", b"accept", "accounts", b"accounts", "backup", b"backup", "built_images", b"built_images", "colocate", b"colocate", "configs", b"configs", "cron_jobs", b"cron_jobs", "fail_on", b"fail_on", "labels", b"labels", "load_balancers", b"load_balancers", "name", b"name", "network_policies", b"network_policies", "networks", b"networks", "pausing", b"pausing", "resolve_image", b"resolve_image", "role_bindings", b"role_bindings", "roles", b"roles", "routes", b"routes", "secrets", b"secrets", "services", b"services", "share_paths_with", b"share_paths_with", "silence", b"silence", "source", b"source", "volumes", b"volumes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_colocate", b"_colocate", "accept", b"accept", "accounts", b"accounts", "backup", b"backup", "built_images", b"built_images", "colocate", b"colocate", "configs", b"configs", "cron_jobs", b"cron_jobs", "entry_points", b"entry_points", "fail_on", b"fail_on", "inactive_names", b"inactive_names", "labels", b"labels", "load_balancers", b"load_balancers", "name", b"name", "network_policies", b"network_policies", "networks", b"networks", "pausing", b"pausing", "resolve_image", b"resolve_image", "role_bindings", b"role_bindings", "roles", b"roles", "routes", b"routes", "secrets", b"secrets", "services", b"services", "share_paths_with", b"share_paths_with", "silence", b"silence", "source", b"source", "volumes", b"volumes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__colocate: _TypeAlias = _typing.Literal["colocate"]  # noqa: Y015
     _WhichOneofArgType__colocate: _TypeAlias = _typing.Literal["_colocate", b"_colocate"]  # noqa: Y015
@@ -2370,7 +2408,8 @@ class ClusterSpec(_message.Message):
     """how long after expiry a node may renew; default 365 days"""
     default_pod_security: _builtins.str
     """The Pod Security Standard for accounts that are not cluster administrators, in namespaces
-    without an enforce label: "privileged", "baseline" or "restricted". Empty: none is enforced.
+    without an enforce label: "privileged", "baseline" or "restricted". The default is baseline.
+    It is empty only until the first leader of 0.8 has set it.
     """
     log_retention_s: _builtins.float
     """How long a node keeps the log of a removed container. Default 14 days; 0 keeps none."""

@@ -55,6 +55,7 @@ class StackVariables(_message.Message):
     FORMAT_FIELD_NUMBER: _builtins.int
     NAME_FIELD_NUMBER: _builtins.int
     VALUES_FIELD_NUMBER: _builtins.int
+    FORMER_VALUES_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     version: _builtins.int
     created_at_ms: _builtins.int
@@ -67,6 +68,10 @@ class StackVariables(_message.Message):
     def values(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
         """literal: nothing in them is substituted"""
 
+    @_builtins.property
+    def former_values(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """NAME=VALUE for each replaced value that a revision still has, so that it stays hidden."""
+
     def __init__(
         self,
         *,
@@ -77,10 +82,11 @@ class StackVariables(_message.Message):
         format: _builtins.int = ...,
         name: _builtins.str = ...,
         values: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        former_values: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["created_at_ms", b"created_at_ms", "format", b"format", "id", b"id", "name", b"name", "updated_at_ms", b"updated_at_ms", "values", b"values", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["created_at_ms", b"created_at_ms", "format", b"format", "former_values", b"former_values", "id", b"id", "name", b"name", "updated_at_ms", b"updated_at_ms", "values", b"values", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

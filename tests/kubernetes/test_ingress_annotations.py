@@ -10,8 +10,8 @@ from swarmpy.client.watch.cache import ObjectCache
 from swarmpy.core.routes.filters import CorsFilter
 from swarmpy.errors import InvalidManifest
 from swarmpy.kubernetes.decode.ingress_annotations import NGINX
-from swarmpy.kubernetes.decode.ingress_restrictions import may_restrict_access
 from swarmpy.kubernetes.decode.load import load_objects
+from swarmpy.kubernetes.decode.restrictions import may_restrict_access
 from swarmpy.kubernetes.encode.cluster import ClusterView
 from swarmpy.kubernetes.encode.ingress import ingresses
 from swarmpy.pb.http_pb2 import RouteSpec

@@ -1,6 +1,6 @@
 """Exchanges by gossip the source addresses from which nodes connect to each other's task ports.
 
-IPv6 nodes have no tunnels, and admit other nodes by address. The advertised one is not enough: a
+A node admits those without a tunnel to it by address. The advertised one is not enough: a
 host often has several IPv6 addresses, or advertises the other family. IPv4 swarms announce nothing.
 """
 

@@ -18,10 +18,10 @@ from swarmpy.core.network.task_ports import (
     TaskPorts,
     announcement,
     backend_ports,
-    can_tunnel,
     local_ports,
     merged,
     next_peers,
+    tunnel_ends,
     unready_endpoints,
     unready_ports,
 )
@@ -70,9 +70,7 @@ class TaskPortRoutes:
         self.on_ready: Callable[[], None] = lambda: None
         """Called when `endpoints` changes although no task has."""
         self._is_enabled = False
-        self._can_tunnel = can_tunnel(address, data_address)
-        self._is_closed = False
-        """Without tunnels: set once the ports can be closed without cutting off a member."""
+        self._network_id = tunnel_ends(address, data_address)
         self._sources = SourceAddresses(node_id, clock)
         self._local: frozenset[LocalPort] = frozenset()
         self._backends_of = DerivedMapping[str, ServiceEndpoints, Mapping[NodePort, bool]](
@@ -108,10 +106,12 @@ class TaskPortRoutes:
 
     def endpoints(self, tasks: Iterable[Task]) -> list[GossipEndpoint]:
         """Return what this node has to announce by gossip."""
-        if not (self._is_enabled and self._can_tunnel):
+        if not self._is_enabled:
             return self._sources.endpoints
         key, is_ready = self._overlay.public_key, self._ready_at_s is not None
-        own = announcement(self._node_id, self._data_address, key, is_ready=is_ready)
+        own = announcement(
+            self._node_id, self._data_address, key, is_ready=is_ready, network_id=self._network_id
+        )
         return [own, *unready_endpoints(tasks), *self._sources.endpoints]
 
     def apply_gossip(self, snapshot: GossipSnapshot, preshared: Mapping[str, bytes]) -> None:
@@ -127,8 +127,10 @@ class TaskPortRoutes:
         }
         dead = {key for key, entry in snapshot.members.items() if entry.state == GOSSIP_STATE_DEAD}
         self._sources.apply_gossip(snapshot, self._hosts, dead, self._address)
-        if self._is_enabled and self._can_tunnel:
-            self._peers = next_peers(self._peers, self._hosts, snapshot.endpoints, dead)
+        if self._is_enabled:
+            self._peers = next_peers(
+                self._peers, self._hosts, snapshot.endpoints, dead, self._network_id
+            )
         self._preshared = preshared
         unready = (entry for key, entry in snapshot.endpoints.items() if key[0] == UNREADY_PORTS)
         self._unready = unready_ports(unready, self._hosts)
@@ -137,7 +139,7 @@ class TaskPortRoutes:
 
     async def set_services(self, services: Mapping[str, ServiceEndpoints]) -> None:
         """Return once connections to the backends of these services go through the tunnels."""
-        if not (self._is_enabled and self._can_tunnel):
+        if not self._is_enabled:
             self._has_services.set()
             return
         self._backends = merged(self._backends_of.update(services, self._node_id).values())
@@ -195,6 +197,7 @@ class TaskPortRoutes:
         if self._hosts:
             await self._clock.sleep(SYNC_S)
             await self._wait_until(knows_tunnels, ANNOUNCEMENTS_S)
+            await self._wait_until(lambda: self._sources.are_known, ANNOUNCEMENTS_S)
 
     async def _wait_until(self, condition: Callable[[], bool], limit_s: float) -> None:
         until_s = self._clock.monotonic() + limit_s
@@ -224,15 +227,14 @@ class TaskPortRoutes:
 
     def _desired_state(self) -> TaskPorts:
         remote = self._older | self._recent
+        ready_at_s = self._ready_at_s
+        is_settled = ready_at_s is not None and self._clock.monotonic() >= ready_at_s + GRACE_S
         direct = set(self._hosts.values())
         for node_id, sources in self._sources.of_members.items():
-            if node_id not in self._peers:
+            peer = self._peers.get(node_id)
+            if peer is None or not (peer.is_ready and is_settled):
                 direct |= sources
-        if not self._can_tunnel:
-            self._is_closed |= self._sources.are_known
-            local = self._local if self._is_closed else frozenset()
-            return TaskPorts(local=local, direct=frozenset(direct))
-        if self._ready_at_s is not None and self._clock.monotonic() >= self._ready_at_s + GRACE_S:
+        if is_settled:
             direct -= {peer.host for peer in self._peers.values() if peer.is_ready}
         return TaskPorts(
             local=self._local,

@@ -95,7 +95,8 @@ class UpdateFlags(AcmeDnsFlags, ClusterFlags):
         str,
         typer.Option(
             metavar="|".join(LEVELS),
-            help="Pod Security Standard for accounts, in namespaces without an enforce label.",
+            help="Pod Security Standard for accounts, in namespaces without an enforce label. "
+            "Default: baseline.",
         ),
     ] = ""
     per_node_volumes: Annotated[

@@ -112,7 +112,7 @@ def history(
 ) -> None:
     """List the revisions of a service and their outcomes. The last one is current."""
     with SyncClient.connect() as client:
-        revisions = client.revisions(service)
+        revisions = client.revisions(service, hide_stored=not show_values)
     if not show_values:
         mask_revisions(revisions)
     render.listing(revisions, _REVISION_COLUMNS, lambda row: str(row.number), flags)

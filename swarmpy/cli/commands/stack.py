@@ -255,7 +255,9 @@ def history(
 ) -> None:
     """List the revisions of a stack and their outcomes, oldest first."""
     with SyncClient.connect() as client:
-        revisions = client.stack_revisions(name := stack_or_project(stack))
+        revisions = client.stack_revisions(
+            name := stack_or_project(stack), hide_stored=not show_values
+        )
         is_table = flags.output is Format.TABLE and not (flags.quiet or flags.filter)
         sources = client.git_sources(name) if is_table else []
     if not show_values:
@@ -278,11 +280,14 @@ def export(
         int,
         typer.Option(metavar="REVISION", min=0, help="Revision to export. Default: the latest."),
     ] = 0,
+    show_values: Annotated[
+        bool, typer.Option("--show-values", help="Include the values of stored variables.")
+    ] = False,
 ) -> None:
     """Export a deployed stack as a Compose file. Secret data is not included."""
     stack = stack_or_project(name)
     with SyncClient.connect() as client:
-        render.echo_document(client.export_stack(stack, revision).rstrip())
+        render.echo_document(client.export_stack(stack, revision, show_values=show_values).rstrip())
 
 
 @app.command("config", cls=unsupported.command_with(unsupported.SKIP_INTERPOLATION))

@@ -99,9 +99,12 @@ class ServiceCalls(Calls):
         )
         return await self.connection.write(lambda c: c.RollbackService, request)
 
-    async def revisions(self, ref: str) -> list[Revision]:
-        """List the service's revisions, oldest first. The last one is current."""
-        request = ListRevisionsRequest(service=ref)
+    async def revisions(self, ref: str, *, hide_stored: bool = False) -> list[Revision]:
+        """List the service's revisions, oldest first. The last one is current.
+
+        `hide_stored` masks the values of its stack's stored variables.
+        """
+        request = ListRevisionsRequest(service=ref, hide_stored=hide_stored)
         return list((await self.connection.read(lambda c: c.ListRevisions, request)).revisions)
 
     async def pause(self, ref: str) -> Service:

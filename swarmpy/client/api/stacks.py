@@ -163,9 +163,9 @@ class StackCalls(Calls):
         request.keep_content.extend(ObjectName(kind=kind, name=name) for kind, name in keep_content)
         return await self._deployment(request, fail_on, on_finding).plan()
 
-    async def stack_revisions(self, name: str) -> list[StackRevision]:
-        """List the revisions of a stack, oldest first."""
-        request = ListStackRevisionsRequest(stack=name)
+    async def stack_revisions(self, name: str, *, hide_stored: bool = False) -> list[StackRevision]:
+        """List the revisions of a stack, oldest first. `hide_stored` masks its stored variables."""
+        request = ListStackRevisionsRequest(stack=name, hide_stored=hide_stored)
         response = await self.connection.read(lambda c: c.ListStackRevisions, request)
         return list(response.revisions)
 
@@ -178,9 +178,11 @@ class StackCalls(Calls):
         response = await self.connection.read(lambda c: c.ListStackRevisions, request)
         return response.report if response.HasField("report") else None
 
-    async def _revision(self, name: str, number: int = 0) -> StackRevision:
+    async def _revision(
+        self, name: str, number: int = 0, *, hide_stored: bool = False
+    ) -> StackRevision:
         """Return a revision of a stack, by default the latest. Raises NotFound."""
-        for row in reversed(await self.stack_revisions(name)):
+        for row in reversed(await self.stack_revisions(name, hide_stored=hide_stored)):
             if number in {0, row.number}:
                 return row
         what = f"revision {number}" if number else "revisions"

@@ -5,21 +5,24 @@
 import asyncio
 import os
 from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
+from contextlib import suppress
 from pathlib import Path
 
 from swarmpy.client.api.cron_jobs import CronJobCalls
 from swarmpy.client.api.dependencies import DependencyCalls
+from swarmpy.client.api.stack_variables import StackVariableCalls
 from swarmpy.client.api.stacks import MIGRATION_TIMEOUT_S
 from swarmpy.client.deploy.loaded_stacks import LoadedStackCalls
 from swarmpy.client.deploy.stored_inputs import labels_in_swarm, stored_values
 from swarmpy.client.wait import Outcome
 from swarmpy.client.watch.wait import WAIT_S, Asked, WaitCalls
 from swarmpy.concurrency.task_group import raising_first_error
+from swarmpy.core.auth.masks import Masks
 from swarmpy.core.findings.catalogue import accepted_codes
 from swarmpy.core.findings.finding import identities, merged, uncoded
 from swarmpy.core.findings.policy import at_least, unsilenced
 from swarmpy.core.model.service import phase
-from swarmpy.errors import CannotBePlaced, InvalidInput, StateConflict, Unhealthy
+from swarmpy.errors import CannotBePlaced, InvalidInput, PermissionDenied, StateConflict, Unhealthy
 from swarmpy.pb.control_pb2 import (
     DeployStackRequest,
     DeployStackResponse,
@@ -34,7 +37,9 @@ from swarmpy.pb.objects_pb2 import REVISION_OUTCOME_IN_PROGRESS
 from swarmpy.rpc.call_warnings import reported_to, warn
 
 
-class StackCommandCalls(DependencyCalls, WaitCalls, LoadedStackCalls, CronJobCalls):
+class StackCommandCalls(
+    DependencyCalls, WaitCalls, LoadedStackCalls, CronJobCalls, StackVariableCalls
+):
     async def deploy_stack(  # noqa: PLR0913  the flags of `stack deploy`
         self,
         name: str,
@@ -275,17 +280,33 @@ class StackCommandCalls(DependencyCalls, WaitCalls, LoadedStackCalls, CronJobCal
             await asyncio.gather(*(one.aclose() for one in streams))
 
     async def export_stack(
-        self, name: str, revision: int = 0, *, on_finding: Callable[[Finding], None] | None = None
+        self,
+        name: str,
+        revision: int = 0,
+        *,
+        show_values: bool = False,
+        on_finding: Callable[[Finding], None] | None = None,
     ) -> str:
         """Return a revision, by default the latest, as the text of a Compose file.
 
+        Without `show_values`, it refers to the stored variables instead of having their values.
         A warning names each part that is left out, such as a secret's data. Raises NotFound.
         """
         from swarmpy.manifest.export.stack import export_with_warnings
 
-        found = await self._revision(name, revision)
+        found = await self._revision(name, revision, hide_stored=not show_values)
         for config, row_id in zip(found.spec.configs, found.config_ids, strict=True):
             stored = (await self.config(row_id)).spec
             config.data = stored.data
             config.entries.update(stored.entries)
-        return export_with_warnings(found.spec, lambda text: (on_finding or warn)(uncoded(text)))
+        stored: dict[str, str] = {}
+        if not show_values:
+            with suppress(PermissionDenied):  # the leader has then masked all values
+                stored = await self.read_stack_variables(name)
+        masks = Masks(stored.items(), only_stored=True)
+        for config in found.spec.configs:
+            masks.hide(config)
+        text = export_with_warnings(found.spec, lambda text: (on_finding or warn)(uncoded(text)))
+        for variable, value in stored.items():
+            text = text.replace(masks.mask_of(variable, value), f"${{{variable}:?}}")
+        return text

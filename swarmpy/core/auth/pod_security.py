@@ -25,6 +25,8 @@ LEVELS = (PRIVILEGED, BASELINE, RESTRICTED)
 """From the most to the least permissive."""
 LABEL_PREFIX = "pod-security.kubernetes.io/"
 ENFORCE_LABEL, WARN_LABEL = f"{LABEL_PREFIX}enforce", f"{LABEL_PREFIX}warn"
+KEPT_LABEL = "swarmpy.io/privileged-since-upgrade"
+"""On a namespace whose level the upgrade to 0.8 has set, and that nobody has chosen."""
 
 BASELINE_CAPABILITIES = frozenset({
     "AUDIT_WRITE", "CHOWN", "DAC_OVERRIDE", "FOWNER", "FSETID", "KILL", "MKNOD",
@@ -70,6 +72,10 @@ def level_of(labels: Mapping[str, str], key: str) -> str:
     if key not in labels:
         return ""
     return labels[key] if labels[key] in LEVELS else RESTRICTED
+
+
+def is_privileged_since_upgrade(labels: Mapping[str, str]) -> bool:
+    return KEPT_LABEL in labels and level_of(labels, ENFORCE_LABEL) == PRIVILEGED
 
 
 def is_weaker(level: str, other: str) -> bool:

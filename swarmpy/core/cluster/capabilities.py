@@ -500,6 +500,11 @@ WEBHOOKS: Final = _register(
     "configure an admission or conversion webhook",
     values={"kubernetes_objects": configures_webhooks},
 )
+NON_ROOT_PODS: Final = _register_for_tasks(
+    "non-root-pods",
+    "enforce runAsNonRoot",
+    lambda spec: spec.pod.is_strict and any(one.run_as_non_root for one in all_containers(spec)),
+)
 NAMESPACE_DATA: Final = _register_for_tasks(
     "namespace-data",
     "separate a namespace from the data of an earlier one",

@@ -213,10 +213,11 @@ class Zone:
         then services in other stacks, and last their container names. Several services can share a
         name only as an alias.
         """
+        is_own = self._is_own_name(name, scope)
         others = [
             service
             for service in self._index.alias.get(name, ())
-            if _has_name(service, name, scope)
+            if _has_name(service, name, scope) and (_is_in_stack(service, scope) or not is_own)
         ]
         for found in (
             self.in_namespace(name, scope.stack.lower() or NO_STACK, scope),
@@ -224,7 +225,8 @@ class Zone:
             [
                 service
                 for service in self._index.full_name.get(name, ())
-                if shared_networks(service, scope)
+                # The full name of a service outside any stack is a short one.
+                if shared_networks(service, scope) and (service.stack or not is_own)
             ],
             [service for service in others if service.container_name != name],
             others,
@@ -232,6 +234,17 @@ class Zone:
             if found:
                 return found
         return []
+
+    def _is_own_name(self, name: str, scope: ClientScope) -> bool:
+        """Return whether the client must not resolve a name to another stack's service."""
+        client = self._by_id.get(scope.task.service_id) if scope.task else None
+        if client is None:
+            return False
+        return "." not in name if client.has_only_own_names else name in client.own_names
+
+    @cached_property
+    def _by_id(self) -> dict[str, ServiceEndpoints]:
+        return {service.id: service for service in self.services}
 
     def in_namespace(self, name: str, stack: str, scope: ClientScope) -> list[ServiceEndpoints]:
         """Return the service that has this name in the stack's manifest."""
@@ -275,7 +288,9 @@ class Zone:
             if shared_networks(service, scope)
         ]
         same_stack = [match for match in found if match[0].stack == scope.stack]
-        return same_stack or found
+        if same_stack or not self._is_own_name(name, scope):
+            return same_stack or found
+        return [match for match in found if match[0].stack and match[1].name.lower() == name]
 
     @cached_property
     def _task_names(self) -> dict[str, list[tuple[ServiceEndpoints, ServiceMember]]]:
@@ -337,6 +352,10 @@ def shared_networks(service: ServiceEndpoints, scope: ClientScope) -> list[Servi
     """Return the networks that the service shares with the client, in the client's order."""
     of_service = {network.network_id: network for network in service.networks}
     return [of_service[key] for key in scope.networks if key in of_service]
+
+
+def _is_in_stack(service: ServiceEndpoints, scope: ClientScope) -> bool:
+    return namespace(service) == (scope.stack.lower() or NO_STACK)
 
 
 def is_own_service(service: ServiceEndpoints, scope: ClientScope) -> bool:

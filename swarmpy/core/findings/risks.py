@@ -16,6 +16,7 @@ RISKS: Final = {
     "PortExposed": "A port becomes reachable despite an earlier restriction.",
     "RemovedWithData": "A service is removed, and nothing uses its data afterwards.",
     "RollbackUndone": "A commit brings back a version that a user has rolled back.",
+    "RouteClosed": "A route is no longer served, because its restriction cannot be enforced.",
     "RouteExposed": "A route's restriction or TLS is lost or bypassed.",
     "ServiceRemoved": "Another project, or other files, would remove a service.",
     "SourceAbsent": "A running service loses the source of a mount.",

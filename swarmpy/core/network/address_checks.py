@@ -3,7 +3,6 @@
 from collections.abc import Iterable
 
 from swarmpy.core.model.events import node_display_name
-from swarmpy.core.network.manual_endpoints import CONTAINER_BRIDGE
 from swarmpy.errors import WrongState
 from swarmpy.pb.objects_pb2 import Node
 from swarmpy.pb.specs_pb2 import ServiceSpec
@@ -32,9 +31,3 @@ def hides_ipv6_clients(spec: ServiceSpec) -> bool:
         and not (port.proxy_protocol or port.snat or port.address == "::1" or "." in port.address)
         for port in spec.endpoint.ports
     )
-
-
-def has_ipv6(node: Node) -> bool:
-    """Return whether other hosts can reach a node over IPv6. Link-local subnets are not listed."""
-    subnets = node.description.subnets
-    return any(":" in o.subnet and not CONTAINER_BRIDGE.fullmatch(o.interface) for o in subnets)

@@ -8,10 +8,11 @@ they share. They get its address, DNS names and network policies, and no node ha
 """
 
 import re
+import zlib
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from hashlib import sha256
-from ipaddress import IPv4Address, IPv4Network
+from ipaddress import IPv4Address, IPv4Network, IPv6Address
 
 from swarmpy.core.model.pod import PAUSE_IMAGE
 from swarmpy.errors import WrongState
@@ -119,9 +120,16 @@ def engine_bridge_name(gateway_cidr: str) -> str:
     return f"br-{sha256(gateway_cidr.encode()).hexdigest()[:12]}"
 
 
+def short_address(address: str) -> bytes:
+    """Return an IPv4 address, or a hash of an IPv6 one: many hosts have the same last bytes."""
+    if ":" in address:
+        return zlib.crc32(IPv6Address(address).packed).to_bytes(4)
+    return bytes(map(int, address.split(".")))
+
+
 def mac_of(address: str) -> str:
-    """Return a container's MAC address, which every node can derive from its IPv4 address."""
-    return "02:42:" + bytes(map(int, address.split("."))).hex(":")
+    """Return the MAC address of a container or a tunnel, which every node can derive."""
+    return "02:42:" + short_address(address).hex(":")
 
 
 def overlay_of(

@@ -23,9 +23,11 @@ from swarmpy.pb.objects_pb2 import Network, Task
 from swarmpy.pb.types_pb2 import PUBLISH_MODE_HOST, PortBinding
 
 TUNNEL_ENDS: Final = "task-ports"
-"""Network id of the gossip endpoints that announce a node's end of the tunnels."""
+"""Network id of the gossip endpoints that announce an IPv4 node's end of the tunnels."""
 UNREADY_PORTS: Final = "unready-ports"
 """Network id of the gossip endpoints that list the ports of tasks that are not ready."""
+RELAYED_MARK: Final = 0x40000000
+"""Marks the connections that the userspace proxy makes for an IPv6 client."""
 
 
 class NodePort(NamedTuple):
@@ -75,9 +77,13 @@ class TaskPorts:
     has_tunnels: bool = False
 
 
-def can_tunnel(address: str, data_address: str) -> bool:
-    """Return whether a node with these addresses can have the tunnels, which need IPv4."""
-    return ":" not in address + data_address
+def tunnel_ends(address: str, data_address: str) -> str:
+    """Return the network id under which a node with these addresses announces its tunnels.
+
+    Only nodes whose addresses have the same families can be peers.
+    """
+    families = "".join("6" if ":" in one else "4" for one in (address, data_address))
+    return TUNNEL_ENDS if families == "44" else f"{TUNNEL_ENDS}-{families}"
 
 
 def any_encrypted(networks: Iterable[Network | None]) -> bool:
@@ -134,10 +140,12 @@ def merged(parts: Iterable[Mapping[NodePort, bool]]) -> dict[NodePort, bool]:
     return ports
 
 
-def announcement(node_id: str, data_address: str, key: bytes, *, is_ready: bool) -> GossipEndpoint:
+def announcement(
+    node_id: str, data_address: str, key: bytes, *, is_ready: bool, network_id: str = TUNNEL_ENDS
+) -> GossipEndpoint:
     """Return the gossip endpoint with which a node announces its end of the tunnels."""
     return GossipEndpoint(
-        network_id=TUNNEL_ENDS,
+        network_id=network_id,
         task_id=node_id,
         vxlan_address=data_address,
         tunnel_key=key,
@@ -176,6 +184,7 @@ def next_peers(
     hosts: Mapping[str, str],
     endpoints: Mapping[tuple[str, str], GossipEndpoint],
     dead: Collection[str],
+    network_id: str = TUNNEL_ENDS,
 ) -> dict[str, Peer]:
     """Return the peers among the members in `hosts`, by node id.
 
@@ -187,7 +196,7 @@ def next_peers(
     for node_id, host in hosts.items():
         if node_id in dead and host in in_use:
             continue
-        before, gossiped = known.get(node_id), endpoints.get((TUNNEL_ENDS, node_id))
+        before, gossiped = known.get(node_id), endpoints.get((network_id, node_id))
         if gossiped is not None:
             is_ready = gossiped.health == GOSSIP_HEALTH_HEALTHY or bool(before and before.is_ready)
             peers[node_id] = Peer(host, gossiped.vxlan_address, gossiped.tunnel_key, is_ready)

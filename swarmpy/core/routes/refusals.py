@@ -100,8 +100,8 @@ UNKNOWN_HOST: Final = _register("unknown_host", 421, "no route names this host")
 AMBIGUOUS_PATH: Final = _register(
     "ambiguous_path",
     400,
-    "the path is ambiguous, and could bypass a restriction: remove dot segments, backslashes, "
-    "semicolons, # and encoded or repeated slashes",
+    "the path is ambiguous, and could bypass a restriction: check its case and its last slash, "
+    "and remove dot segments, backslashes, semicolons, # and encoded or repeated slashes",
 )
 ADDRESS: Final = _register("address", 403, "the route does not allow the client's address")
 PASSWORD: Final = _register("password", 401, "the route requires a valid user name and password")

@@ -61,6 +61,14 @@ def match_form(path: bytes) -> bytes:
     return _OPTIONAL_ESCAPE.sub(lambda found: bytes([int(found["code"], 16)]), path)
 
 
+def caseless(path: bytes) -> bytes:
+    """Return a path as an upstream that ignores case compares it."""
+    if b"%" not in path and path.isascii():
+        return path.lower()
+    text = match_form(path).decode(errors="surrogateescape")
+    return text.casefold().encode(errors="surrogateescape")
+
+
 def encoded_form(path: bytes) -> bytes:
     """Return a path in match form with the escapes that RFC 3986 requires."""
     return quote_from_bytes(path, safe="/!$&'()*+,;=:@%").encode()

@@ -5,11 +5,12 @@ A user can ask for the values of variables. The passwords of routes are always h
 
 import re
 from collections import defaultdict
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from copy import deepcopy
 
+from swarmpy.core.auth.masks import Masks
 from swarmpy.core.model.pod import all_containers
-from swarmpy.pb.control_pb2 import FieldChange
+from swarmpy.pb.control_pb2 import FieldChange, StackChange
 from swarmpy.pb.http_pb2 import HttpFilter, HttpMatch, RouteSpec
 from swarmpy.pb.objects_pb2 import Revision, StackRevision
 
@@ -77,13 +78,47 @@ def _is_credential(header: str) -> bool:
 
 
 def masked(change: FieldChange) -> FieldChange:
-    """Return a change without environment values."""
+    """Return a change without environment values, and without those of stored variables."""
+    if change.HasField("masked"):
+        change = change.masked
     if _VARIABLE.search(change.field):
         before, after = change.before and "(old value)", change.after and "(new value)"
     else:
         texts = change.before, change.after
         before, after = (_INLINE.sub(f"environment: {HIDDEN}", text) for text in texts)
     return FieldChange(field=change.field, before=before, after=after)
+
+
+def add_masked_fields(changes: Iterable[StackChange], stored: Sequence[tuple[str, str]]) -> None:
+    """Set `masked` in each field of a plan that has one of these stored values.
+
+    An image is shown, because it says which release runs, and has no password.
+    """
+    if not stored:
+        return
+    masks = Masks((name, text) for name, value in stored for text in _spellings(value))
+    for field in (field for change in changes for field in change.fields):
+        texts = [field.before, field.after]
+        hidden = [masks.without_copies(_without_cut_value(text, stored)) for text in texts]
+        if hidden != texts and not field.field.endswith(".image"):
+            field.masked.CopyFrom(FieldChange(field=field.field, before=hidden[0], after=hidden[1]))
+
+
+def _spellings(value: str) -> Iterable[str]:
+    """A plan has a value on one line, and within a mapping as Python writes it."""
+    return dict.fromkeys((value.replace("\n", "\\n"), repr(value)[1:-1]))
+
+
+def _without_cut_value(text: str, stored: Iterable[tuple[str, str]]) -> str:
+    """Remove the beginning of a value from the end of a truncated text."""
+    head = text.removesuffix("...")
+    if head == text:
+        return text
+    values = [one for _, value in stored for one in _spellings(value)]
+    for start in range(len(head)):
+        if any(value.startswith(head[start:]) for value in values):
+            return f"{head[:start]}..."
+    return text
 
 
 def mask_revisions(revisions: Iterable[Revision | StackRevision]) -> None:

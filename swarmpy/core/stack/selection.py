@@ -44,7 +44,7 @@ def selected(spec: StackSpec, names: Iterable[str]) -> StackSpec:
         "routes": {route.name for route in routes},
     }
     part = StackSpec(name=spec.name, source=spec.source, labels=spec.labels, silence=spec.silence)
-    _copy_placement(spec, part)
+    _copy_settings(spec, part)
     part.fail_on.extend(spec.fail_on)
     part.accept.extend(spec.accept)
     part.resolve_image = spec.resolve_image
@@ -57,7 +57,10 @@ def selected(spec: StackSpec, names: Iterable[str]) -> StackSpec:
     return part
 
 
-def _copy_placement(source: StackSpec, target: StackSpec) -> None:
+def _copy_settings(source: StackSpec, target: StackSpec) -> None:
+    target.inactive_names[:] = source.inactive_names
+    target.entry_points.clear()
+    target.entry_points.update(source.entry_points)
     target.share_paths_with[:], target.colocate = source.share_paths_with, source.colocate
     if not source.HasField("colocate"):
         target.ClearField("colocate")
@@ -73,7 +76,7 @@ def merged(base: StackSpec, part: StackSpec) -> StackSpec:
     spec.pausing[:] = part.pausing
     spec.built_images[:] = sorted({*base.built_images, *part.built_images})
     spec.name, spec.source, spec.silence[:] = part.name, part.source, part.silence
-    _copy_placement(part, spec)
+    _copy_settings(part, spec)
     for table in _TABLES:
         by_name = {item.name: item for one in (base, part) for item in getattr(one, table)}
         del getattr(spec, table)[:]

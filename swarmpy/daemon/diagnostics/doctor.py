@@ -33,10 +33,9 @@ from swarmpy.daemon.diagnostics import probe
 from swarmpy.daemon.diagnostics.cluster_checks import (
     incompatibilities,
     missing_programs,
-    pod_security_warnings,
 )
 from swarmpy.daemon.diagnostics.conditions import Reason
-from swarmpy.daemon.diagnostics.firewall import check_firewall, daemon_sockets
+from swarmpy.daemon.diagnostics.firewall import check_firewall, daemon_sockets, untunneled_nodes
 from swarmpy.daemon.diagnostics.firewall_advice import Port
 from swarmpy.daemon.diagnostics.readiness import wait_until_ready
 from swarmpy.daemon.install import interpreter
@@ -113,7 +112,6 @@ def check(settings: Settings) -> list[Finding]:
         *_overlays(settings),
         *_host_network(settings, dashboard),
         *_node(settings, dashboard),
-        *(Finding("pod security", ok=True, what=text) for text in pod_security_warnings(settings)),
     ]
 
 
@@ -223,6 +221,14 @@ def _overlays(settings: Settings) -> Iterator[Finding]:
                 remedy="modprobe wireguard, or modprobe tun; until then, "
                 "encrypted networks cannot be used",
             )
+            if nodes := untunneled_nodes(settings):
+                yield Finding(
+                    "tunnels",
+                    ok=False,
+                    what=f"requests to and from {', '.join(nodes)} travel in clear text",
+                    remedy="upgrade those nodes, give all nodes addresses of one family, and run "
+                    "swarmpy doctor there; see docs/guides/published-ports.md",
+                )
             problem = isolation_error()
             yield Finding(
                 "isolation",

@@ -11,6 +11,7 @@ from typing import Any, Final
 
 import psutil
 
+from swarmpy.core.network.overlay import mac_of
 from swarmpy.daemon.bootstrap import running_pid
 from swarmpy.daemon.diagnostics.firewall_advice import (
     FIREWALLD,
@@ -35,6 +36,7 @@ from swarmpy.daemon.roles.data_plane import installed_data_plane
 from swarmpy.daemon.settings import Settings
 from swarmpy.dataplane.host import rules
 from swarmpy.dataplane.host.kernel import engine_bridges
+from swarmpy.dataplane.overlay import task_port_rules
 from swarmpy.raft.storage.disk import LocalDisk
 from swarmpy.rpc.address import is_ip_address
 
@@ -75,10 +77,7 @@ def _host_facts(settings: Settings) -> HostFacts:
     interface = next(
         (name for name, items in interfaces.items() if address in {a.address for a in items}), ""
     )
-    nodes = set(KnownManagers(LocalDisk(), settings.state_dir).hosts())
-    for item in _nft("list", "table", *rules.TABLE.split()):
-        if item.get("set", {}).get("name", "").startswith("nodes"):
-            nodes.update(item["set"].get("elem", ()))
+    nodes = {*KnownManagers(LocalDisk(), settings.state_dir).hosts(), *_other_nodes()}
     others = [
         node
         for node in sorted(nodes - {settings.advertise_address})
@@ -163,3 +162,25 @@ def _output(program: str, *argv: str) -> str:
             )
             return result.stdout.decode(errors="replace")
     return ""
+
+
+def untunneled_nodes(settings: Settings) -> list[str]:
+    """Return the addresses of the nodes that exchange requests with this one in clear text."""
+    table = task_port_rules.table_of(settings.advertise_address).split()
+    maps = {one["map"]["name"]: one["map"] for one in _nft("list", "table", *table) if "map" in one}
+    if "to_encrypted" not in maps:  # no port is published or routed
+        return []
+    peers = {host for host, _ in maps["to_encrypted"].get("elem", ())}
+    senders = {mac for mac, _ in maps["from_encrypted"].get("elem", ())}
+    # A node's data address is listed too, and its tunnel is known by that one.
+    return sorted(node for node in _other_nodes() - peers if mac_of(node) not in senders)
+
+
+def _other_nodes() -> set[str]:
+    items = (item.get("set", {}) for item in _nft("list", "table", *rules.TABLE.split()))
+    return {
+        node
+        for one in items
+        if one.get("name", "").startswith("nodes")
+        for node in one.get("elem", ())
+    }

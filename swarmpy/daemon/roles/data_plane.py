@@ -165,7 +165,7 @@ def open_data_plane(
 def policy_fault(settings: Settings, data_plane: str) -> NodeFault | None:
     """Return why a node does not enforce network policies.
 
-    `blocks_tasks` is set unless the node's own settings are the reason.
+    `blocks_tasks` is set unless the node's own settings are the reason. Then `doctor` fails.
     """
     if settings.runtime == "process":
         cause, remedy, blocks = "its tasks are host processes", "use --runtime docker", False

@@ -17,7 +17,7 @@ from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.concurrency.ticks import next_tick, tick_delay_s
 from swarmpy.core.network.paths.in_use import Traffic
 from swarmpy.core.network.ports import NO_ANSWER, TOO_LARGE, describe_wrong_sysctl
-from swarmpy.core.network.task_ports import TUNNEL_ENDS
+from swarmpy.core.network.task_ports import tunnel_ends
 from swarmpy.daemon.roles.backends import has_net_admin, needs_overlays
 from swarmpy.daemon.roles.data_plane import KERNELS, NFTABLES_REMEDY
 from swarmpy.daemon.settings import Settings
@@ -87,7 +87,7 @@ def peers_of(snapshot: GossipSnapshot, node_id: str) -> dict[str, int]:
     for member_id, entry in snapshot.members.items():
         if member_id != node_id and entry.member.address and entry.state != GOSSIP_STATE_LEFT:
             host, port = split_address(entry.member.address)
-            tunnel = snapshot.endpoints.get((TUNNEL_ENDS, member_id))
+            tunnel = snapshot.endpoints.get((tunnel_ends(host, host), member_id))
             peers[host] = peers[(tunnel and tunnel.vxlan_address) or host] = port
     return peers
 

@@ -23,9 +23,13 @@ STRICT, LOOSE = "1", "2"
 """Values of rp_filter. The higher of an interface's value and that of "all" applies."""
 
 
-def of_tunnel(interface: str) -> Mapping[str, str]:
+def of_tunnel(interface: str, *, carries_ipv6: bool = False) -> Mapping[str, str]:
     """Return a tunnel's parameters. Its packets have sources that are routed elsewhere."""
-    return {f"ipv6/conf/{interface}/disable_ipv6": "1", f"ipv4/conf/{interface}/rp_filter": LOOSE}
+    return {
+        f"ipv6/conf/{interface}/disable_ipv6": "0" if carries_ipv6 else "1",
+        f"ipv6/conf/{interface}/accept_ra": "0",
+        f"ipv4/conf/{interface}/rp_filter": LOOSE,
+    }
 
 
 def restore(wanted: Mapping[str, str]) -> bool:

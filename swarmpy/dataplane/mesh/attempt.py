@@ -9,7 +9,7 @@ from swarmpy.core.network.proxy_protocol import encode_proxy_header
 from swarmpy.dataplane.mesh.balance import Balancer, Target
 from swarmpy.dataplane.mesh.ports import close_with_reset
 from swarmpy.dataplane.mesh.reactor import FAILED, WRITABLE, Reactor
-from swarmpy.dataplane.mesh.socket_factory import SocketFactory
+from swarmpy.dataplane.mesh.socket_factory import SocketFactory, mark_if_ipv6
 
 TRIES: Final = 3
 """Maximum number of endpoints tried for one connection."""
@@ -86,6 +86,8 @@ class ConnectAttempt:
             server = self._factory.socket_for(self._address, target.family, socket.SOCK_STREAM)
         except OSError:  # no file descriptor left
             return False
+        if not self._balancer.proxy_protocol:  # a task trusts that header only from a node
+            mark_if_ipv6(server, self._address)
         server.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         if server.connect_ex(target.address(self._port)) not in _IN_PROGRESS:
             server.close()

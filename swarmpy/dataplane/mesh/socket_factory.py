@@ -1,9 +1,12 @@
 """Creates a listener's sockets: the one that clients connect to, and those to endpoints."""
 
 import socket
+import sys
+from contextlib import suppress
 from typing import Final
 
 from swarmpy.core.network.routing import Listener
+from swarmpy.core.network.task_ports import RELAYED_MARK
 from swarmpy.dataplane.mesh.ports import SOCKETS, open_port
 from swarmpy.system.listening_sockets import ListeningSockets
 
@@ -36,3 +39,10 @@ class SocketFactory:
     def socket_for(self, client: str, family: int, kind: int) -> socket.socket:
         """Return a socket for connecting to an endpoint on behalf of the client at an address."""
         return socket.socket(family, kind | socket.SOCK_NONBLOCK)
+
+
+def mark_if_ipv6(sock: socket.socket, client: str) -> None:
+    """Keep an IPv6 client on another host from appearing with one of this node's addresses."""
+    if ":" in client and client != "::1" and sys.platform == "linux":
+        with suppress(PermissionError):  # such a node has no kernel rules either
+            sock.setsockopt(socket.SOL_SOCKET, socket.SO_MARK, RELAYED_MARK)

@@ -10,7 +10,7 @@ from typing import Any, Final
 from swarmpy.core.network.routing import Listener
 from swarmpy.dataplane.mesh.balance import Balancer, Target
 from swarmpy.dataplane.mesh.reactor import READABLE, Reactor
-from swarmpy.dataplane.mesh.socket_factory import EVERY_PORT, SocketFactory
+from swarmpy.dataplane.mesh.socket_factory import EVERY_PORT, SocketFactory, mark_if_ipv6
 
 IDLE_S: Final = 30.0
 """Idle timeout of a client.
@@ -123,6 +123,7 @@ class UdpListener:
             sock = self._factory.socket_for(host, target.family, socket.SOCK_DGRAM)
         except OSError:  # no file descriptor left
             return None
+        mark_if_ipv6(sock, host)
         association = Association(sock, self._sock, target, now_s)
         target.open += 1
         self._associations[client] = association

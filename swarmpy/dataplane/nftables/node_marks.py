@@ -7,16 +7,15 @@ selects the route to it (`tunnel_routes.py`).
 
 from collections import Counter
 from collections.abc import Collection, Iterator
-from ipaddress import IPv4Address
 
-from swarmpy.core.network.overlay import mac_of
+from swarmpy.core.network.overlay import mac_of, short_address
 from swarmpy.dataplane.nftables.commands import elements
 from swarmpy.dataplane.nftables.skeleton import NODE_BITS, NODE_MARK, PUBLISHED_MARK
 
 
 def mark_of(node: str, tunnel_mark: int = NODE_MARK) -> int:
     """Return the mark for a node address on the tunnel that uses this mark bit."""
-    return tunnel_mark | int(IPv4Address(node)) & NODE_BITS
+    return tunnel_mark | int.from_bytes(short_address(node)) & NODE_BITS
 
 
 def uniquely_marked_peers(nodes: Collection[str], own: str) -> frozenset[str]:

@@ -15,6 +15,7 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from typing import Final
 
+from swarmpy.core.network.dual_stack import MTU_MIN_BYTES as IPV6_MTU_MIN_BYTES
 from swarmpy.core.network.overlay import mac_of
 from swarmpy.dataplane.host import path_routes, sysctls
 from swarmpy.dataplane.host.routing_rules import replace_rules
@@ -22,7 +23,7 @@ from swarmpy.dataplane.netlink import F_CREATE, F_REPLACE, Message
 from swarmpy.dataplane.nftables.node_marks import mark_of
 from swarmpy.dataplane.nftables.routes import translate_netlink_errors
 from swarmpy.dataplane.nftables.skeleton import NODE_BITS, NODE_MARK, TUNNEL
-from swarmpy.dataplane.overlay.diff import OVERHEAD_BYTES, VXLAN_PORT
+from swarmpy.dataplane.overlay.diff import OVERHEAD_BYTES, OVERHEAD_IPV6_BYTES, VXLAN_PORT
 from swarmpy.dataplane.overlay.echo import echo
 from swarmpy.dataplane.overlay.namespace import inside, namespace_path
 from swarmpy.dataplane.rtnetlink import (
@@ -80,17 +81,20 @@ class TunnelRoutes:
         underlay: str | None = None,
         underlay_overhead_bytes: int = 0,
         bind_address: str = "",
+        family: int = socket.AF_INET,
     ) -> None:
         """`address` is where other nodes send frames. `underlay` is the network namespace that
         frames leave from, if it is not this thread's. `bind_address` is the host's own address, if
-        NAT translates it to `address`.
+        NAT translates it to `address`. `family` is that of the packets inside the frames.
         """
         self._address = address
         self._bind_address = bind_address or address
         self._source = address if underlay else self._bind_address
         self._device = device
         self._underlay = underlay
-        self._overhead_bytes = OVERHEAD_BYTES + underlay_overhead_bytes
+        own_overhead_bytes = OVERHEAD_IPV6_BYTES if ":" in address else OVERHEAD_BYTES
+        self._overhead_bytes = own_overhead_bytes + underlay_overhead_bytes
+        self._family = family
         self._netlink = Rtnetlink()
 
     def close(self) -> None:
@@ -107,6 +111,8 @@ class TunnelRoutes:
         with translate_netlink_errors():
             interface_bytes = self._netlink.mtu_of(self._bind_address) or MTU_BYTES
             mtu_bytes = path_routes.limited(interface_bytes) - self._overhead_bytes
+            if self._family == socket.AF_INET6:  # with less, the device would carry no IPv6
+                mtu_bytes = max(mtu_bytes, IPV6_MTU_MIN_BYTES)
             link = self._netlink.link(name)
             if link is not None and self._has_own_addresses(link):
                 if link.mtu_bytes != mtu_bytes:
@@ -136,7 +142,8 @@ class TunnelRoutes:
 
     def restore_sysctls(self) -> None:
         """Set the device's sysctls, which udev overwrites shortly after its creation."""
-        sysctls.restore(sysctls.of_tunnel(self._device.interface))
+        is_ipv6 = self._family == socket.AF_INET6
+        sysctls.restore(sysctls.of_tunnel(self._device.interface, carries_ipv6=is_ipv6))
 
     def set_nodes(
         self, nodes: Collection[str], data_addresses: Mapping[str, str] | None = None
@@ -176,7 +183,7 @@ class TunnelRoutes:
         marks = map(self._mark_of, nodes)
         rules = [Rule(first + 1, mark, bit | NODE_BITS, table=mark) for mark in marks]
         skip = [Rule(first, bit, bit, goto=first + 2, is_inverted=True), Rule(first + 2, bit, bit)]
-        replace_rules(self._netlink, self._is_own, rules + skip if nodes else ())
+        replace_rules(self._netlink, self._is_own, rules + skip if nodes else (), self._family)
 
     def _is_own(self, rule: Rule) -> bool:
         bit, first = self._device.mark, self._device.priority
@@ -187,23 +194,24 @@ class TunnelRoutes:
 
     def _routed_nodes(self, index: int) -> dict[str, str]:
         """Return the MAC address of each node that has a route."""
-        marks = {rule.table for rule in self._netlink.rules()}
-        neighbours = self._netlink.permanent_neighbours(index)
+        marks = {rule.table for rule in self._netlink.rules(self._family)}
+        neighbours = self._netlink.permanent_neighbours(index, self._family)
         return {node: mac for node, mac in neighbours.items() if self._mark_of(node) in marks}
 
     def _add_node(self, index: int, node: str, remote: str) -> None:
         mac, mark = mac_of(remote), self._mark_of(node)
         entries = _entries(index, node, mac, remote)
-        self._netlink.set_route("0.0.0.0/0", index, gateway=node, table=mark)
+        self._netlink.set_route(
+            "::/0" if ":" in node else "0.0.0.0/0", index, gateway=node, table=mark
+        )
         self._netlink.execute(Message(RTM_NEWNEIGH, F_CREATE | F_REPLACE, e) for e in entries)
 
     def _remove_node(self, index: int, node: str, mac: str) -> None:
         mark = self._mark_of(node)
-        remote = socket.inet_ntoa(bytes.fromhex(mac.replace(":", ""))[2:])
         with contextlib.suppress(OSError):
-            entries = _entries(index, node, mac, remote)
+            entries = _entries(index, node, mac, "")  # the whole forwarding entry
             self._netlink.execute(Message(RTM_DELNEIGH, 0, entry) for entry in entries)
-        self._netlink.delete_default_route(mark)
+        self._netlink.delete_default_route(mark, self._family)
 
     def _mark_of(self, node: str) -> int:
         return mark_of(node, self._device.mark)

@@ -16,6 +16,7 @@ from swarmpy.core.network.overlay import OverlayNetwork, mac_of
 
 VXLAN_PORT = reserved_ports.VXLAN_PORT
 """UDP, between all nodes. The standard port 4789 is used by Docker Swarm."""
+OVERHEAD_IPV6_BYTES = 70
 OVERHEAD_BYTES = 50
 """VXLAN over IPv4: IP 20, UDP 8, VXLAN 8, and the inner Ethernet header 14 (RFC 7348)."""
 

@@ -11,15 +11,14 @@ from typing import Final
 
 import structlog
 
-from swarmpy.core.network.task_ports import TaskPorts, can_tunnel
+from swarmpy.core.network.task_ports import TaskPorts
 from swarmpy.dataplane.netlink import NETFILTER, Netlink
 from swarmpy.dataplane.nftables.fingerprint import fingerprint, generation
 from swarmpy.dataplane.nftables.libnftables import Libnftables
-from swarmpy.dataplane.nftables.managed_table import ManagedTable
 from swarmpy.dataplane.nftables.tunnel_routes import Device, TunnelRoutes
 from swarmpy.dataplane.overlay import task_port_rules as rules
 from swarmpy.dataplane.overlay.namespace import inside
-from swarmpy.dataplane.overlay.tunnel import OVERHEAD_BYTES
+from swarmpy.dataplane.overlay.tunnel import overhead_bytes
 from swarmpy.system import linux
 
 log = structlog.get_logger()
@@ -57,10 +56,7 @@ class TaskPortTunnels:
         self._elements: rules.Elements | None = None
         """The table's contents; None if unknown, and empty if there is no table."""
         self._generation = self._fingerprint = 0
-        self._can_tunnel = can_tunnel(end.address, end.data_address)
-        self._firewall = ManagedTable(
-            rules.FIREWALL_TABLE, lambda: closing(Netlink(NETFILTER)), self._nft.run
-        )
+        self._table = rules.table_of(end.address)
 
     def close(self) -> None:
         """Give up the claim. The kernel's state stays."""
@@ -68,7 +64,7 @@ class TaskPortTunnels:
 
     def check(self) -> None:
         """Raise if the kernel rejects the rules. Nothing is changed."""
-        commands = rules.full_ruleset({}, self._end.bind_address) if self._can_tunnel else ""
+        commands = rules.full_ruleset({}, self._end.bind_address)
         self._nft.run((commands + rules.REMOVAL).replace(rules.NAME, f"{rules.NAME}-trial"))
 
     def route(self, ports: TaskPorts) -> None:
@@ -90,12 +86,6 @@ class TaskPortTunnels:
 
     def write_rules(self, ports: TaskPorts, *, repair: bool) -> None:
         """Update the table. With `repair`, also undo what others have changed in it."""
-        if not self._can_tunnel:
-            with inside(self._netns):
-                self._firewall.write(rules.firewall_ruleset(ports, self._end.bind_address))
-                if repair:
-                    self._firewall.repair()
-            return
         is_needed = ports.has_tunnels or ports.local
         new = rules.elements_of(ports, self._address) if is_needed else {}
         if new == self._elements and not repair:
@@ -103,19 +93,19 @@ class TaskPortTunnels:
         with inside(self._netns), closing(Netlink(NETFILTER)) as netfilter:
             old, self._elements = self._elements, None
             if old is not None and self._was_changed(netfilter):
-                log.warning("rules_restored", table=rules.TABLE)
+                log.warning("rules_restored", table=self._table)
                 old = None
             if old != new:
                 if not new:
                     self._nft.run(rules.REMOVAL)
                 else:
                     self._nft.run(
-                        rules.changes(old, new)
+                        rules.changes(old, new, self._table)
                         if old
                         else rules.full_ruleset(new, self._end.bind_address)
                     )
                 self._generation = generation(netfilter)
-                self._fingerprint = fingerprint(netfilter, rules.TABLE)
+                self._fingerprint = fingerprint(netfilter, self._table)
             self._elements = new
 
     def remove(self) -> None:
@@ -127,10 +117,12 @@ class TaskPortTunnels:
         before, self._generation = self._generation, generation(netfilter)
         if before == self._generation:
             return False
-        return fingerprint(netfilter, rules.TABLE) != self._fingerprint
+        return fingerprint(netfilter, self._table) != self._fingerprint
 
     def _routes(self, device: Device) -> TunnelRoutes:
         address, bind_address = self._end.data_address, self._end.data_bind_address
+        family = socket.AF_INET6 if ":" in self._address else socket.AF_INET
         if device is PLAIN:
-            return TunnelRoutes(address, device, bind_address=bind_address)
-        return TunnelRoutes(address, device, self._underlay, OVERHEAD_BYTES, bind_address)
+            return TunnelRoutes(address, device, bind_address=bind_address, family=family)
+        overhead = overhead_bytes(address)
+        return TunnelRoutes(address, device, self._underlay, overhead, bind_address, family)

@@ -13,9 +13,10 @@ from swarmpy.core.model.diff import without
 from swarmpy.core.network.dual_stack import MTU_MIN_BYTES as IPV6_MTU_MIN_BYTES
 from swarmpy.core.network.host_subnets import SUBNET_OVERLAP_REMEDY
 from swarmpy.core.network.overlay import OverlayNetwork
-from swarmpy.core.network.task_ports import TaskPorts, can_tunnel
+from swarmpy.core.network.task_ports import TaskPorts
 from swarmpy.dataplane.overlay.diff import (
     OVERHEAD_BYTES,
+    OVERHEAD_IPV6_BYTES,
     AddPeer,
     DesiredOverlay,
     InstalledOverlay,
@@ -41,7 +42,6 @@ from swarmpy.pb.objects_pb2 import NodeSubnet
 
 log = structlog.get_logger()
 
-OVERHEAD_IPV6_BYTES = 70
 RESYNC_S = 8.0
 """How long the cached kernel state is trusted before it is read again.
 
@@ -157,7 +157,7 @@ class VxlanOverlay:
 
     def _claim_task_ports(self, address: str) -> str:
         """Return why this node cannot protect task ports, or "" if it can."""
-        if can_tunnel(address, self._local) and not self.tunnel.description:
+        if not self.tunnel.description:
             return "the kernel has neither WireGuard nor /dev/net/tun"
         try:
             with contextlib.ExitStack() as stack:

@@ -114,11 +114,14 @@ class Exchange(ExchangeRecord):
         self.route = route = config.routes[rule.route]
         self._retry_buffer = body
         self.bytes_in = len(body)
-        if request.received_path:
-            path = route.path_guard.safe_path(request, matcher, config.restricted_ids)
+        restricted = config.restricted[is_tls]
+        if request.received_path or restricted.has_paths:
+            path = route.path_guard.safe_path(request, rule.route, matcher, restricted)
             if path is None:
                 return self._refuse(refusals.AMBIGUOUS_PATH)
             request.path = path
+        if route.foreign_identity is not None:
+            route.foreign_identity.remove_from(request)
         if route.trusted_headers is not None:
             is_trusted = proxies is not None and proxies.contains(peer.client)
             route.trusted_headers.apply(request, is_trusted=is_trusted)

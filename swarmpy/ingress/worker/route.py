@@ -13,8 +13,9 @@ from swarmpy.core.routes.filters import (
     build_filter,
 )
 from swarmpy.core.routes.forward_auth import ForwardAuthFilter
+from swarmpy.core.routes.identity import IdentityHeaders, identity_of
 from swarmpy.core.routes.matcher import compile_rules
-from swarmpy.core.routes.path_guard import PathGuard, restricted_id
+from swarmpy.core.routes.path_guard import PathGuard, loose_rules, restricted_id
 from swarmpy.core.routes.request import Request
 from swarmpy.core.routes.trusted_proxies import TrustedHeaders
 from swarmpy.ingress.worker.compression import CompressionRule
@@ -59,9 +60,9 @@ class Route:
     """A route's match rules, filters, pools and mirrors."""
 
     __slots__ = (
-        "_shares", "auth_pools", "compression", "filters", "id", "maintenance_page", "mirrors",
-        "name", "path_guard", "restricted_id", "restrictions", "rules", "task_prefixes",
-        "trusted_headers",
+        "_shares", "auth_pools", "compression", "filters", "foreign_identity", "id", "identity",
+        "loose_rules", "maintenance_page", "mirrors", "name", "path_guard", "restricted_id",
+        "restrictions", "rules", "services", "task_prefixes", "trusted_headers",
     )  # fmt: skip
 
     def __init__(self, spec: HttpRoute, pools: Mapping[str, Pool], tls_port: int) -> None:
@@ -73,6 +74,14 @@ class Route:
         self.auth_pools = _auth_pools(spec, filters, pools)
         self.restrictions = tuple([one.SerializeToString() for one in restrictions(spec.filters)])
         self.restricted_id: str = restricted_id(spec)
+        self.loose_rules = loose_rules(spec)
+        self.identity: IdentityHeaders | None = identity_of(spec)
+        """The headers that it sets after a login, or accepts only from a proxy."""
+        self.foreign_identity: IdentityHeaders | None = None
+        """Those that only other routes to its services do. The table sets it."""
+        self.services = frozenset(
+            [pools[one.pool_id].name.rpartition(":")[0] for one in (*spec.shares, *spec.mirrors)]
+        )
         names = spec.trusted_headers
         self.trusted_headers = TrustedHeaders(names) if names else None
         self.compression = CompressionRule(spec.compress) if spec.HasField("compress") else None

@@ -5,7 +5,9 @@ from collections import defaultdict
 from collections.abc import Collection, Sequence
 
 from swarmpy.core.routes.filter import LocalReply
+from swarmpy.core.routes.identity import IdentityHeaders, foreign_identity
 from swarmpy.core.routes.matcher import SCHEMES, Matcher
+from swarmpy.core.routes.path_guard import RestrictedRoutes
 from swarmpy.core.routes.refusals import Refusal
 from swarmpy.core.routes.reports.stats import RequestStats
 from swarmpy.core.routes.request import Request
@@ -34,7 +36,7 @@ class RouteConfig:
         "is_drained",
         "local_stats",
         "matchers",
-        "restricted_ids",
+        "restricted",
         "route_counters",
         "routes",
         "trusted_proxies",
@@ -53,8 +55,8 @@ class RouteConfig:
         """The matchers for plain HTTP and for HTTPS, in that order."""
         self.routes: list[Route] = []
         """In table order."""
-        self.restricted_ids: list[str] = []
-        """The `restricted_id` of each of `routes`."""
+        self.restricted = [RestrictedRoutes((), (), scheme) for scheme in SCHEMES]
+        """In the order of `matchers`."""
         self.local_stats = RequestStats()
         """Statistics of the local replies for which no pool was chosen."""
         self.route_counters: defaultdict[str, RouteCounters] = defaultdict(RouteCounters)
@@ -95,7 +97,10 @@ class RouteConfig:
         for index, route in zip(change.places, change.routes, strict=True):
             route_spec = HttpRoute.FromString(route)
             self.routes.insert(index, self._route(route_spec, change.tls_port, errors))
-        self.restricted_ids = [one.restricted_id for one in self.routes]
+        ids = [one.restricted_id for one in self.routes]
+        loose = [one.loose_rules for one in self.routes]
+        self.restricted = [RestrictedRoutes(ids, loose, scheme) for scheme in SCHEMES]
+        self._share_identities()
         added = [(index, self.routes[index].rules) for index in change.places]
         for matcher in self.matchers:
             matcher.update(list(change.routes_gone), added)
@@ -103,6 +108,17 @@ class RouteConfig:
             if not applied.issuperset(self.routes[index].restrictions):
                 self.routes[index].reject_held()  # they have not passed the new restriction
         self._drop_unused_counters()
+
+    def _share_identities(self) -> None:
+        """Tell each route which identity headers the other routes to its services set."""
+        by_service: dict[str, list[IdentityHeaders]] = {}
+        for route in self.routes:
+            if route.identity is not None:
+                for service in route.services:
+                    by_service.setdefault(service, []).append(route.identity)
+        for route in self.routes:
+            found = [one for service in route.services for one in by_service.get(service, ())]
+            route.foreign_identity = foreign_identity(found, route.identity) if found else None
 
     def _drop_unused_counters(self) -> None:
         if self.route_counters:

@@ -10,6 +10,7 @@ from swarmpy.errors import PermissionDenied
 from swarmpy.kubernetes.controllers.ingress import check_ingress_change, warn_without_gateway
 from swarmpy.kubernetes.controllers.native_limits import volumes_and_services
 from swarmpy.kubernetes.controllers.quota import pod_usage, pods_in
+from swarmpy.kubernetes.controllers.restrictions import check_change
 from swarmpy.kubernetes.controllers.stored import content
 from swarmpy.kubernetes.decode.volume_policies import POLICY_KEYS
 from swarmpy.kubernetes.machinery.admission import (
@@ -40,6 +41,8 @@ def admit(obj: Object, old: Object | None, objects: ObjectSet, plural: str = "")
         obj = _keep_protection(obj, old, objects)
     if old is not None and (obj["apiVersion"], obj["kind"]) == ("networking.k8s.io/v1", "Ingress"):
         check_ingress_change(obj, old, objects)
+    if old is not None:
+        check_change(obj, old, objects)
     if is_gateway_route(obj["apiVersion"].rpartition("/")[0], obj["kind"]):
         warn_without_gateway(obj, objects)
     resource = find_resource(obj["apiVersion"], obj["kind"])

@@ -6,6 +6,7 @@ from dataclasses import replace
 from swarmpy.kubernetes.controllers.ingress import derive_ingress
 from swarmpy.kubernetes.controllers.persistent_volumes import derive_volume
 from swarmpy.kubernetes.controllers.policies import derive_autoscaler, derive_budget
+from swarmpy.kubernetes.controllers.restrictions import with_restrictions
 from swarmpy.kubernetes.controllers.stored import content, decoded, is_workload
 from swarmpy.kubernetes.controllers.volumes import derive_claim, with_template_claims
 from swarmpy.kubernetes.controllers.workloads import derive_workload
@@ -41,4 +42,5 @@ def derive(row: KubernetesObject, objects: ObjectSet) -> Derivation:
     result = resolve(row, objects) if resolve else Derivation(loaded.builder.unresolved_request())
     if row.kind == "StatefulSet":
         result = with_template_claims(row, result, objects)
+    result = with_restrictions(row, result, objects)
     return replace(result, warnings=(*loaded.warnings, *result.warnings))

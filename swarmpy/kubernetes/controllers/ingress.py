@@ -1,10 +1,7 @@
 """Derives the routes of an Ingress, and checks written Ingresses and routes of Gateway API."""
 
-import re
-
 from swarmpy.core.findings.catalogue.kubernetes_routes import (
     INGRESS_BLOCKED,
-    INGRESS_CLASS_UNDEFINED,
     INGRESS_LACKS_OBJECT,
     INGRESS_LACKS_USERS,
     INGRESS_UNPROTECTED,
@@ -24,8 +21,8 @@ from swarmpy.kubernetes.controllers.stored import content, decoded, default_clas
 from swarmpy.kubernetes.decode.classes import BUILT_IN_CONTROLLERS, NGINX_CONTROLLER
 from swarmpy.kubernetes.decode.ingress import NGINX, TO_HTTPS
 from swarmpy.kubernetes.decode.ingress_annotations import CLASS
-from swarmpy.kubernetes.decode.ingress_restrictions import refuse_restrictions
 from swarmpy.kubernetes.decode.request import AUTH_KEY, add_basic_auth
+from swarmpy.kubernetes.decode.restrictions import refuse_restrictions
 from swarmpy.kubernetes.decode.stored import decode_object
 from swarmpy.manager.kubernetes.interface import Derivation, ObjectSet
 from swarmpy.pb.access_pb2 import AccessQuestion
@@ -38,7 +35,8 @@ from swarmpy.rpc.call_warnings import warn
 
 GROUP = "networking.k8s.io"
 DEFAULT_ANNOTATION = "ingressclass.kubernetes.io/is-default-class"
-_PRIVATE_CLASS = re.compile(r"internal|private|intranet|vpn|tailscale|\blan\b")
+PUBLIC_CLASSES = frozenset({"", NGINX, "swarmpy", "traefik"})
+"""They need no IngressClass. Any other class may be that of a private controller."""
 
 
 def derive_ingress(row: KubernetesObject, objects: ObjectSet) -> Derivation:
@@ -59,7 +57,11 @@ def derive_ingress(row: KubernetesObject, objects: ObjectSet) -> Derivation:
     serving = _serving_routes(row, objects)
     if serving and key_of(row) not in objects.written:
         _postpone_redirect(routes, serving)
-    problems, warnings = _check_support(row, objects, is_serving=bool(serving))
+    problems: list[Finding] = []
+    warnings: list[Finding] = []
+    if unsupported := [*decoded(row).unenforced, *_undefined_class(obj, objects)]:
+        kind = INGRESS_UNPROTECTED if serving else INGRESS_BLOCKED  # An earlier release served it.
+        problems.append(kind(native_name(row), annotations=", ".join(unsupported)))
     requires = []
     for protected in builder.basic_auth_routes:
         key = protected.secret.removeprefix(f"{row.namespace}_")
@@ -85,19 +87,10 @@ def derive_ingress(row: KubernetesObject, objects: ObjectSet) -> Derivation:
     )
 
 
-def _check_support(
-    row: KubernetesObject, objects: ObjectSet, *, is_serving: bool
-) -> tuple[list[Finding], list[Finding]]:
-    """Return the problems and the warnings about an Ingress's annotations and class."""
-    obj, name, warnings = content(row), native_name(row), []
-    unsupported = list(decoded(row).builder.ingress_restrictions)
-    if (wanted := _class_name(obj)) not in {"", NGINX, "swarmpy"} and not _class_of(obj, objects):
-        if _PRIVATE_CLASS.search(wanted):
-            unsupported.append(f"the undefined class {wanted}")
-        else:
-            warnings.append(INGRESS_CLASS_UNDEFINED(name, name=wanted))
-    kind = INGRESS_UNPROTECTED if is_serving else INGRESS_BLOCKED  # Release 0.4 served it.
-    return [kind(name, annotations=", ".join(unsupported))] if unsupported else [], warnings
+def _undefined_class(ingress: Object, objects: ObjectSet) -> list[str]:
+    name = _class_name(ingress)
+    is_known = name in PUBLIC_CLASSES or _class_of(ingress, objects)
+    return [] if is_known else [f"the undefined class {name}"]
 
 
 def _missing_objects(row: KubernetesObject, route: RouteSpec, objects: ObjectSet) -> list[Finding]:
@@ -121,10 +114,11 @@ def check_ingress_change(obj: Object, old: Object, objects: ObjectSet) -> None:
         and _serving_routes(row, objects)
         and _controller_of(obj, objects) in BUILT_IN_CONTROLLERS
     ):
-        names = decode_object(obj).builder.ingress_restrictions
+        names = decode_object(obj).unenforced
         before, after = (section_at(one, ("metadata", "annotations")) for one in (old, obj))
-        if obj["spec"] != old["spec"] or any(before.get(name) != after[name] for name in names):
-            refuse_restrictions(names)
+        is_annotated = any(before.get(name) != after.get(name) for name in (*names, CLASS))
+        if obj["spec"] != old["spec"] or is_annotated:
+            refuse_restrictions("Ingress", [*names, *_undefined_class(obj, objects)])
 
 
 def warn_without_gateway(route: Object, objects: ObjectSet) -> None:

@@ -18,6 +18,7 @@ from swarmpy.core.model.kubernetes.kubernetes_index import section_at
 from swarmpy.core.model.kubernetes.kubernetes_object import Object, key_of
 from swarmpy.core.model.volumes import POLICY_FIELDS, copy_policy, nonlocal_data_reason
 from swarmpy.kubernetes.controllers.persistent_volumes import state_from_volume
+from swarmpy.kubernetes.controllers.restrictions import with_restrictions
 from swarmpy.kubernetes.controllers.stored import content, decoded, native_name, native_service
 from swarmpy.kubernetes.controllers.volume_matching import (
     CLAIM,
@@ -81,7 +82,7 @@ def is_bound(claim: KubernetesObject, objects: ObjectSet) -> bool:
     Being able to bind is not enough. The controller binds later, or is refused, and a pod that
     started before would keep its data in a local volume instead of the PersistentVolume.
     """
-    request = derive_claim(claim, objects).request
+    request = with_restrictions(claim, derive_claim(claim, objects), objects).request
     if request is None:
         return False
     volume = find_volume(native_name(claim), objects)

@@ -27,6 +27,7 @@ from swarmpy.core.model.volumes import mounted_volumes
 from swarmpy.errors import PermissionDenied
 from swarmpy.kubernetes.controllers.policies import add_policies, selecting
 from swarmpy.kubernetes.controllers.quota import limit_to_quota
+from swarmpy.kubernetes.controllers.restrictions import is_from_before_upgrade
 from swarmpy.kubernetes.controllers.stored import (
     any_priority,
     applied_spec,
@@ -75,6 +76,8 @@ def derive_workload(row: KubernetesObject, objects: ObjectSet) -> Derivation:
             request = _resolve_template(row, objects)
         except PermissionDenied as error:
             return Derivation(None, f"pods are forbidden: {error.message}", FAILED_CREATE)
+        is_strict = not is_from_before_upgrade(row, obj, objects)
+        _service_spec(request).task.pod.is_strict = is_strict
         if row.lenient and _lacks_account(row, task := _service_spec(request).task, objects):
             remedy = "to give them one, create the account and run swarmpy rollout restart"
             warnings = (f"{display_name(row)}: {drop_account_files(task)}; {remedy}",)
@@ -146,6 +149,7 @@ def _keep_resolved(spec: ServiceSpec, applied: ServiceSpec, *, whole: bool) -> N
         return
     spec.task.labels.clear()
     spec.task.labels.update(applied.task.labels)
+    spec.task.pod.is_strict = applied.task.pod.is_strict
     spec.task.priority = applied.task.priority
     spec.task.never_preempts = applied.task.never_preempts
     before = {container.name: container for container in all_containers(applied.task)}

@@ -1,6 +1,6 @@
 """The state that all object decoders share while manifests are loaded."""
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, field
 
 from swarmpy.core.findings.catalogue.manifest import NO_EFFECT
@@ -51,6 +51,8 @@ class DecodeContext:
     """(key, reason) -> position -> field path."""
     priorities: dict[str, PriorityClass] = field(default_factory=dict)
     """Priority classes by name. The entry "" applies to pods that name no class."""
+    unenforced: list[str] = field(default_factory=list)
+    """The fields and annotations that may restrict something, and that nothing enforces."""
 
     @property
     def namespace(self) -> str:
@@ -74,6 +76,12 @@ class DecodeContext:
         for key in section.present(keys):
             if _is_set(section.value(key), DEFAULTS.get(key, "")):
                 self.ignore_value(section, key, keys[key])
+
+    def cannot_enforce(self, section: Reader, key: str, harmless: Collection[str] = ()) -> None:
+        """Record an unsupported key that is a restriction, unless it is unset or `harmless`."""
+        value = section.value(key)
+        if _is_set(value, "") and not (isinstance(value, Scalar) and value.text in harmless):
+            self.unenforced.append(section.path_of(key))
 
     def ignore_value(self, section: Reader, key: str, reason: str) -> None:
         """Record a warning for a key whose value has no effect, even if it is false or empty."""

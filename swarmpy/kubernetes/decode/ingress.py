@@ -77,7 +77,7 @@ def read_ingress(
     for number, route in enumerate(routes.values(), 1):
         route.name = part_name(metadata.stored_name, number)
     builder.stack(metadata).routes.extend(routes.values())
-    builder.ingress_restrictions += options.restrictions
+    context.unenforced.extend(options.restrictions)
     if options.auth_secret:
         names = frozenset(route.name for route in routes.values())
         secret = to_stored_name(metadata.namespace, options.auth_secret)

@@ -11,7 +11,7 @@ from swarmpy.core.findings.catalogue.manifest import NO_EFFECT
 from swarmpy.core.model.durations import duration_s
 from swarmpy.core.routes.auth_address import ALL_COOKIES, AuthAddress
 from swarmpy.errors import InvalidInput
-from swarmpy.kubernetes.decode.ingress_restrictions import may_restrict_access
+from swarmpy.kubernetes.decode.restrictions import may_restrict_access
 from swarmpy.pb.http_pb2 import (
     BALANCING_CLIENT_HASH,
     BALANCING_PEAK_EWMA,
@@ -118,10 +118,7 @@ def read_ingress_options(item: Reader, namespace: str) -> IngressOptions:
             pass
         elif short in READERS:
             READERS[short](annotations, name, options)
-        elif short in ACCESS_RESTRICTIONS:
-            remedy = "remove it only if all clients may have access"
-            annotations.error(name, "restricts access but is not supported", remedy=remedy)
-        elif may_restrict_access(name, annotations.text(name)):
+        elif short in ACCESS_RESTRICTIONS or may_restrict_access(name, annotations.text(name)):
             options.restrictions.append(name)
         elif "ingress" in name:
             _warn(annotations, name, "has no effect")
@@ -195,12 +192,8 @@ def _forward_auth(annotations: Reader, name: str, options: IngressOptions) -> No
     except InvalidInput as error:
         annotations.error(name, error.message, remedy=error.remedy)
         return
-    for other in ("auth-proxy-set-headers", "auth-snippet"):
-        if annotations.has(NGINX + other):
-            remedy = "remove it only if the authentication service does not need it"
-            annotations.error(
-                NGINX + other, "can restrict access but is not supported", remedy=remedy
-            )
+    others = (NGINX + other for other in ("auth-proxy-set-headers", "auth-snippet"))
+    options.restrictions += filter(annotations.has, others)
     auth = ForwardAuth(
         address=address,
         service=service,
@@ -264,7 +257,9 @@ def _server_name(annotations: Reader, name: str, options: IngressOptions) -> Non
 
 
 def _backend_verification(annotations: Reader, name: str, options: IngressOptions) -> None:
-    if annotations.text(name) != "off":
+    if name.endswith("verify") and annotations.text(name) != "off":
+        options.restrictions.append(name)
+    elif annotations.text(name) != "off":
         reason = "the backend's certificate is not checked, and no client certificate is sent"
         _warn(annotations, name, f"has no effect: {reason}")
 

@@ -160,6 +160,8 @@ class LoadedObjects:
     builder: ApplyRequestBuilder
     warnings: list[str]
     """Non-fatal problems, formatted as `file:line:col path: message`."""
+    unenforced: list[str]
+    """As in `DecodeContext`."""
 
 
 def load_objects(
@@ -194,7 +196,7 @@ def load_objects(
     problems.raise_if_any()
     if not builder.objects:
         raise InvalidManifest("\n".join(["no object to apply", *problems.warnings]))
-    return LoadedObjects(builder, problems.warnings)
+    return LoadedObjects(builder, problems.warnings, context.unenforced)
 
 
 def parse_documents(

@@ -245,8 +245,6 @@ class ApplyRequestBuilder:
     claims: list[VolumeClaim] = field(default_factory=list)
     persistent_volumes: list[PersistentVolume] = field(default_factory=list)
     basic_auth_routes: list[BasicAuthRoutes] = field(default_factory=list)
-    ingress_restrictions: list[str] = field(default_factory=list)
-    """Annotations that may restrict access, and that the routes do not enforce."""
     roles: list[RoleSpec] = field(default_factory=list)
     """ClusterRoles. `role_bindings` holds the ClusterRoleBindings."""
     role_bindings: list[RoleBindingSpec] = field(default_factory=list)

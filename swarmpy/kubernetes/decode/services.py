@@ -11,6 +11,7 @@ from swarmpy.kubernetes.decode.metadata import Metadata, read_selected_labels
 from swarmpy.kubernetes.decode.pod.container import PROTOCOLS
 from swarmpy.kubernetes.decode.pod.scope import read_port
 from swarmpy.kubernetes.decode.request import ApplyRequestBuilder
+from swarmpy.kubernetes.decode.restrictions import ANY_SOURCE, restricts_balancer
 from swarmpy.manifest.problems import Problems
 from swarmpy.manifest.reader import Reader
 from swarmpy.pb.control_pb2 import ObjectName
@@ -48,7 +49,6 @@ TRAFFIC_POLICIES = {"Cluster": CLIENT_ADDRESS_KEPT, "Local": CLIENT_ADDRESS_LOCA
 AFFINITIES = {"None": False, "ClientIP": True}
 DEFAULT_AFFINITY_S = 10_800
 HEADLESS = "None"
-ANY_SOURCE = {"0.0.0.0/0", "::/0"}
 IGNORED = {
     "allocateLoadBalancerNodePorts": "a published port is open on every node",
     "clusterIPs": "the swarm assigns the address",
@@ -56,7 +56,6 @@ IGNORED = {
     "internalTrafficPolicy": "traffic goes to all ready pods",
     "ipFamilies": "addresses are IPv4",
     "ipFamilyPolicy": "addresses are IPv4",
-    "loadBalancerClass": "every node acts as the load balancer",
     "topologyKeys": "traffic goes to all ready pods",
     "trafficDistribution": "traffic goes to all ready pods",
 }
@@ -97,13 +96,25 @@ def read_service(
     )
     spec.affinity_s = _affinity_s(section)
     spec.unready = section.boolean("publishNotReadyAddresses")
-    if not set(section.texts("loadBalancerSourceRanges")) <= ANY_SOURCE:
-        message = "restricts access but is not supported"
-        section.error("loadBalancerSourceRanges", message, remedy="use a NetworkPolicy instead")
+    restrictions = _restrictions(section, metadata)
+    if kind == "LoadBalancer":  # Kubernetes too ignores them for the other types
+        context.unenforced.extend(restrictions)
     context.ignore(section, IGNORED)
     section.done()
     builder.stack(metadata).load_balancers.append(spec)
     return [ObjectName(kind="load balancer", name=spec.name)]
+
+
+def _restrictions(section: Reader, metadata: Metadata) -> list[str]:
+    """Return what would keep some clients from a cloud's load balancer."""
+    found = [
+        name for name, value in metadata.annotations.items() if restricts_balancer(name, value)
+    ]
+    if not ANY_SOURCE.issuperset(section.texts("loadBalancerSourceRanges")):
+        found.append(section.path_of("loadBalancerSourceRanges"))
+    if section.text("loadBalancerClass"):  # such as a VPN's
+        found.append(section.path_of("loadBalancerClass"))
+    return found
 
 
 def _read_address(section: Reader, spec: LoadBalancerSpec, context: DecodeContext) -> None:

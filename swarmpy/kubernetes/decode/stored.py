@@ -68,7 +68,8 @@ def decode_object(
         raise InvalidInput(
             "\n".join(lines), remedy="correct the object", fields={"paths": paths}
         ) from error
-    return LoadedObjects(builder, [_without_position(line) for line in problems.warnings])
+    warnings = [_without_position(line) for line in problems.warnings]
+    return LoadedObjects(builder, warnings, list(dict.fromkeys(context.unenforced)))
 
 
 def _without_position(line: str) -> str:

@@ -21,13 +21,8 @@ from swarmpy.pb.control_pb2 import ObjectName
 from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_NODE, VOLUME_SCOPE_PINNED, LabelSelector, VolumeSpec
 
 POLICY = "persistentVolumeReclaimPolicy"
-IGNORED = {
-    "dataSource": "new volumes are empty",
-    "dataSourceRef": "new volumes are empty",
-    "volumeAttributesClassName": "volumes are created by each node's container engine",
-}
+IGNORED = {"volumeAttributesClassName": "volumes are created by each node's container engine"}
 IGNORED_VOLUME_FIELDS = {
-    "mountOptions": "the container engine mounts the volume",
     "volumeAttributesClassName": "volumes are created by each node's container engine",
     "volumeMode": "volumes are mounted as directories",
 }
@@ -51,6 +46,8 @@ def read_claim_spec(item: Reader, context: DecodeContext) -> tuple[str, str, Lab
     if section is None:
         return "", "", LabelSelector()
     context.ignore(section, IGNORED)
+    for key in ("dataSource", "dataSourceRef"):  # the volume would be empty
+        context.cannot_enforce(section, key)
     section.value("resources")  # Kubernetes requires a size, but a volume can use its whole disk.
     if any(mode.endswith("Many") for mode in section.texts("accessModes")):
         context.ignore(section, {"accessModes": "all pods that use the volume run on one node"})
@@ -73,9 +70,11 @@ def read_volume(
     options, scope = {}, VOLUME_SCOPE_PINNED
     if (share := section.section("nfs")) is not None:
         options, scope = nfs_options(share.text("server"), share.text("path")), VOLUME_SCOPE_NODE
-        if share.boolean("readOnly"):
-            options["o"] += ",ro"
+        flags = ["ro"] if share.boolean("readOnly") else []
+        options["o"] = ",".join([options["o"], *section.texts("mountOptions"), *flags])
         share.done()
+    else:
+        context.ignore(section, {"mountOptions": "they apply only to NFS"})
     for key in ("hostPath", "local"):
         if (directory := section.section(key)) is not None:
             options = {"type": "none", "o": "bind", "device": directory.text("path")}

@@ -17,9 +17,9 @@ from swarmpy.core.model.file_versions import family_of
 from swarmpy.core.model.kubernetes.kubernetes_object import LAST_APPLIED, resource_version
 from swarmpy.core.model.service import can_be_scaled
 from swarmpy.errors import InvalidInput, InvalidManifest
-from swarmpy.kubernetes.decode.ingress_restrictions import refuse_restrictions
 from swarmpy.kubernetes.decode.kinds import KINDS as MANIFEST_KINDS
 from swarmpy.kubernetes.decode.load import UNKNOWN_FIELD, LoadedObjects, UnknownFields, load_objects
+from swarmpy.kubernetes.decode.restrictions import refuse_restrictions
 from swarmpy.kubernetes.encode.built_in import is_built_in
 from swarmpy.kubernetes.encode.cluster import ClusterView, Object
 from swarmpy.kubernetes.encode.kind import Entry, ResourceType
@@ -152,7 +152,7 @@ def _load(obj: Object, options: WriteOptions) -> LoadedObjects:
     except InvalidManifest as error:
         message = _POSITION_PREFIX.sub("", error.message)
         raise InvalidManifest(message, remedy=error.remedy) from error
-    refuse_restrictions(loaded.builder.ingress_restrictions)
+    refuse_restrictions(obj["kind"], loaded.unenforced)
     return loaded
 
 

@@ -13,6 +13,7 @@ from swarmpy.concurrency.task_group import TaskGroup
 from swarmpy.core.auth.pod_security import BASELINE, check_exec_user, violations
 from swarmpy.core.auth.rbac import EVERYTHING
 from swarmpy.core.cluster.capabilities import EXEC_OPTIONS
+from swarmpy.core.model.binds import project_root
 from swarmpy.core.model.events import task_name
 from swarmpy.core.model.field_search import has_any
 from swarmpy.core.model.task import is_terminated
@@ -23,7 +24,7 @@ from swarmpy.core.validation.task import PORT_MAX
 from swarmpy.errors import InvalidInput, NotFound, PermissionDenied, Unavailable
 from swarmpy.manager.api.lookup import find_task
 from swarmpy.manager.auth.admission import CALLER
-from swarmpy.manager.auth.namespaces import Namespaces
+from swarmpy.manager.auth.namespaces import Namespaces, planned_stack
 from swarmpy.manager.auth.pod_security import enforced_level
 from swarmpy.manager.auth.rbac import namespace_of
 from swarmpy.manager.context import ManagerContext
@@ -97,7 +98,8 @@ def _require_isolation(view: View, task: Task, stack: str) -> None:
     attached = {one.network for one in task.spec.networks}
     networks = [row.spec for row in view.networks if attached & {row.id, row.spec.name}]
     volumes = [row.spec for row in map(volume_finder(view), mounted_volumes(task.spec)) if row]
-    found = violations(ServiceSpec(task=task.spec), BASELINE, networks, volumes, stack=stack)
+    root = project_root(planned_stack(view, stack))
+    found = violations(ServiceSpec(task=task.spec), BASELINE, networks, volumes, root=root)
     if found:
         raise PermissionDenied(
             f"task {task_name(task)} has access to its host ({found[0]}), so only an "

@@ -12,10 +12,12 @@ from contextvars import ContextVar
 from dataclasses import dataclass
 from typing import Any
 
+from swarmpy.core.auth.masks import MASK, MASK_PREFIX
 from swarmpy.core.auth.rbac import EVERYTHING, Authorizer, describe_request, remedy_for
 from swarmpy.core.container.templates.template import STACK_LABEL
 from swarmpy.core.findings.catalogue import admission
 from swarmpy.core.model.events import port_name
+from swarmpy.core.model.kubernetes.kubernetes_object import display_name
 from swarmpy.core.model.pod import all_containers
 from swarmpy.core.model.references import task_spec
 from swarmpy.core.network.reserved_ports import HOST_DNS, port_claims
@@ -38,7 +40,14 @@ from swarmpy.pb.control_pb2 import (
     UpdateCronJobRequest,
     UpdateServiceRequest,
 )
-from swarmpy.pb.objects_pb2 import CronJob, KubernetesAuthor, Route, Service, Stack
+from swarmpy.pb.objects_pb2 import (
+    CronJob,
+    KubernetesAuthor,
+    KubernetesObject,
+    Route,
+    Service,
+    Stack,
+)
 from swarmpy.pb.specs_pb2 import ContainerSpec, TaskSpec
 from swarmpy.rpc.call_metadata import Impersonation
 from swarmpy.rpc.call_warnings import warn
@@ -133,7 +142,27 @@ def _decide[T](tx: Transaction, decide: Callable[[Transaction], T]) -> T:
     admit_first_members(tx)
     if RPC.get():
         protect_restores(tx)
+    if ACTOR.get():
+        _refuse_masks(tx)
     return result
+
+
+def _refuse_masks(tx: Transaction) -> None:
+    """Raise InvalidInput if an object would get a mask in place of a value, as from an export."""
+    for table in ("services", "cron_jobs", "volumes", "routes", "configs", "kubernetes_objects"):
+        for old, row in tx.table(table).written():
+            if (masks := _masks_in(row)) and (new := masks - (_masks_in(old) if old else set())):
+                name = display_name(row) if table == "kubernetes_objects" else name_of(row)
+                raise InvalidInput(
+                    f"{name}: {min(new)} is the mask of a hidden value",
+                    remedy="put the value in its place; reading it needs permission to read "
+                    "secrets, and --show-values for stack export",
+                )
+
+
+def _masks_in(row: Any) -> set[str]:
+    data = row.json if isinstance(row, KubernetesObject) else row.spec.SerializeToString()
+    return set(MASK.findall(data.decode(errors="replace"))) if MASK_PREFIX in data else set()
 
 
 def _require(rights: Authorizer, name: str, requirement: Requirement, hint: str = "") -> None:

@@ -7,6 +7,7 @@ from typing import Any
 from swarmpy.core.auth.rbac import EVERYTHING, Authorizer
 from swarmpy.errors import PermissionDenied
 from swarmpy.manager.auth.admission import ACTOR, CALLER, AccountCall
+from swarmpy.manager.auth.hidden_values import HiddenValues
 from swarmpy.manager.auth.rbac import Subject, required_permissions, suggest_login_namespace
 from swarmpy.manager.auth.visibility import RESPONSE_FILTERS, Visibility
 from swarmpy.manager.cancel_scope import run_until_first_done
@@ -60,20 +61,21 @@ async def authorize_call(
         # They are determined now, because the target of a stream may be deleted before it ends.
         needed = list(required_permissions(view, method.name, parsed))
         return replace(method, handler=_guarded(ctx, subject, method, rights, needed)), request
-    if method.name in RESPONSE_FILTERS:
-        return replace(method, handler=_filtered(ctx, subject, method)), request
-    return method, request
+    return replace(method, handler=_filtered(ctx, subject, method, rights)), request
 
 
 def _visibility(ctx: ManagerContext, subject: Subject) -> Visibility:
     return Visibility(ctx.store.view, subject.rights(ctx.store.view))
 
 
-def _filtered(ctx: ManagerContext, subject: Subject, method: Method) -> Handler:
+def _filtered(ctx: ManagerContext, subject: Subject, method: Method, rights: Authorizer) -> Handler:
     async def respond(request: Any) -> Any:
+        if not method.streams_request:
+            HiddenValues(ctx, rights).restore(request)
         response = await method.handler(request)
-        RESPONSE_FILTERS[method.name](_visibility(ctx, subject), response)
-        return response
+        if method.name in RESPONSE_FILTERS:
+            RESPONSE_FILTERS[method.name](_visibility(ctx, subject), response)
+        return HiddenValues(ctx, rights).hidden_from(response)
 
     return respond
 
@@ -87,7 +89,8 @@ def _guarded(
 ) -> Handler:
     async def stream(request: Any, send: Send) -> None:
         async def send_readable(batch: WatchBatch) -> None:
-            await send(_visibility(ctx, subject).batch(batch, needed))
+            user = _visibility(ctx, subject)
+            await send(HiddenValues(ctx, user.rights).hidden_from(user.batch(batch, needed)))
 
         async def serve() -> None:
             await method.handler(request, send_readable if method.name == "Watch" else send)

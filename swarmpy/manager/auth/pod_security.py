@@ -10,7 +10,6 @@ from collections.abc import Iterator
 from swarmpy.core.auth.pod_security import (
     ENFORCE_LABEL,
     PRIVILEGED,
-    RESTRICTED,
     WARN_LABEL,
     is_weaker,
     label_problem,
@@ -19,9 +18,8 @@ from swarmpy.core.auth.pod_security import (
     violations,
     volume_violations,
 )
-from swarmpy.core.findings.catalogue.admission import POD_SECURITY_WARNED, RUN_AS_NON_ROOT_IGNORED
+from swarmpy.core.findings.catalogue.admission import POD_SECURITY_WARNED
 from swarmpy.core.model.binds import bind_mounts, project_root, stack_of
-from swarmpy.core.model.pod import all_containers
 from swarmpy.core.model.references import file_references
 from swarmpy.core.model.service import is_one_off
 from swarmpy.core.model.volumes import mounted_volumes
@@ -117,7 +115,7 @@ def enforced_level(view: View, namespace: Stack, *, is_administrator: bool) -> s
     return "" if level == PRIVILEGED else level
 
 
-def _violations(cluster: Cluster, row: Checked, level: str) -> list[str]:
+def violations_of(cluster: Cluster, row: Checked, level: str) -> list[str]:
     if not level:
         return []
     if isinstance(row, Volume):
@@ -152,18 +150,15 @@ def _check(cluster: Cluster, row: Checked, *, is_administrator: bool) -> str:
     """Return the level that an object is admitted under. Raises PermissionDenied."""
     namespace, name = _namespace(cluster, row), row.spec.name
     level = _enforced(cluster, row, is_administrator=is_administrator)
-    if found := _violations(cluster, row, level):
+    if found := violations_of(cluster, row, level):
         raise PermissionDenied(
             f'{name} violates PodSecurity "{level}:latest": {"; ".join(found)}',
             remedy=f"change it, or ask a cluster administrator to set the label {ENFORCE_LABEL} "
             f"of namespace {namespace.name!r} to a weaker level",
         )
     warned = level_of(namespace.labels, WARN_LABEL)
-    if found := _violations(cluster, row, warned):
+    if found := violations_of(cluster, row, warned):
         warn(POD_SECURITY_WARNED(name, level=warned, violations_text="; ".join(found)))
-    containers = () if isinstance(row, Volume | Network) else all_containers(_spec(row).task)
-    if level != RESTRICTED and any(container.run_as_non_root for container in containers):
-        warn(RUN_AS_NON_ROOT_IGNORED(name))
     return level
 
 
@@ -210,7 +205,7 @@ def _warn_of_existing(cluster: Cluster, stack: Stack, level: str) -> None:
     for row in rows:
         if row.removing or cluster.namespaces.of_object(row) != stack.name:
             continue
-        found = _violations(cluster, row, level)
+        found = violations_of(cluster, row, level)
         nodes = (view.nodes.find(task.node_id) for task in view.tasks.by("service_id", row.id))
         if any(map(runs_host_processes, filter(None, nodes))):
             found.append("runs as a host process")

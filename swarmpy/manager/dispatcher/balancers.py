@@ -13,7 +13,7 @@ from swarmpy.core.model.kubernetes.kubernetes_index import ENDPOINT_KINDS
 from swarmpy.core.model.kubernetes.kubernetes_object import TABLE
 from swarmpy.core.model.labels import label_strings
 from swarmpy.core.model.node import is_down, is_rebooting
-from swarmpy.core.model.service import phase
+from swarmpy.core.model.service import phase, rules_of
 from swarmpy.core.model.task import is_running, should_run
 from swarmpy.core.network.balancer import balancer_endpoints, is_published
 from swarmpy.core.network.endpoints import is_sent_to_all_nodes, service_endpoints
@@ -21,6 +21,7 @@ from swarmpy.core.network.gossip_endpoints import tasks_of
 from swarmpy.core.network.hold import handover_hold_s, hold_s, reboot_hold_s
 from swarmpy.core.network.lost_tasks import has_ended_silently, lost_tasks
 from swarmpy.core.network.manual_endpoints import add_manual_backends
+from swarmpy.core.network.own_names import own_names
 from swarmpy.core.network.task_names import are_peers, has_started_unready
 from swarmpy.core.network.task_ports import any_encrypted
 from swarmpy.core.stack.retirement import renamed_to, takes_unserved_port
@@ -29,7 +30,7 @@ from swarmpy.manager.queries.manual_endpoints import balancers_of, manual_backen
 from swarmpy.manager.queries.selectors import selected_tasks
 from swarmpy.manager.queries.volumes import volume_finder
 from swarmpy.pb.dispatcher_pb2 import ServiceEndpoints
-from swarmpy.pb.objects_pb2 import LoadBalancer, Network, Node, Service, Task
+from swarmpy.pb.objects_pb2 import LoadBalancer, Network, Node, Service, Stack, Task
 from swarmpy.store.view import View
 from swarmpy.store.watch import Commit, RowChange, changes_of
 
@@ -112,6 +113,8 @@ class Balancers:
                 named.update(row.id for row in stack if row.id in self._awaiting_peers)
         for _, _, old, new in changes_of(commits, "services"):
             named.update(key for row in (old, new) if row for key in row.retirement.successors)
+        for change in filter(_declares_other_names, changes_of(commits, "stacks")):
+            named.update(row.id for row in view.services.by("stack_id", change.id))
         named.update(self._handing_over, self._manual_ids(view, commits, tasks))
         named.update(_routing_to(view, filter(None, tasks), self._without_tasks))
         for key in view.services.distinct("retiring_in"):
@@ -196,6 +199,10 @@ def compute_endpoints(
     elif row.spec.task.networks or is_sent_to_all_nodes(row):
         selected = tasks = list(view.tasks.by("service_id", row_id))
         balancer = service_endpoints(row, tasks, nodes, find_network, name)
+        balancer.has_only_own_names = row.spec.task.pod.is_strict
+        if stack is not None and not rules_of(row.spec).is_kubernetes:
+            networks = (find_network(one.network) for one in row.spec.task.networks)
+            balancer.own_names.extend(own_names(stack, filter(None, networks)))
         if _awaits_peers(balancer):
             balancer.peer_ids.extend(_peer_ids(view, row, name))
         siblings = view.services.by("stack_id", row.stack_id) if phase(row).is_displaced else ()
@@ -214,6 +221,11 @@ def compute_endpoints(
         used.update(network.network_id for network in balancer.networks)
         balancer.plaintext = not any_encrypted(map(view.networks.find, used))
     return balancer if balancer.frontends or balancer.networks else None
+
+
+def _declares_other_names(change: RowChange) -> bool:
+    old, new = change.old or Stack(), change.new or Stack()
+    return (old.deployed_names, old.undeployed_names) != (new.deployed_names, new.undeployed_names)
 
 
 def _awaits_peers(endpoints: ServiceEndpoints) -> bool:

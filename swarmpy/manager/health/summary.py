@@ -4,6 +4,7 @@ from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from typing import Any, Final
 
+from swarmpy.core.auth.pod_security import ENFORCE_LABEL, KEPT_LABEL, is_privileged_since_upgrade
 from swarmpy.core.auth.rbac import EVERYTHING, READ, Authorizer
 from swarmpy.core.auth.resources import RESOURCES, is_built_in, object_permission, resource_of
 from swarmpy.core.cluster.dashboard import dashboard_route
@@ -173,6 +174,7 @@ class _Summary:
         self.add_repositories()
         self.add_stack_restores()
         self.add_receivers()
+        self.add_privileged_namespaces()
         self.add_git_sources()
         self.add_waiting_workloads()
         self.add_traffic()
@@ -397,6 +399,21 @@ class _Summary:
                 problem = Problem(SEVERITY_WARNING, "ReceiverFailing", error, remedy)
                 self._add([problem], "receiver", row.id, row.name)
 
+    def add_privileged_namespaces(self) -> None:
+        for stack in self._view.stacks:
+            if is_privileged_since_upgrade(stack.labels) and self._allows([EVERYTHING]):
+                cause = (
+                    "an account ran a workload in it that baseline refuses, so the upgrade has "
+                    "left it without pod security: its accounts can become root on every node"
+                )
+                label = f"swarmpy kubectl label namespace {stack.name}"
+                remedy = (
+                    f"{label} --overwrite {ENFORCE_LABEL}=baseline; "
+                    f"or, if you trust them: {label} {KEPT_LABEL}-"
+                )
+                problem = Problem(SEVERITY_WARNING, "NamespacePrivileged", cause, remedy)
+                self._add([problem], "stack", stack.id, stack.name, stack.name)
+
     def add_stack_restores(self) -> None:
         for stack, cause, remedy in _blocked_restores(self._view):
             question = AccessQuestion(verb="list", resource="deployments", namespace=stack.name)
@@ -416,7 +433,7 @@ class _Summary:
             add_problems(self._view, stored, self._snapshot.now_ms, self.problems)
 
     def add_waiting_workloads(self) -> None:
-        """Add the workloads and Ingresses that wait, and so may have no service or route."""
+        """Add the workloads, Services and Ingresses that wait, and so may have no native row."""
         for row in self._view.kubernetes_objects:
             if (
                 row.waiting
@@ -424,6 +441,7 @@ class _Summary:
                 and is_built_in(row.group, row.resource)
                 and (
                     RESOURCES[row.resource].is_workload
+                    or row.kind == "Service"
                     or (row.kind == "Ingress" and not row.derived)
                 )
                 and self._snapshot.now_ms - row.updated_at_ms >= STARTUP_GRACE_MS

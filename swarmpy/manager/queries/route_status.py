@@ -13,6 +13,7 @@ from swarmpy.core.validation.errors import ErrorList
 from swarmpy.errors import InvalidInput
 from swarmpy.manager.dispatcher.certificates import CHAIN_KEY, PRIVATE_KEY_KEY
 from swarmpy.manager.queries.manual_endpoints import manual_backends, manual_endpoints
+from swarmpy.manager.queries.private_routes import private_route_problems
 from swarmpy.manager.queries.route_policies import policy_problems
 from swarmpy.manager.queries.selectors import selected_tasks, served_routes
 from swarmpy.pb.http_pb2 import RouteSpec
@@ -32,6 +33,7 @@ def problems_of_route(view: View, route: Route, now_s: float) -> list[str]:
         *(owner.waiting for owner in owners if owner.waiting),
         *configuration_problems(view, route, now_s),
         *map(sentence, policy_problems(view, route)),
+        *map(sentence, private_route_problems(view, route)),
         *endpoint_problems(route, partial(_target, view), partial(_selected, view)),
     ]
 

@@ -1,6 +1,7 @@
 """Reads the variables that a stack stores, and deletes them with its namespace."""
 
 from collections.abc import Callable, Iterable, Mapping
+from typing import Any
 
 from swarmpy.core.findings.catalogue.git import STORED_VALUES_UNUSED
 from swarmpy.core.stack.git_source import approval, short_id
@@ -24,6 +25,37 @@ def variable_names(view: View, stack: str, backend: Callable[[], GitBackend]) ->
         if source.secrets.variables:
             names.update(backend().variable_names(source.secrets.variables))
     return sorted(names)
+
+
+def values_to_hide(
+    view: View, stack: str, backend: Callable[[], GitBackend]
+) -> list[tuple[str, str]]:
+    """Return the names and values of the stored variables, and then those of the replaced ones."""
+    found = sorted(readable_values(view, stack).items())
+    for source in view.git_sources.by("name", stack):
+        if source.secrets.variables:
+            found += sorted(backend().unexpanded_values(source.secrets.variables).items())
+    for row in view.stack_variables.by("name", stack):
+        found += (one.partition("=")[::2] for one in row.former_values)
+    return found
+
+
+def keep_former_values(tx: Transaction, stack: str, values: Iterable[tuple[str, str]]) -> None:
+    """Record those of `values` that are no longer stored, but that the stack's history has."""
+    view = tx.view
+    rows: list[Any] = []
+    for one in view.stacks.by("name", stack):
+        for table in ("stack_revisions", "services", "cron_jobs", "configs"):
+            rows += view.table(table).by("stack_id", one.id)
+    history = [row.SerializeToString() for row in rows]
+    for _, row in tx.stack_variables.written():
+        if row.name == stack:
+            row.former_values[:] = dict.fromkeys(
+                f"{name}={value}"
+                for name, value in values
+                if value and row.values.get(name) != value
+                if any(value.encode() in data for data in history)
+            )
 
 
 def remove_readable(tx: Transaction, stack: str, names: Iterable[str]) -> None:

@@ -15,6 +15,7 @@ from swarmpy.core.findings.catalogue.manifest import INACTIVE_PROFILE
 from swarmpy.core.findings.policy import NOTHING
 from swarmpy.core.findings.risks import RISKS
 from swarmpy.core.model.volumes import mounted_volumes
+from swarmpy.core.network.own_names import dns_names_of
 from swarmpy.core.validation.stack import stack_errors
 from swarmpy.core.validation.update import check_canaries_in_file
 from swarmpy.manifest.compose.context import Context
@@ -143,8 +144,6 @@ def read_stack(file: Reader, context: Context) -> StackSpec:
     """Return the stack. Errors are recorded in `context.problems`."""
     if _refuse_other_format(file):
         return StackSpec()
-    file.text("name")
-    file.warn_ignored({"version": "the Compose format is no longer versioned"}, harmless=True)
     networks = read_networks(file, context)
     volume_names, volumes = read_volumes(file, context)
     sections = dict(_with_profile_choice(file.sections("services"), context))
@@ -196,7 +195,8 @@ def read_stack(file: Reader, context: Context) -> StackSpec:
     if not specs and not cron_jobs and context.problems.is_clean:
         file.error("services", "is empty", "at least one service")
     check_dependencies(specs.values(), cron_names, inactive, sections, context)
-    routes = read_routes(sections, specs | joined, declarations.secrets, context)
+    entry_points = _read_entry_points(file)
+    routes = read_routes(sections, specs | joined, declarations.secrets, entry_points, context)
     deployed = [*specs.values(), *(cron_job.job for cron_job in cron_jobs)]
     stack = StackSpec(
         name=context.stack,
@@ -208,6 +208,10 @@ def read_stack(file: Reader, context: Context) -> StackSpec:
         secrets=_file_specs(SecretSpec, declarations.secrets),
         routes=routes,
         pausing=sorted(context.pausing),
+        inactive_names=sorted(
+            {one for name in inactive for one in dns_names_of(loaded[name][0], context.stack)}
+        ),
+        entry_points=entry_points,
     )
     context.problems.findings.extend(drop_default_gateways(stack))
     return _with_settings(stack, file, volume_names, context)
@@ -217,6 +221,8 @@ def _with_settings(
     stack: StackSpec, file: Reader, volume_names: dict[str, str], context: Context
 ) -> StackSpec:
     """Add what the top-level `x-swarmpy` says, and finish reading the file."""
+    file.text("name")
+    file.warn_ignored({"version": "the Compose format is no longer versioned"}, harmless=True)
     if extension := file.section(EXTENSION):
         if extension.has("colocate"):
             stack.colocate = extension.boolean("colocate")
@@ -227,6 +233,7 @@ def _with_settings(
         stack.share_paths_with.extend(extension.texts("share_paths_with"))
         stack.accept.extend(_read_accept(extension))
         stack.silence.extend(_read_silence(extension))
+        extension.value("entry_points")  # read with the routes
         extension.value("container_names")  # read with the services
         own = ((name, one.section(EXTENSION)) for name, one in file.sections("volumes"))
         overriding = {volume_names[name] for name, one in own if one and one.has("backup")}
@@ -234,6 +241,16 @@ def _with_settings(
         extension.done()
     file.done(REFUSED)
     return stack
+
+
+def _read_entry_points(file: Reader) -> dict[str, str]:
+    extension = file.section(EXTENSION)
+    if extension is None:
+        return {}
+    schemes = extension.string_map("entry_points")
+    for name in (name for name, scheme in schemes.items() if scheme not in {"http", "https"}):
+        extension.error("entry_points", f"{name} is {schemes[name]!r}", "http or https")
+    return {name.lower(): scheme for name, scheme in schemes.items()}
 
 
 def _read_fail_on(extension: Reader) -> list[str]:

@@ -34,6 +34,14 @@ REFUSED_DRIVERS = {
     **dict.fromkeys(("none", "null"), "use network_mode: none, or internal: true"),
     **dict.fromkeys(("nat", "l2bridge", "transparent"), "remove it: it is for Windows"),
 }
+BRIDGE_OPTION = "com.docker.network.bridge."
+_TRUE = ("", "1", "t", "true")
+RESTRICTING_OPTIONS = {
+    "enable_icc": (_TRUE, "remove it, and give services that must not connect separate networks"),
+    "enable_ip_masquerade": (_TRUE, "remove it, and use internal: true"),
+    "host_binding_ipv4": (("", "0.0.0.0"), "remove it, and put the address in each port"),  # noqa: S104
+}
+"""Option of Docker's bridge driver -> the values that restrict nothing, and what to do instead."""
 IGNORED_ATTACHMENT_KEYS = {
     **dict.fromkeys(
         ("ipv6_address", "link_local_ips"),
@@ -117,6 +125,10 @@ def _read_options(network: Reader, spec: NetworkSpec) -> None:
         spec.encrypted = not options.text("encrypted") or options.boolean("encrypted")
     spec.mtu_bytes = options.integer(MTU_OPTION)
     others = [name for name in options.names() if name not in {"encrypted", MTU_OPTION}]
+    for name in others:
+        harmless, remedy = RESTRICTING_OPTIONS.get(name.removeprefix(BRIDGE_OPTION), ((), ""))
+        if remedy and options.text(name).lower() not in harmless:
+            options.error(name, "restricts access but is not supported", remedy=remedy)
     options.warn_ignored(dict.fromkeys(others, "swarm networks have no such option"))
     options.done()
 

@@ -1,15 +1,11 @@
 """Collects the HTTP routes of a Compose file, from `x-swarmpy.ingress` and Traefik labels."""
 
 import re
-from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from itertools import product
 
-from swarmpy.core.findings.catalogue.manifest import OPEN_IDENTITY_HEADER
 from swarmpy.core.routes.auth_address import auth_port
 from swarmpy.core.routes.fallback_port import DEFAULT_PORT
 from swarmpy.core.routes.filter import restrictions
-from swarmpy.core.routes.forward_auth import fold
 from swarmpy.core.routes.host_redirect import redirect_route, target_host
 from swarmpy.core.routes.match_sets import covers
 from swarmpy.errors import InvalidInput
@@ -32,6 +28,7 @@ def read_routes(
     services: Mapping[str, Reader],
     specs: Mapping[str, ServiceSpec],
     secrets: Mapping[str, DeclaredFile],
+    entry_points: Mapping[str, str],
     context: Context,
 ) -> list[RouteSpec]:
     """Return the routes, and add their target ports to the services.
@@ -53,6 +50,7 @@ def read_routes(
         context.stack,
         names,
         context.elsewhere,
+        entry_points,
     )
     by_name = {spec.name: (service, spec) for service, spec in pairs}
     routes: dict[bytes, RouteSpec] = {}
@@ -88,7 +86,6 @@ def read_routes(
     for auth in (*used, *traefik.shared_authentications()):
         if auth.service in by_name:
             _add_routed_port(by_name[auth.service][1], auth_port(auth))
-    _warn_of_open_identity(list(routes.values()), by_name)
     return [*routes.values(), *redirects]
 
 
@@ -183,42 +180,6 @@ def _extension_routes(
                         "ingress", f"forward_auth: {error.message}", remedy=error.remedy
                     )
             yield route
-
-
-def _warn_of_open_identity(
-    routes: Sequence[RouteSpec], services: Mapping[str, tuple[Reader, ServiceSpec]]
-) -> None:
-    """Warn if a service gets identity headers on one route, and the client's own on another."""
-    trusted: defaultdict[str, set[str]] = defaultdict(set)
-    for route in routes:
-        for backend, one in product(route.backends, route.filters):
-            trusted[backend.service].update(one.forward_auth.response_headers)
-        # Every route drops the X-Forwarded headers that it does not list.
-        proxied = [
-            name
-            for name in route.trusted_headers
-            if not fold(name.encode()).startswith(b"x-forwarded-")
-        ]
-        for backend in route.backends:
-            trusted[backend.service].update(proxied)
-    for route in routes:
-        replaced = {b"authorization", b"cookie"}  # the service itself verifies these
-        replaced.update(fold(name.encode()) for name in route.trusted_headers)
-        for one in route.filters:
-            names = (*one.forward_auth.response_headers, *one.headers.request)
-            replaced.update(fold(name.encode()) for name in names)
-        for backend in route.backends:
-            exposed = [
-                one for one in trusted[backend.service] if fold(one.encode()) not in replaced
-            ]
-            if exposed:
-                service = services[backend.service][0]
-                message = (
-                    f"route {route.name} lets clients send {', '.join(sorted(exposed))}, which "
-                    "another route sets after authentication or accepts only from a proxy; give "
-                    "each an empty value in request_headers, or in Traefik's customRequestHeaders"
-                )
-                service.problems.warn(service.place, service.path, message, OPEN_IDENTITY_HEADER)
 
 
 def _is_mirror(route: RouteSpec) -> bool:

@@ -100,8 +100,10 @@ def _extension(stack: StackSpec, volumes: dict[str, Any]) -> dict[str, Any]:
         backup["before_deploy"] = names[stack.backup.before_deploy]
     for volume in (one for one in volumes.values() if backup and "external" not in one):
         volume.setdefault("x-swarmpy", {}).setdefault("backup", False)
-    lists = {key: list(getattr(stack, key)) for key in ("fail_on", "silence", "share_paths_with")}
+    keys = ("fail_on", "silence", "share_paths_with")
+    lists: dict[str, Any] = {key: list(getattr(stack, key)) for key in keys}
     lists["accept"] = [entry_fields(entry) for entry in stack.accept]
+    lists["entry_points"] = dict(sorted(stack.entry_points.items()))
     settings = non_empty({**lists, "resolve_image": stack.resolve_image, "backup": backup})
     settings |= {"colocate": stack.colocate} if stack.HasField("colocate") else {}
     if any(service.engine_names for service in stack.services):

@@ -10,12 +10,13 @@ from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from functools import cached_property
+from functools import cached_property, partial
 from itertools import product
 
 from swarmpy.core.container.templates.template import STACK_LABEL
 from swarmpy.core.findings.catalogue.manifest import TRAEFIK_ROUTER_OMITTED
 from swarmpy.core.routes.filter import restrictions
+from swarmpy.core.routes.other_proxies.private_routers import private_routers, scheme_of
 from swarmpy.core.validation.errors import ErrorList
 from swarmpy.core.validation.route import MATCHES_MAX, PRIORITY_MAX, check_route
 from swarmpy.errors import InvalidInput
@@ -34,8 +35,6 @@ _SERVICE, _DNS_NAMES = "swarmpy.service", "swarmpy.dns_names"
 ROUTERS = "traefik.http.routers."
 SERVICES = "traefik.http.services."
 ENABLE = "traefik.enable"
-SCHEMES = {"web": "http", "http": "http", "websecure": "https", "https": "https"}
-"""The scheme for each conventional entry point name."""
 LABEL_PROVIDERS = {"", "docker", "swarm"}
 IGNORED_ROUTER_OPTIONS = ("tls.domains", "observability.", "rulesyntax")
 """Any other unknown router option could be a restriction, such as a misspelled `middlewares`."""
@@ -106,11 +105,14 @@ class TraefikTranslator:
         stack: str,
         names: Mapping[str, str],
         elsewhere: DeployedLabels = tuple,
+        entry_points: Mapping[str, str] = frozendict(),
     ) -> None:
         """`stack` and `names` are as for `auth_service`.
 
-        `elsewhere` is only called if a middleware is not defined in the file.
+        `elsewhere` is only called if a middleware is not defined in the file. `entry_points` is
+        the setting of that name.
         """
+        self._entry_points = entry_points
         self._stack = stack
         self._names = names
         self._services = services
@@ -171,8 +173,14 @@ class TraefikTranslator:
         if not labels.take(f"{router.group}.rule"):
             router.leave_out(router.group, "it has no rule; add one such as Host(`shop.example`)")
             return router
+        for private in private_routers(labels.values, self._entry_points):
+            if private.name == name:  # as in Traefik, a public router then gets its requests
+                labels.take(private.label)
+                router.leave_out(private.label, private.reason)
+                return router
         errors = []
-        for step in (_read_matches, self._read_restrictions, self._read_backend):
+        read_matches = partial(_read_matches, mapped=self._entry_points)
+        for step in (read_matches, self._read_restrictions, self._read_backend):
             try:
                 step(router)
             except UnusableLabel as error:
@@ -317,7 +325,7 @@ def _is_enabled(labels: Labels) -> bool:
         return False
 
 
-def _read_matches(router: _Router) -> None:
+def _read_matches(router: _Router, mapped: Mapping[str, str]) -> None:
     """Read the rule, the priority and the entry points."""
     labels, prefix = router.owner.labels, f"{router.group}."
     rule = labels.take(f"{prefix}rule")
@@ -336,10 +344,9 @@ def _read_matches(router: _Router) -> None:
         raise UnusableLabel(f"{prefix}rule", errors[0], "")
     router.route.matches.extend(matches)
     for name in entry_points:
-        if name not in SCHEMES:
-            message = f"is not applied: the route is served on the ingress ports, not on {name}"
-            labels.warn(f"{prefix}entrypoints", message)
-    schemes = {SCHEMES.get(name, "") for name in entry_points}
+        if scheme_of(name, mapped) is None:
+            labels.warn(f"{prefix}entrypoints", f"is not applied to {name}, which may be private")
+    schemes = {scheme for name in entry_points if (scheme := scheme_of(name, mapped)) is not None}
     if len(schemes) == 1:
         _set_scheme(router.route, schemes.pop())
 

@@ -27,8 +27,18 @@ TAG_LENGTH = 12
 MAX_PARALLEL_BUILDS = 4
 MAX_BAKED_BUILDS = 8
 """Bake runs all its builds at once."""
-BAKE_KEYS = {"file": "dockerfile=", "target": "target=", "build-arg": "args.", "label": "labels."}
+BAKE_KEYS = {"file": "dockerfile=", "target": "target=", "label": "labels."}
 """An option of `docker build` -> what precedes its value in `bake --set`."""
+ARGUMENT = "build-arg"
+CLI_VARIABLE = re.compile(
+    r"(?!.*_(TOKEN|PASSWORD|SECRET|KEY)$)("
+    r"(AWS|BASH|BUILDKIT|BUILDX|CLOUDSDK|DOCKER|DYLD|EXPERIMENTAL|GCONV|GIT|GLIBC|GRPC|JAEGER|LC|LD"
+    r"|MALLOC|OTEL|RES|SNAP|SSH|SSL|XDG)_.*|(PERL|PYTHON|RUBY).*|.*(PATH|_PROXY)"
+    r"|GO(DEBUG|GC|MAXPROCS|MEMLIMIT|TRACEBACK)|ENV|HOME|HOSTALIASES|IFS|KUBECONFIG|LANG|LOCALDOMAIN"
+    r"|NODE_OPTIONS|PS4|PWD|SHELL|SHELLOPTS|SOURCE_DATE_EPOCH|TERM|TMPDIR|USER)",
+    re.IGNORECASE,
+)
+"""Matches the variables that affect the docker CLI itself, or the programs that it starts."""
 SECRET_VARIABLE = "SWARMPY_BUILD_SECRET_{}"  # noqa: S105
 STDERR = 2
 SEE_OUTPUT = "see its output above"
@@ -147,7 +157,7 @@ def build_images(
 
 def _can_bake(job: BuildJob) -> bool:
     build = job.builds[0]
-    is_simple = build.options.keys() <= BAKE_KEYS.keys() and Path(build.context).is_absolute()
+    is_simple = build.options.keys() <= {*BAKE_KEYS, ARGUMENT} and Path(build.context).is_absolute()
     has_target_name = bool(re.fullmatch(r"(?!default$)\w[\w-]*", build.service, re.ASCII))
     return is_simple and has_target_name and not (job.after or build.secrets or build.dockerfile)
 
@@ -198,9 +208,10 @@ class _Builds:
         build, builds = jobs[0].builds[0], [one for job in jobs for one in job.builds]
         if len(jobs) > 1:
             argv = bake_argv(jobs, self._builder)
-            text = json.dumps({"target": {job.builds[0].service: {} for job in jobs}})
+            text, variables = bake_file(jobs), {}
         else:
             argv, text = build_argv(jobs[0], self._builder, self._references), build.dockerfile
+            variables = _private_arguments(build)
         is_piped = self._output is not TO_STDERR or self._labels_output or not os.isatty(STDERR)
         with self._lock:
             if self._failure is not None:
@@ -211,7 +222,7 @@ class _Builds:
                 stdin=subprocess.PIPE,
                 stdout=subprocess.PIPE if is_piped else STDERR,
                 stderr=subprocess.STDOUT,
-                env=_environment(build, is_piped=is_piped),
+                env=_environment(build, is_piped=is_piped) | variables,
                 cwd=_bake_directory(builds) if len(jobs) > 1 else None,
             )
             self._processes.append(process)
@@ -232,19 +243,39 @@ class _Builds:
 
 
 def bake_argv(jobs: Sequence[BuildJob], builder: Builder) -> list[str]:
-    """Return the command for several jobs. Its stdin must declare a target for each service.
-
-    The values are flags, because bake would expand `${...}` in a file.
-    """
+    """Return the command for several jobs. Its stdin must be their `bake_file`."""
     argv = ["docker", "buildx", "bake", f"--builder={builder.name}", "--file=-"]
     for job in jobs:
         build, default = job.builds[0], os.environ.get("DOCKER_DEFAULT_PLATFORM", "")
         settings = [f"context={build.context}"]
         settings += (f"tags={tag}" for one in job.builds for tag in (one.image, *one.tags))
         settings += (f"platform={name}" for name in job.platforms or default.split())
-        settings += (BAKE_KEYS[key] + one for key, found in build.options.items() for one in found)
+        settings += (
+            BAKE_KEYS[key] + one for key in BAKE_KEYS for one in build.options.get(key, ())
+        )
         argv += (*(f"--set={build.service}.{one}" for one in settings), build.service)
     return argv
+
+
+def bake_file(jobs: Sequence[BuildJob]) -> str:
+    """Return the targets with their arguments, which every user could read in the process list."""
+    targets = {}
+    for build in (job.builds[0] for job in jobs):
+        pairs = (one.partition("=") for one in build.options.get(ARGUMENT, ()))
+        # Bake would expand these two sequences.
+        escaped = {name: text.replace("${", "$${").replace("%{", "%%{") for name, _, text in pairs}
+        targets[build.service] = {"args": escaped} if escaped else {}
+    return json.dumps({"target": targets})
+
+
+def _private_arguments(build: ImageBuild) -> dict[str, str]:
+    """Return the arguments that `docker build` gets in its environment, and not in its argv."""
+    pairs = (one.partition("=") for one in build.options.get(ARGUMENT, ()))
+    return {
+        name: text
+        for name, equals, text in pairs
+        if name and equals and not CLI_VARIABLE.fullmatch(name)
+    }
 
 
 def _bake_directory(builds: Sequence[ImageBuild]) -> str:
@@ -269,8 +300,11 @@ def build_argv(job: BuildJob, builder: Builder, references: Mapping[str, str]) -
         is_file = isinstance(secret, Path)
         source = f"src={secret!s}" if is_file else f"env={SECRET_VARIABLE.format(number)}"
         argv.append(f"--secret=id={name},{source}")
+    private = _private_arguments(build)
     for option, values in build.options.items():
-        argv.extend(f"--{option}={value}" for value in values)
+        for value in values:
+            name = value.partition("=")[0]
+            argv.append(f"--{option}={name if option == ARGUMENT and name in private else value}")
         if not values:
             argv.append(f"--{option}")
     return [*argv, *(["--file", "-"] if build.dockerfile else []), build.context]

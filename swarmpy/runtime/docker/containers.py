@@ -78,7 +78,7 @@ from swarmpy.runtime.docker.socket_mounts import use_node_socket
 from swarmpy.runtime.docker.state import was_started
 from swarmpy.runtime.docker.volumes import with_volumes
 from swarmpy.runtime.storage.anonymous_volumes import AnonymousVolumes
-from swarmpy.runtime.storage.host_paths import check_source
+from swarmpy.runtime.storage.host_paths import check_source, close_projects
 from swarmpy.runtime.task_files import (
     execution_warnings,
     memory_directory,
@@ -588,7 +588,9 @@ class Containers:
                 use_fallback_port(plan, lowest_exposed(task, ports))
             if self.docker_socket is not None:
                 use_node_socket(plan.body, self.docker_socket)
-            if task.pod_security == RESTRICTED and spec.run_as_non_root:
+            if spec.run_as_non_root and (
+                task.spec.pod.is_strict or task.pod_security == RESTRICTED
+            ):
                 user = await self._engine.call(
                     "inspect an image", lambda c: image_user(c, image.reference)
                 )
@@ -625,6 +627,7 @@ class Containers:
             )
         for mount in bind_mounts(task.spec):
             if stack_of(mount.source) and self._engine.is_local:
+                await asyncio.to_thread(close_projects, await self._engine.id_mapping())
                 await asyncio.to_thread(check_source, mount.source, is_confined=is_confined)
 
     async def _create_in_slot(

@@ -95,11 +95,12 @@ from swarmpy.runtime.docker.volumes import (
     volume_identity,
 )
 from swarmpy.runtime.host_resources import host_generic_resources
-from swarmpy.runtime.id_mapping import IdMapping
+from swarmpy.runtime.id_mapping import IdMapping, engine_mapping
 from swarmpy.runtime.listeners import container_listeners
 from swarmpy.runtime.pause.docker import DockerHold, mount_keys
 from swarmpy.runtime.pause.pauses import Pauses, volume_keys
 from swarmpy.runtime.storage.btrfs.lazy import LazyPools
+from swarmpy.runtime.storage.host_paths import close_projects
 from swarmpy.runtime.storage.survey import PathSurveyor, path_facts
 from swarmpy.runtime.storage.volume_data import host_directory
 from swarmpy.runtime.storage.volume_data.local import LocalVolumeData
@@ -170,6 +171,8 @@ class DockerRuntime:
     async def describe(self) -> NodeDescription:
         info = await self._engine.call("describe itself", lambda client: client.info())
         await self._hold.holder.resume_leftovers()
+        if self._engine.is_local:  # an earlier release has left that directory open
+            await asyncio.to_thread(close_projects, await asyncio.to_thread(engine_mapping, info))
         disk = next(iter(await self._storage.disks()), None)
         return NodeDescription(
             hostname=socket.gethostname(),

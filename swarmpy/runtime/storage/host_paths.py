@@ -15,7 +15,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, nullcontext, suppress
 from pathlib import Path
 
-from swarmpy.core.model.binds import root_of, stack_of
+from swarmpy.core.model.binds import PROJECTS_DIRECTORY, root_of, stack_of
 from swarmpy.core.storage.binds.tree import ENTRIES_MAX, PLACEHOLDERS, check_tree
 from swarmpy.errors import TaskRefused
 from swarmpy.pb.binds_pb2 import (
@@ -51,7 +51,8 @@ def opened(path: str | Path, *, create: bool = False) -> Iterator[Path]:
         for part in (*reversed(Path(path).parents), Path(path))[1:]:
             if create and not os.path.lexists(current / part.name):
                 with suppress(FileExistsError):
-                    write_tree(current / part.name, _own_directory())
+                    mode = 0o700 if str(part) == PROJECTS_DIRECTORY else 0o755
+                    write_tree(current / part.name, _own_directory(mode))
             flags = os.O_PATH | (os.O_NOFOLLOW if stack_of(str(part.parent)) else 0)
             descriptor = os.open(current / part.name, flags)
             descriptors.callback(os.close, descriptor)
@@ -59,6 +60,18 @@ def opened(path: str | Path, *, create: bool = False) -> Iterator[Path]:
                 raise OSError(errno.ELOOP, f"{part} is a symbolic link")
             current = descriptor_path(descriptor)
         yield current
+
+
+def close_projects(mapping: IdMapping) -> None:
+    """Keep the host's users out of all project directories, whose modes are for their containers.
+
+    As with Docker's volumes, only root gets through, and the group of a remapped root.
+    """
+    gid, directory = mapping.host_gid(0), Path(PROJECTS_DIRECTORY)
+    with suppress(OSError):  # no stack has such a directory, or this daemon cannot have made it
+        if gid:
+            os.chown(directory, -1, gid)
+        directory.chmod(0o710 if gid else 0o700)
 
 
 def check_source(path: str, *, is_confined: bool) -> None:
@@ -159,8 +172,8 @@ def remove(path: Path) -> None:
         path.unlink()
 
 
-def _own_directory() -> FileTree:
-    root = FileTreeEntry(directory=True, mode=0o755, uid=os.geteuid(), gid=os.getegid())
+def _own_directory(mode: int = 0o755) -> FileTree:
+    root = FileTreeEntry(directory=True, mode=mode, uid=os.geteuid(), gid=os.getegid())
     return FileTree(entries=[root])
 
 

@@ -3,7 +3,6 @@
 import pytest
 
 from swarmpy.core.network.address_checks import (
-    has_ipv6,
     hides_ipv6_clients,
     require_own_nat_address,
 )
@@ -28,18 +27,6 @@ def test_only_another_host_behind_the_address_of_a_ready_node_is_refused():
     require_own_nat_address([node()], "", "")
     with pytest.raises(WrongState, match=f"one already advertises {OUTER}"):
         require_own_nat_address([node()], OUTER, "192.168.1.3")
-
-
-@pytest.mark.parametrize(
-    ("subnet", "interface", "expected"),
-    [
-        ("2001:db8::/64", "eth0", True),
-        ("fd00::/64", "docker0", False),
-        ("10.0.0.0/24", "eth0", False),
-    ],
-)
-def test_a_container_bridge_does_not_make_a_node_reachable_over_ipv6(subnet, interface, expected):
-    assert has_ipv6(node(subnet=subnet, interface=interface)) == expected
 
 
 @pytest.mark.parametrize(

@@ -88,6 +88,12 @@ def test_a_restore_uses_or_offers_the_standby_copies(make_hosts, tmp_path, how):
             cluster.swarmpy(worker, "node", "rm", "--force", node["id"])
     read = "cat /data/file /unsaved/file"
     until(lambda: shell(worker, "db", read) == "new\nnew", WAIT_S, "the newest data is back")
+    if how == "file":  # the manager's host may return, so its anonymous volume is awaited
+        assert "VolumeUnreachable" in cluster.swarmpy(worker, "status", check=False).stdout
+        [name] = re.findall(
+            r"shop_scratch\S+", cluster.swarmpy(worker, "volume", "ls", "-q").stdout
+        )
+        cluster.swarmpy(worker, "volume", "rm", "--force", name)
     until(lambda: shell(worker, "scratch", "ls -a /anonymous") == ".\n..", WAIT_S, "a start")
     if how == "repository":
         assert cluster.json(worker, "volume", "inspect", "shop_data")["volume"]["backup"][

@@ -5,7 +5,6 @@ import pytest
 from swarmpy.core.auth.pod_security import ENFORCE_LABEL, LABEL_PREFIX, WARN_LABEL
 from swarmpy.core.findings.finding import uncoded
 from swarmpy.core.orchestrator.task_factory import new_task, successor
-from swarmpy.daemon.diagnostics.cluster_checks import unconfined_accounts
 from swarmpy.errors import InvalidInput, PermissionDenied
 from swarmpy.pb.specs_pb2 import ClusterSpec, StackSpec
 from swarmpy.rpc import call_warnings
@@ -163,17 +162,3 @@ async def test_an_administrator_who_drops_the_enforce_label_is_warned(swarm):
     await label(swarm, "baseline")
     [warning] = await warnings_of(swarm.admin.apply_objects(namespace("a", {})))
     assert f"{ENFORCE_LABEL}=baseline is removed" in warning
-
-
-async def test_doctor_names_accounts_until_a_level_applies_to_them(swarm):
-    view, ed = swarm.store.view, ["system:serviceaccount:a:ed"]
-    assert unconfined_accounts(view) == ed
-    await label(swarm, "baseline")
-    assert unconfined_accounts(view) == []
-    await swarm.bind("edit", "b")
-    assert unconfined_accounts(view) == ed
-    team = {"name": "b_team", "role": "edit", "groups": ["oidc:team"]}
-    await swarm.admin.apply_objects(stack("b", role_bindings=[team]))
-    assert unconfined_accounts(view) == ["oidc:team", *ed]
-    await swarm.admin.update_cluster(ClusterSpec(default_pod_security="baseline"))
-    assert unconfined_accounts(view) == []

@@ -8,7 +8,6 @@ import pytest
 
 from swarmpy.client.client import Client
 from swarmpy.core.auth.pod_security import ENFORCE_LABEL
-from swarmpy.daemon.diagnostics.cluster_checks import unconfined_accounts
 from swarmpy.errors import (
     AlreadyExists,
     DaemonUnreachable,
@@ -263,7 +262,6 @@ async def test_a_viewer_changes_no_level_until_it_may_edit(swarm):
     for role in ("view", ""):
         await swarm.admin.add_user("al", "a", role=role)
         assert level(swarm) is None
-    assert "system:serviceaccount:a:al" not in unconfined_accounts(swarm.store.view)
     await swarm.admin.add_user("al", "a", role="edit")
     assert level(swarm) == "baseline"
 

@@ -75,11 +75,6 @@ def set_(  # noqa: PLR0913  one for each flag
     )
     with SyncClient.connect() as client:
         _print(_report(client, client.set_sso(settings)))
-        if not client.cluster().spec.default_pod_security:
-            render.warn(
-                "in a namespace without pod security, the role edit amounts to root on every "
-                "node; to set a default: swarmpy cluster update --default-pod-security baseline"
-            )
     render.note("Register the redirect URIs at the provider, and give a group a role:")
     render.note(
         "  swarmpy kubectl create rolebinding NAME -n NAMESPACE --clusterrole=edit "

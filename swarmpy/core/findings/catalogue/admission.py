@@ -30,8 +30,8 @@ EARLIER_VOLUME_UNUSED = warning(
     "volume {object} keeps that name and is not mounted, because {name} has new data",
     "to use it, mount a volume with `external: true` and `name: {object}`",
 )
-EARLIER_DIRECTORY_UNUSED = warning(
-    "EarlierDirectoryUnused",
+DIRECTORY_NOT_HANDED_OVER = warning(
+    "DirectoryNotHandedOver",
     "{objects} cannot be mounted, because the namespace uses the project directory {root}",
     "copy the files that it needs on their node",
 )
@@ -46,11 +46,6 @@ STACK_LABEL_IGNORED = warning(
 )
 POD_SECURITY_WARNED = warning(
     "PodSecurityWarned", '{object} would violate PodSecurity "{level}:latest": {violations_text}'
-)
-RUN_AS_NON_ROOT_IGNORED = warning(
-    "RunAsNonRootIgnored",
-    "{objects}: runAsNonRoot without runAsUser has no effect: the image's user is checked only "
-    "where the restricted level is enforced",
 )
 DEFAULT_LIMITS_APPLIED = note(
     "DefaultLimitsApplied",

@@ -1,10 +1,10 @@
-"""Findings about Ingresses and the routes of Gateway API."""
+"""Findings about Ingresses, the routes of Gateway API, and restrictions that are not enforced."""
 
 from swarmpy.core.findings.finding import warning
 
 _ENFORCE = (
     "use nginx's auth-url, auth-type or allowlist-source-range, or the IngressClass of a "
-    "controller that supports it, or remove it if all clients may have access"
+    "controller that supports it; if all clients may have access, remove it"
 )
 INGRESS_BLOCKED = warning(
     "IngressBlocked",
@@ -35,9 +35,15 @@ INGRESS_LACKS_OBJECT = warning(
     "Ingress {object} needs the {kind} {name}, which does not exist",
     "create it, or correct the name",
 )
-INGRESS_CLASS_UNDEFINED = warning(
-    "IngressClassUndefined",
-    "the IngressClass {name} does not exist, so the built-in router serves Ingress {objects} on "
-    "the public ports of every node",
-    "install its controller, or use the class swarmpy",
+_DROP = "remove it if that is safe; a NetworkPolicy can restrict clients"
+RESTRICTION_BLOCKS = warning(
+    "RestrictionBlocks",
+    "{kind} {object} {effect_text}, because {fields} is a restriction that is not supported",
+    _DROP,
+    meaning="A pod, a published port or a claim waits, because its restriction cannot be enforced.",
+)
+RESTRICTION_NOT_ENFORCED = warning(
+    "RestrictionNotEnforced",
+    "{kind} {object} is in use without {fields}, a restriction that is not supported",
+    _DROP,
 )

@@ -34,9 +34,6 @@ TRAEFIK_ROUTER_OMITTED = _warning(
     "TraefikRouterOmitted",
     meaning="A Traefik label prevents a route, so its requests are not served.",
 )
-OPEN_IDENTITY_HEADER = _warning(
-    "OpenIdentityHeader", meaning="Clients can send a header that authentication sets elsewhere."
-)
 INACTIVE_PROFILE = _note("InactiveProfile", meaning="A service's profile is not active.")
 CONTENT_KEPT = _note("ContentKept", meaning="A config or secret keeps its deployed content.")
 SOURCE_NOT_STORED = _note("SourceNotStored", meaning="The stack does not store the file's text.")

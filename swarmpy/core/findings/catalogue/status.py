@@ -193,8 +193,10 @@ REASONS: Final = {one.code: one for one in (
         "of the single sign-on provider."),
     Reason("CronJobSkipped", "warning", "The latest scheduled run of a cron job did not fit its "
         "namespace's [quota](../operations/access.md#quotas-and-limit-ranges)."),
-    Reason("WorkloadWaiting", "warning", "A Kubernetes workload has been waiting for 2 minutes, "
-        "for example for a Secret."),
+    Reason("WorkloadWaiting", "warning", "A Kubernetes workload or Service has been waiting for 2 "
+        "minutes, for example for a Secret, or has a restriction that is not enforced."),
+    Reason("NamespacePrivileged", "warning", "The upgrade to 0.8 has left a namespace without [pod "
+        "security](../operations/access.md#pod-security), for an account's workload."),
     Reason("CommitRejected", "warning", "The newest [commit](../guides/git.md#outcomes) of a "
         "followed repository is invalid."),
     Reason("CommitFailed", "warning", "That commit's deployment failed, and no service has a "

@@ -63,6 +63,17 @@ ROUTE_EXPOSED = risk(
     meaning="A route loses its last access restriction (`basic_auth`, `forward_auth` or `allow`) "
     "or its TLS, or a new route bypasses the restriction.",
 )
+PRIVATE_ROUTE_SERVED = warning(
+    "PrivateRouteServed",
+    "route {object} is public until its stack's next deployment, which leaves it out: "
+    "{reason_text}",
+    meaning="Release 0.7 made a public route of a Traefik router that may be private.",
+)
+PRIVATE_ROUTE_CLOSED = risk(
+    "RouteClosed",
+    "route {object} is removed: {reason_text}",
+    meaning="A route is no longer served, because its restriction cannot be enforced.",
+)
 BINDING_LOST = risk(
     "BindingLost",
     "port {port} of {object} was published only on {previous}, and now opens on {address}",
@@ -93,8 +104,8 @@ NO_TRUSTED_PROXY = warning(
 )
 IPV6_CLIENTS_HIDDEN = note(
     "Ipv6ClientsHidden",
-    "{objects}: IPv6 clients of published ports appear with a private address of the node, so "
-    "rules that trust private ranges admit them",
+    "{objects}: on a node that advertises an IPv6 address, clients of published ports appear with "
+    "a private address, so rules that trust private ranges admit them",
     "use an ingress route, or set x-swarmpy.proxy_protocol on the port",
 )
 NETWORK_CHANGED = warning(

@@ -10,7 +10,7 @@ from swarmpy.core.routes.filters import PathFilter, build_filter
 from swarmpy.core.routes.headers import Forwarded, Headers
 from swarmpy.core.routes.hosts.idna_names import ascii_host
 from swarmpy.core.routes.matcher import Matcher, Rule, compile_rules
-from swarmpy.core.routes.path_guard import PathGuard, restricted_id
+from swarmpy.core.routes.path_guard import PathGuard, RestrictedRoutes, loose_rules, restricted_id
 from swarmpy.core.routes.ranges import AddressRanges
 from swarmpy.core.routes.request import Request
 from swarmpy.core.routes.table import IngressTable
@@ -72,10 +72,10 @@ def _check_path(request: Request, table: IngressTable, scheme: str) -> None:
     route, request.matched = table.routes[rule.route], rule.path
     versions = [route.filters, *(one.filters for one in route.task_prefixes)]
     chains = [[build_filter(one) for one in filters] for filters in versions]
-    if request.received_path:
-        restricted_ids = [restricted_id(one) for one in table.routes]
-        if PathGuard(route, chains).safe_path(request, matcher, restricted_ids) is None:
-            raise RefusedRequest(refusals.AMBIGUOUS_PATH)
+    ids, loose = [*map(restricted_id, table.routes)], [*map(loose_rules, table.routes)]
+    restricted = RestrictedRoutes(ids, loose, scheme)
+    if PathGuard(route, chains).safe_path(request, rule.route, matcher, restricted) is None:
+        raise RefusedRequest(refusals.AMBIGUOUS_PATH)
     normalized = request.path
     for one in chains[0]:
         if isinstance(one, PathFilter) and one.apply(request, 0.0) is not None:

@@ -39,12 +39,12 @@ IGNORED = {
     "readinessGates": "a pod is ready when its containers are",
     "resourceClaims": "resource claims are not supported",
     "resources": "set resources on each container",
-    "runtimeClassName": "all pods use the container engine's default runtime",
     "schedulerName": "there is only one scheduler",
-    "schedulingGates": "pods are scheduled immediately",
     "schedulingGroup": "pods are scheduled individually",
     "shareProcessNamespace": "each container has its own process namespace",
 }
+ORDINARY_RUNTIMES = ("crun", "nvidia", "runc")
+"""Runtime classes that isolate a pod no further than the engine's default runtime."""
 UNSUPPORTED = {"ephemeralContainers": "use swarmpy task exec instead"}
 
 
@@ -95,9 +95,9 @@ def read_pod(template: Reader, spec: ServiceSpec, scope: PodScope) -> None:
     read_placement(pod, task.placement, scope)
     scope.context.ignore(pod, IGNORED)
     if not pod.boolean("hostUsers", default=True):
-        scope.context.ignore_value(
-            pod, "hostUsers", "the container engine controls user namespaces"
-        )
+        scope.context.unenforced.append(pod.path_of("hostUsers"))
+    scope.context.cannot_enforce(pod, "runtimeClassName", ORDINARY_RUNTIMES)
+    scope.context.cannot_enforce(pod, "schedulingGates")
     pod.done(UNSUPPORTED)
 
 

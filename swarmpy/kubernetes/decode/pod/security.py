@@ -8,7 +8,6 @@ from swarmpy.pb.specs_pb2 import ContainerSpec, HostOptions, PodOptions
 IGNORED = {
     "procMount": "the container engine's default applies",
     "seLinuxChangePolicy": "files keep their labels",
-    "supplementalGroupsPolicy": "a container also has the groups from its image",
     "windowsOptions": "only Linux containers are supported",
 }
 ON_ROOT_MISMATCH = "OnRootMismatch"
@@ -43,8 +42,11 @@ def read_security(
             _read_groups(section, host)
         else:
             _read_privileges(section, container, host)
+        context.cannot_enforce(section, "supplementalGroupsPolicy", ("Merge",))
         context.ignore(section, IGNORED)
         section.done()
+    if non_root and user == "0":  # the pod and the container each set one of them
+        context.unenforced.append(f"{item.path} with runAsNonRoot and runAsUser: 0")
     container.run_as_non_root = non_root and not user
     if user or group:
         container.user = f"{user or 0}:{group}" if group else user
@@ -103,9 +105,7 @@ def _security_options(section: Reader, context: DecodeContext) -> dict[str, str]
         elif kind == "Localhost" and option == "apparmor":
             options[option] = profile.text("localhostProfile")
         else:
-            context.ignore(
-                profile, {"localhostProfile": "the container engine's default profile applies"}
-            )
+            context.cannot_enforce(profile, "localhostProfile")
         profile.done()
     labels = section.section("seLinuxOptions")
     if labels is not None:

@@ -10,7 +10,6 @@ from swarmpy.kubernetes.decode.context import DecodeContext
 from swarmpy.manifest.reader import Reader
 from swarmpy.pb.specs_pb2 import ContainerSpec
 
-IGNORED = {"recursiveReadOnly": "the container engine's default applies"}
 PROPAGATIONS = {"None": "", "HostToContainer": "rslave", "Bidirectional": "rshared"}
 
 
@@ -32,7 +31,7 @@ def read_mounts(
     for path, value in item.items("volumeMounts"):
         mount = Reader(value, path, item.problems)
         name, target = mount.text("name"), mount.text("mountPath")
-        context.ignore(mount, IGNORED)
+        context.cannot_enforce(mount, "recursiveReadOnly", ("Disabled", "IfPossible"))
         volume_mount = VolumeMount(
             path=("" if target.startswith("/") else "/") + (target.rstrip("/") or target),
             sub_path=_sub_path(mount, container),

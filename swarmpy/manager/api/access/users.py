@@ -5,7 +5,15 @@ from typing import Final
 
 from swarmpy.core.auth.audit import ADMINISTRATOR
 from swarmpy.core.auth.credentials import INVITATION_PREFIX, with_issued
-from swarmpy.core.auth.pod_security import BASELINE, ENFORCE_LABEL, LEVELS, PRIVILEGED, level_of
+from swarmpy.core.auth.pod_security import (
+    BASELINE,
+    ENFORCE_LABEL,
+    KEPT_LABEL,
+    LEVELS,
+    RESTRICTED,
+    is_privileged_since_upgrade,
+    level_of,
+)
 from swarmpy.core.auth.rbac import BUILT_IN_ROLES, USER_PREFIX, Grant, describe_request
 from swarmpy.core.auth.users import (
     CREDENTIAL_TTL_S,
@@ -324,9 +332,11 @@ def _require_no_escalation(view: View, stack: Stack, request: AddUserRequest) ->
 
 def _set_pod_security(tx: Transaction, stack: Stack, request: AddUserRequest) -> tuple[str, bool]:
     """Return the level that applies to members, and whether the namespace's label was changed."""
-    labelled = level_of(stack.labels, ENFORCE_LABEL)
+    is_chosen = not is_privileged_since_upgrade(stack.labels)
+    labelled = level_of(stack.labels, ENFORCE_LABEL) if is_chosen else ""
     default = tx.view.cluster.spec.default_pod_security
-    current = labelled or ("" if default == PRIVILEGED else default)
+    # The default does not bind an administrator, whose containers a member could enter.
+    current = labelled or (default if default == RESTRICTED else "")
     wanted = request.pod_security
     bound = rights_of_user(tx.view, f"{USER_PREFIX}{stack.name}:{request.name}").grants
     grants = [grant for grant in bound if grant.namespace in {"", stack.name}]
@@ -341,6 +351,7 @@ def _set_pod_security(tx: Transaction, stack: Stack, request: AddUserRequest) ->
         _require(tx.view, AccessQuestion(verb="patch", resource="namespaces", name=stack.name))
     with tx.stacks.edit(stack.id) as edited:
         edited.labels[ENFORCE_LABEL] = level
+        edited.labels.pop(KEPT_LABEL, None)
     return level, True
 
 

@@ -19,9 +19,11 @@ from swarmpy.core.findings.policy import (
     unsilenced,
 )
 from swarmpy.core.model.file_versions import newest_of
+from swarmpy.core.network.own_names import stack_dns_names
 from swarmpy.core.stack.consent import deployment_consent
 from swarmpy.core.stack.image_choice import with_digests
 from swarmpy.core.stack.manual_changes import undone_scales, with_suspensions
+from swarmpy.core.stack.masking import add_masked_fields
 from swarmpy.core.stack.origin import running_revision, validate_origin
 from swarmpy.core.stack.plan import StackPlan
 from swarmpy.core.stack.reruns import Reruns
@@ -75,13 +77,14 @@ from swarmpy.manager.history.service_revisions import verdict_of
 from swarmpy.manager.kubernetes.permissions import acting_as
 from swarmpy.manager.queries.confirmations import confirmations
 from swarmpy.manager.queries.networks import gateway_state
+from swarmpy.manager.queries.private_routes import closed_routes
 from swarmpy.manager.queries.stack_ownership import (
     declared_objects,
     from_kubernetes,
     listed_in,
 )
 from swarmpy.manager.queries.stack_state import Pruning, deployment_pruning
-from swarmpy.manager.queries.stack_variables import warn_of_stored_values
+from swarmpy.manager.queries.stack_variables import values_to_hide, warn_of_stored_values
 from swarmpy.manager.storage.backups.expiry import expiring_snapshots
 from swarmpy.manager.storage.backups.scheduler import LeaderBackups
 from swarmpy.manager.storage.backups.stack_policy import (
@@ -273,6 +276,8 @@ def plan(ctx: ManagerContext, intent: Intent, tx: Transaction) -> DeployStackRes
     planned_binds = replace(binds, spec=spec) if binds else BindPlan(spec)
     record_setting(tx, stack, planned_binds, ctx.now_ms, may_add=intent.kind.sets_backups)
     fail_on = _record_fail_on(tx, stack, request)
+    if not request.revision:
+        _record_names(tx, stack, spec, intent.kind.file or spec)
     preview = preview_data(tx, spec, intent.survey)
     intent.kind.check_rest(tx.view, stack.id, spec, digests, preview)
     for finding in (*(binds.findings if binds else ()), *preview.findings()):
@@ -281,6 +286,7 @@ def plan(ctx: ManagerContext, intent: Intent, tx: Transaction) -> DeployStackRes
     is_needed = request.dry_run or may_change_order(planned)
     forecasts = forecast_tasks(tx, stack, planned, preview, ctx.now_ms) if is_needed else []
     revisions = stack_revisions.revisions_of(tx.view, stack.id)
+    add_masked_fields(planned.changes, values_to_hide(tx.view, spec.name, ctx.git_backend))
     return DeployStackResponse(
         stack=stack,
         changes=planned.changes,
@@ -333,6 +339,16 @@ def _record_fail_on(tx: Transaction, stack: Stack, request: DeployStackRequest) 
         with tx.stacks.edit(stack.id) as edited:
             edited.fail_on[:] = declared
     return [] if request.fail_on or request.overrides_fail_on else both
+
+
+def _record_names(tx: Transaction, stack: Stack, spec: StackSpec, file: StackSpec) -> None:
+    """Store the DNS names that a file declares. `spec` has those of its services that run."""
+    deployed = stack_dns_names(spec)
+    with tx.stacks.edit(stack.id) as edited:
+        edited.deployed_names[:] = sorted(deployed)
+        edited.undeployed_names[:] = sorted(
+            {*stack_dns_names(file), *spec.inactive_names} - deployed
+        )
 
 
 def _running(revisions: Sequence[StackRevision]) -> StackRevision | None:
@@ -430,6 +446,7 @@ def _apply(
         *released_hosts(tx, stack.id),
         *lost_hosts(tx, whole, stack.id),
         *lost_protection(tx, previous, stack.id),
+        *closed_routes(view, whole, stack.id),
         *(POLICY_REMOVED(row.spec.name) for row in tx.network_policies.removed()),
         *missing_trusted_proxy(view, spec),
         *concurrent_deployment(request, revisions, planned),

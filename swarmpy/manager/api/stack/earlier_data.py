@@ -93,7 +93,7 @@ def _give_directories(tx: Transaction, stack: Stack, rows: list[Volume]) -> list
     root = project_root(stack) if _uses_own_directory(view, stack) else _newest_root(paths, rows)
     given = {path for path in paths if root_of(path) in {"", root}}
     if unused := sorted(paths - given):
-        warn(admission.EARLIER_DIRECTORY_UNUSED(*unused, root=root))
+        warn(admission.DIRECTORY_NOT_HANDED_OVER(*unused, root=root))
     rename_records(tx, given, earlier, stack.name)
     for row in rows:
         if row.host_path.path in given:

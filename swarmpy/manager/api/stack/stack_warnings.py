@@ -8,7 +8,7 @@ from swarmpy.core.findings.catalogue.origin import CONCURRENT_DEPLOYMENT
 from swarmpy.core.model.file_versions import newest_of
 from swarmpy.core.model.references import networks_of
 from swarmpy.core.model.service import rules_of
-from swarmpy.core.network.address_checks import has_ipv6, hides_ipv6_clients
+from swarmpy.core.network.address_checks import hides_ipv6_clients
 from swarmpy.core.routes.host_redirect import services_of
 from swarmpy.core.routes.hosts.host_claims import (
     ANY_HOST,
@@ -219,7 +219,7 @@ def hidden_ipv6_clients(view: View, planned: StackPlan) -> Iterator[Finding]:
         if not hides_ipv6_clients(view.services.get(key).spec)
     )
     names = [one.name for one in specs if hides_ipv6_clients(one)]
-    if names and any(map(has_ipv6, view.nodes)):
+    if names and any(":" in node.status.address for node in view.nodes):
         yield traffic.IPV6_CLIENTS_HIDDEN(*names)
 
 

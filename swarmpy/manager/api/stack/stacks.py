@@ -2,6 +2,7 @@
 
 from collections.abc import Callable
 
+from swarmpy.core.auth.masks import Masks
 from swarmpy.core.findings.finding import merged, sentence
 from swarmpy.core.model.service import phase
 from swarmpy.core.stack.origin import describe_commit, describe_deployer
@@ -23,7 +24,7 @@ from swarmpy.manager.queries.service_status import service_lookup
 from swarmpy.manager.queries.stack_ownership import (
     has_foreign_content,
 )
-from swarmpy.manager.queries.stack_variables import readable_values
+from swarmpy.manager.queries.stack_variables import readable_values, values_to_hide
 from swarmpy.manager.queries.volumes import unretained_volumes
 from swarmpy.manager.storage.anonymous import kept_notes
 from swarmpy.manager.storage.backups.scheduler import LeaderBackups
@@ -90,7 +91,11 @@ class Stacks:
         stack = view.stacks.resolve(request.stack)
         revisions = stack_revisions.history(view, stack.id)
         report = report_of(view, revisions, self._ctx.now_ms)
-        return ListStackRevisionsResponse(revisions=revisions, report=report)
+        response = ListStackRevisionsResponse(revisions=revisions, report=report)
+        if request.hide_stored:
+            stored = values_to_hide(view, stack.name, self._ctx.git_backend)
+            Masks(stored, only_stored=True).hide(response)
+        return response
 
     async def list_stacks(self, _request: ListStacksRequest) -> ListStacksResponse:
         view = await self._ctx.read()

@@ -8,7 +8,12 @@ from swarmpy.core.validation.stack import validate_stack
 from swarmpy.errors import InvalidInput, NotFound
 from swarmpy.manager.api.stack.stack_changes import StackChanges
 from swarmpy.manager.context import ManagerContext
-from swarmpy.manager.queries.stack_variables import readable_values, variable_names
+from swarmpy.manager.queries.stack_variables import (
+    keep_former_values,
+    readable_values,
+    values_to_hide,
+    variable_names,
+)
 from swarmpy.pb.specs_pb2 import StackSpec
 from swarmpy.pb.stack_variables_pb2 import (
     ListStackVariablesRequest,
@@ -90,6 +95,7 @@ class Variables:
                 id=ctx.ids.new_id(), format=VARIABLES_FORMAT, name=stack, values=values
             )
             tx.stack_variables.create(row)
+        keep_former_values(tx, stack, values_to_hide(view, stack, ctx.git_backend))
         return UpdateStackVariablesResponse(
             created_stack=not view.stacks.by("name", stack), follows_git=bool(sources)
         )

@@ -1,5 +1,6 @@
 """Handlers that roll back, pause, resume, promote and restart services, and list revisions."""
 
+from swarmpy.core.auth.masks import Masks
 from swarmpy.core.model.canary import can_promote
 from swarmpy.core.model.references import resolve_references
 from swarmpy.core.update.canary import promote
@@ -14,12 +15,14 @@ from swarmpy.manager.api.workloads.service_changes import (
 )
 from swarmpy.manager.api.workloads.services import edit_service, names_for
 from swarmpy.manager.api.workloads.stop import reject_if_stopped
+from swarmpy.manager.auth.rbac import namespace_of
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.apply_actions import apply_actions
 from swarmpy.manager.events import record_service_update
 from swarmpy.manager.history.probation import continue_probation
 from swarmpy.manager.history.service_revisions import reopen_verdict
 from swarmpy.manager.queries.image_pins import digests_of_revision
+from swarmpy.manager.queries.stack_variables import values_to_hide
 from swarmpy.manager.storage.preview import check_update, warn_of_restart
 from swarmpy.pb.control_pb2 import (
     ListRevisionsRequest,
@@ -122,8 +125,13 @@ class Rollouts:
 
     async def list_revisions(self, request: ListRevisionsRequest) -> ListRevisionsResponse:
         view = await self._ctx.read()
-        rows = view.revisions.by("service_id", view.services.resolve(request.service).id)
-        return ListRevisionsResponse(revisions=sorted(rows, key=lambda row: row.number))
+        service = view.services.resolve(request.service)
+        rows = view.revisions.by("service_id", service.id)
+        response = ListRevisionsResponse(revisions=sorted(rows, key=lambda row: row.number))
+        if request.hide_stored:
+            stored = values_to_hide(view, namespace_of(view, service), self._ctx.git_backend)
+            Masks(stored, only_stored=True).hide(response)
+        return response
 
 
 def _revision(view: View, service: Service, number: int) -> Revision:
