@@ -118,6 +118,7 @@ services open{} - The stack's services: &service
       failed_history: integer - Failed runs to keep. The default is 1.
     containers open{} - More containers in each task, by name: &pod_container
       <<: *container
+      container_restart: enum(always,on-failure,never) - Replaces the service's container_restart for this container.
       probes closed - Startup, readiness and liveness probes: &probes
         startup closed - The other probes wait for this one. A failure restarts the container: &probe
           exec: text[] - A command that must exit with 0. No shell is used.

@@ -33,7 +33,7 @@ COMPOSE = (
     _FOR_KUBERNETES
     + _NATIVE
     + names("""
-    force_update first:name first:limits first:reservations further:hostname
+    force_update first:name first:limits first:reservations first:restart further:hostname
     further:host.no_network further:reservations.generic further:reservations.disk_bytes
 """)
 )

@@ -31,8 +31,8 @@ async def deploy_as_store(site):
     await site.run("stack", "deploy", "-c", str(file), "--resolve-image", "never", "store")
 
 
-async def add_member(site, user, namespace):
-    await site.run("user", "add", user, "--namespace", namespace, "--role", "edit")
+async def add_member(site, user, namespace, *flags):
+    await site.run("user", "add", user, "--namespace", namespace, "--role", "edit", *flags)
     await site.swarm.accept(user, "")
 
 
@@ -61,8 +61,7 @@ def test_a_volume_keeps_its_namespace_and_snapshots_after_its_stack_is_removed(s
         await site.run("stack", "rm", "shop")
         assert await snapshots() == before
 
-        await site.run("user", "add", "ann", "--namespace", "shop", "--role", "edit")
-        await site.swarm.accept("ann", "")
+        await add_member(site, "ann", "shop", "--accept", "LessProtection")
         flags = ("-c", str(site.directory / "compose.yaml"), "--resolve-image", "never")
         await site.run("stack", "deploy", *flags, "shop", user="ann")
         assert site.recovered_at_ms("db", "/mnt/0")
@@ -113,7 +112,7 @@ def test_a_volume_keeps_its_snapshots_when_a_renamed_stack_adopts_it(simulate):
         await site.run("stack", "rm", "shop")
         await deploy_as_store(site)
         await add_member(site, "ann", "store")
-        await add_member(site, "bob", "shop")
+        await add_member(site, "bob", "shop", "--accept", "LessProtection")
         assert await count_snapshots(site, "ann") == 1
         assert len(by_name(await site.what_if("w1"))[VOLUME]["copies"]) == 1
         await site.run("volume", "restore", VOLUME, "--force", user="ann")

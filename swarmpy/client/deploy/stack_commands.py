@@ -10,7 +10,6 @@ from pathlib import Path
 
 from swarmpy.client.api.cron_jobs import CronJobCalls
 from swarmpy.client.api.dependencies import DependencyCalls
-from swarmpy.client.api.stack_variables import StackVariableCalls
 from swarmpy.client.api.stacks import MIGRATION_TIMEOUT_S
 from swarmpy.client.deploy.loaded_stacks import LoadedStackCalls
 from swarmpy.client.deploy.stored_inputs import labels_in_swarm, stored_values
@@ -37,9 +36,7 @@ from swarmpy.pb.objects_pb2 import REVISION_OUTCOME_IN_PROGRESS
 from swarmpy.rpc.call_warnings import reported_to, warn
 
 
-class StackCommandCalls(
-    DependencyCalls, WaitCalls, LoadedStackCalls, CronJobCalls, StackVariableCalls
-):
+class StackCommandCalls(DependencyCalls, WaitCalls, LoadedStackCalls, CronJobCalls):
     async def deploy_stack(  # noqa: PLR0913  the flags of `stack deploy`
         self,
         name: str,
@@ -299,14 +296,14 @@ class StackCommandCalls(
             stored = (await self.config(row_id)).spec
             config.data = stored.data
             config.entries.update(stored.entries)
-        stored: dict[str, str] = {}
+        values: dict[str, str] = {}
         if not show_values:
             with suppress(PermissionDenied):  # the leader has then masked all values
-                stored = await self.read_stack_variables(name)
-        masks = Masks(stored.items(), only_stored=True)
+                values = await self.read_stack_variables(name)
+        masks = Masks(values.items(), only_stored=True)
         for config in found.spec.configs:
             masks.hide(config)
         text = export_with_warnings(found.spec, lambda text: (on_finding or warn)(uncoded(text)))
-        for variable, value in stored.items():
+        for variable, value in values.items():
             text = text.replace(masks.mask_of(variable, value), f"${{{variable}:?}}")
         return text

@@ -62,6 +62,8 @@ STACK_SETTINGS = frozenset(
         "backup",
         "built_images",
         "resolve_image",
+        "inactive_names",
+        "entry_points",
     }
 )
 BATCH_MAX = 1000
@@ -264,6 +266,9 @@ def _check_size(spec: StackSpec, errors: ErrorList) -> None:
     # Object by object, because measuring serializes, and one long call would stall other threads.
     specs_bytes = sum(item.ByteSize() for items in lists for item in items) - data_bytes
     specs_bytes += spec.backup.ByteSize()
+    specs_bytes += StackSpec(
+        inactive_names=spec.inactive_names, entry_points=spec.entry_points
+    ).ByteSize()
     specs_bytes += StackSpec(
         labels=spec.labels, silence=spec.silence, fail_on=spec.fail_on, accept=spec.accept
     ).ByteSize()

@@ -125,7 +125,11 @@ def _set_aside(tx: Transaction, stack: Stack) -> None:
     if stack.times_emptied and not _has_workloads(view, stack):
         left = [one for one in data_names(view, name) if one not in withheld]
         if shown := [*left, *(["its backups"] if stack.had_backups else [])]:
-            warn(admission.LEFTOVERS_GET_MEMBER(name, data_text=", ".join(shown)))
+            command = f"swarmpy delete namespace {name}"
+            if stack.id not in view.stacks:
+                command = f"swarmpy kubectl create namespace {name} && {command}"
+            text = ", ".join(shown)
+            warn(admission.LEFTOVERS_GET_MEMBER(name, data_text=text, command_text=command))
 
 
 def _mark(volume: Volume, earlier: str, suffix: str) -> None:

@@ -270,7 +270,9 @@ def _pod(
             missing += fields_among(item, WITHOUT_KEY_IN_POD, item.name)
             bounds = {kind: _resource_keys(take(item, kind)) for kind in ("limits", "reservations")}
             bounds["reservations"].pop("generic_resources", None)
+            restart = _container_restart(take(item, "restart"))
             keys, unsaid = export_container(item, short)
+            keys |= non_empty({"container_restart": restart})
             for service_key in ("hostname", "network_mode"):
                 keys.pop(service_key, None)
             inner = keys.pop("x-swarmpy", {})
@@ -280,8 +282,11 @@ def _pod(
             )
             missing.extend(unsaid)
         extension[key] = section
-    restart = take(task, "container_restart")
-    extension["container_restart"] = keyword_for(RESTARTS, restart) if restart else ""
+    extension["container_restart"] = _container_restart(take(task, "container_restart"))
+
+
+def _container_restart(restart: int) -> str:
+    return keyword_for(RESTARTS, restart) if restart else ""
 
 
 def _dependency(item: Dependency | ContainerDependency) -> dict[str, Any]:

@@ -258,7 +258,8 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
         "ContainerSpec": "extra_hosts",
         "DnsOptions": "servers search options",
         "HostOptions": "domain",
-        "PodOptions": "subdomain hostname_is_fqdn",
+        "PodOptions": "subdomain hostname_is_fqdn is_strict",
+        "StackSpec": "inactive_names",
         "LoadBalancerSpec": "external_name",
         "Redirect": "regex replacement",
     },
@@ -266,7 +267,7 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
         "ServiceSpec": "annotations",
         "LoadBalancerSpec": "labels annotations",
         "StackSpec": "fail_on source built_images colocate pausing share_paths_with silence "
-        "resolve_image",
+        "resolve_image entry_points",
         "CronJobSpec": "labels",
         "RouteSpec": "labels",
         "NetworkPolicySpec": "labels",
@@ -275,6 +276,7 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
     "Lets the caller take a risk with what it may change in any case.": {
         **dict.fromkeys(
             (
+                "AddUserRequest",
                 "ApplyObjectsRequest",
                 "CreateLoadBalancerRequest",
                 "CreateServiceRequest",

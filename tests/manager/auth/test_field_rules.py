@@ -78,7 +78,8 @@ def test_a_new_field_deep_in_a_spec_is_reported():
 
 def test_every_kind_of_object_in_a_stack_is_checked():
     kinds = {field.name for field in StackSpec.DESCRIPTOR.fields if field.message_type}
-    assert kinds - set(TABLES) == {"accept", "backup", "labels", "roles", "role_bindings"}
+    settings = {"accept", "backup", "entry_points", "labels"}
+    assert kinds - set(TABLES) == {*settings, "roles", "role_bindings"}
 
 
 def test_no_handler_opens_a_transaction_that_skips_admission():

@@ -22,7 +22,7 @@ EARLIER_DATA_WITHHELD = risk(
 LEFTOVERS_GET_MEMBER = risk(
     "LeftoversGetMember",
     "the first member of {object} gets what its removed stack has left: {data_text}",
-    "to keep that from it, first run: swarmpy delete namespace {object}",
+    "only `swarmpy user add` can accept that; to prevent it, first run: {command_text}",
     code="LessProtection",
 )
 EARLIER_VOLUME_UNUSED = warning(

@@ -73,6 +73,7 @@ PRIVATE_ROUTE_CLOSED = risk(
     "RouteClosed",
     "route {object} is removed: {reason_text}",
     meaning="A route is no longer served, because its restriction cannot be enforced.",
+    code="ServiceRemoved",
 )
 BINDING_LOST = risk(
     "BindingLost",

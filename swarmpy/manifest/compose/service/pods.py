@@ -30,6 +30,7 @@ from swarmpy.pb.specs_pb2 import (
     CONTAINER_RESTART_NEVER,
     CONTAINER_RESTART_ON_FAILURE,
     CONTAINER_RESTART_UNSPECIFIED,
+    ContainerRestart,
     ContainerSpec,
     ServiceSpec,
 )
@@ -71,14 +72,17 @@ def read_pod(section: Reader, spec: ServiceSpec, read_container: ReadContainer) 
             container = read_container(name, reader)
             _read_probes_and_hooks(reader, container)
             _read_resources(reader, container)
+            container.restart = _read_restart(reader)
             add_container_dependencies(spec, name, read_depends_on(reader))
             if engine_name := read_container_name(reader):
                 spec.engine_names[name] = engine_name
             reader.done(REFUSED)
             target.append(container)
-    task.container_restart = section.choice(
-        "container_restart", RESTARTS, CONTAINER_RESTART_UNSPECIFIED
-    )
+    task.container_restart = _read_restart(section)
+
+
+def _read_restart(section: Reader) -> ContainerRestart.ValueType:
+    return section.choice("container_restart", RESTARTS, CONTAINER_RESTART_UNSPECIFIED)
 
 
 def _read_probes_and_hooks(section: Reader, container: ContainerSpec) -> None:
