@@ -96,6 +96,7 @@ EXPECTED = {
     ),
     **rows(CLUSTER, "MoveVolume FailoverVolume CancelVolumeMove", named("volume", "db")),
     **rows(CLUSTER, "CreateAccountToken", lambda ns: {"namespace": ns, "account": "admin"}),
+    **rows(CLUSTER, "HandOverData", lambda ns: {"stack": ns}),
     **rows(CLUSTER, "CheckToken"),
     **rows(
         "admin", "CheckSubjectAccess", lambda ns: {"local": True, "question": {"namespace": ns}}

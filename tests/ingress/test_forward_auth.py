@@ -243,3 +243,20 @@ def test_a_slow_lookup_delays_no_other_route_and_a_failed_one_admits_nothing(mon
         may_fail.set()
         assert status_of(waiting.recv(1000)) == 503
         assert len(web.requests) == 1
+
+
+@pytest.mark.parametrize(
+    "identity",
+    [
+        "forward_auth: {address: 'http://auth/', response_headers: [Remote-User, Authorization]}",
+        "trusted_headers: [Remote-User, Authorization]",
+    ],
+    ids=["login", "proxy"],
+)
+def test_the_other_routes_of_a_service_remove_its_identity_headers(identity):
+    with protected(route=f"[{{path: /admin, {identity}}}, {{path: /}}]") as (worker, web, _):
+        sent = ("Remote-User: boss", "remote_user: boss", "Authorization: own", COOKIE)
+        assert status_of(worker.send(get("/open", *sent))) == 200
+        seen = web.requests[-1]
+        assert "boss" not in dict(seen.headers).values()
+        assert (seen.header("authorization"), seen.header("cookie")) == (["own"], ["session=good"])

@@ -27,6 +27,7 @@ ROUTES = f"""[
     {{path: /plain, replace_prefix: /public}},
     {{path: '/a%7Cb{{', allow: 192.0.2.1}},
     {{path: '/re%7C[0-9]+', path_match: regex, allow: 192.0.2.1}},
+    {{path: /metrics, path_match: exact, allow: 192.0.2.1}},
     {{path: /über, replace_prefix: /over}},
 ]"""
 
@@ -44,6 +45,8 @@ def site():
         ("/img/%7euser/a%2Fb/./c/../d", None),
         ("//img/a", None),
         ("/projects/a%2Fb", None),
+        ("/Admins/", None),
+        ("/metrics/help", None),
         ("/a//b/%7e/../c", "/a/b/c"),
         ("/img/../a//b", "/a/b"),
         ("/strip/https://a.example/%41", "/https://a.example/%41"),
@@ -100,6 +103,13 @@ def test_the_upstream_gets_the_path(site, received, forwarded):
         ("/a%7cb%7B/c", 403),
         ("/re|1", 403),
         ("/re%7c1", 403),
+        ("/Admin/", 400),
+        ("/%41DMIN/users", 400),
+        ("/img/Private", 400),
+        ("/a/..%2fAdmin", 400),
+        ("/metrics/", 400),
+        ("/Metrics", 400),
+        ("/RE|1/", 400),
     ],
 )
 def test_no_spelling_bypasses_a_restriction_or_a_prefix(site, path, status):
@@ -127,11 +137,13 @@ SERVERS = {
     "IIS": lambda path: _resolved(unquote(path).replace("\\", "/")),
     "Tomcat": lambda path: _resolved(unquote(re.sub(";[^/]*", "", path))),
     "Node's URL": _as_relative_url,
+    "Express": lambda path: path.lower().removesuffix("/"),
+    "ASP.NET": lambda path: _resolved(unquote(path).replace("\\", "/")).lower(),
 }
 """Models of how servers find the resource of a path."""
-RESTRICTED = re.compile(r"/(admin|img/private|a(\||%7C)b\{)(/|$)")
+RESTRICTED = re.compile(r"/(admin|img/private|a(\||%7[Cc])b\{)(/|$)|/metrics$")
 WORDS = ["admin", "%61dmin", "%%361dmin", "img", "private", "a|b{", "a%7cb%7B", "x", "", "."]
-WORDS += ["..", "%2e%2E", ".%%32e"]
+WORDS += ["..", "%2e%2E", ".%%32e", "Admin", "%41dmin", "PRIVATE", "metrics", "Metrics"]
 SEPARATORS = st.sampled_from(["/", "/", "/", "\\", "%2f", "%5C", ";", ";/", "#", "#/", "//"])
 PRINTABLE = st.sampled_from([chr(code) for code in range(33, 127) if chr(code) != "?"])
 PATHS = st.lists(st.tuples(st.sampled_from(WORDS), SEPARATORS | PRINTABLE), max_size=4).map(
@@ -144,6 +156,8 @@ PATHS = st.lists(st.tuples(st.sampled_from(WORDS), SEPARATORS | PRINTABLE), max_
 @given(start=PATHS, end=st.sampled_from(WORDS))
 @example(start="/x\\..\\", end="admin")
 @example(start="/img/private;/", end="x")
+@example(start="/metrics/", end="")
+@example(start="/x\\..\\", end="Admin")
 def test_no_server_finds_a_restricted_resource_in_a_forwarded_path(site, start, end):
     worker, web = site
     if status_of(worker.send(get(start + end))) == 200:

@@ -51,8 +51,8 @@ def test_every_key_is_an_option(tmp_path: Path) -> None:
     assert argv[:3] == ["docker", "build", "--tag=shop-web"]
     assert sorted(argv[3:-1]) == [
         "--add-host=db:10.0.0.1",
-        "--build-arg=TOKEN=t",
-        "--build-arg=VERSION=2",
+        "--build-arg=TOKEN",
+        "--build-arg=VERSION",
         f"--file={tmp_path}/web/Dockerfile.prod",
         "--no-cache",
         "--tag=shop:extra",

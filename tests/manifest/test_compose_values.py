@@ -142,3 +142,15 @@ def test_control_characters_are_escaped_in_errors(keys: str, tmp_path: Path) -> 
         load(tmp_path, keys)
     lines = caught.value.message.split("\n")
     assert all(line.isprintable() and line.startswith(str(tmp_path)) for line in lines)
+
+
+@pytest.mark.parametrize(
+    "lines",
+    ["KEY=hush${hush", "KEY=${hush hush}", "KEY=hush${}", "KEY=one\nhush/hush+\n", 'KEY="hush'],
+)
+def test_an_error_in_an_env_file_names_the_variable_and_not_its_value(tmp_path, lines):
+    (tmp_path / ".env").write_text(lines)
+    (file := tmp_path / "compose.yaml").write_text("services: {web: {image: i}}")
+    with pytest.raises(InvalidManifest, match=r"\.env:\d.*KEY") as raised:
+        load_stack([file], name="shop", environment={})
+    assert "hush" not in str(raised.value)

@@ -61,14 +61,6 @@ def test_an_invalid_forward_auth_fails_the_deployment(value, message):
         load(FILE.format(ingress=f"{{forward_auth: {value}}}"))
 
 
-def test_an_open_route_to_a_service_that_trusts_identity_headers_causes_a_warning():
-    admin = "{path: /admin, forward_auth: {address: 'http://auth/', response_headers: Remote-User}}"
-    (warning,) = load(FILE.format(ingress=f"[{admin}, {{path: /}}]")).warnings
-    assert "lets clients send Remote-User" in warning
-    cleared = "{path: /, request_headers: {remote-user: ''}}"
-    assert not load(FILE.format(ingress=f"[{admin}, {cleared}]")).warnings
-
-
 @pytest.mark.parametrize("restriction", ["forward_auth: 'http://a/'", "allow: 10.0.0.0/8"])
 def test_a_restriction_is_not_lost_when_weighted_routes_are_merged(restriction):
     text = f"""
@@ -134,14 +126,6 @@ def test_trusted_headers_are_merged_and_survive_an_export():
 def test_an_invalid_trusted_header_is_refused(names, message):
     with pytest.raises(InvalidManifest, match=f"trusted_headers.*{message}"):
         load(FILE.format(ingress=f"{{trusted_headers: [{names}]}}"))
-
-
-def test_a_route_that_lets_any_client_send_a_trusted_header_causes_a_warning():
-    admin = "{path: /admin, trusted_headers: [Remote-User, X-Forwarded-User]}"
-    (warning,) = load(FILE.format(ingress=f"[{admin}, {{path: /}}]")).warnings
-    assert "lets clients send Remote-User, which" in warning
-    listed = "{path: /, trusted_headers: remote-user}"
-    assert not load(FILE.format(ingress=f"[{admin}, {listed}]")).warnings
 
 
 def test_the_earlier_default_limits_can_be_set_and_survive_an_export():

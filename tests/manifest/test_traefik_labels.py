@@ -49,7 +49,7 @@ def test_chain_rewrite_and_body_limit_are_applied(load: Load) -> None:
         ([USE, f"{M}buffering.memRequestBodyBytes=1"], "bodies are streamed"),
         ([USE, f"{M}headers.accessControlMaxAge=1"], "accesscontrolmaxage has no effect"),
         ([f"{M}addprefix.prefix=/a"], "is not used in this file"),
-        (["http.routers.r.entrypoints=metrics"], "not on metrics"),
+        (["http.routers.r.entrypoints=web,metrics"], "not on metrics"),
         (["http.routers.r.entrypoints=websecure"], "the cluster CA signs"),
         (["http.routers.r.priority=2000000000"], "using 1000000"),
         (["http.routers.r.tls.domains[0].main=a"], "main has no effect"),
@@ -201,3 +201,38 @@ def test_only_a_label_that_prevents_a_route_has_that_code(
     load: Load, label: str, codes: list[str]
 ) -> None:
     assert [finding.code for finding in load(compose(RULE, label)).findings] == codes
+
+
+@pytest.mark.parametrize(
+    "labels",
+    [
+        ["http.routers.r.entrypoints=internal"],
+        ["http.routers.r.entrypoints=vpn,web-internal"],
+        ["constraint-label=traefik-internal"],
+        [
+            "http.services.s.loadbalancer.server.scheme=https",
+            "http.services.s.loadbalancer.serverstransport=company-ca@file",
+        ],
+    ],
+    ids=["entry point", "entry points", "constraint", "transport"],
+)
+def test_a_router_that_may_be_private_is_left_out(load: Load, labels: list[str]) -> None:
+    loaded = load(compose(RULE, *labels))
+    assert not [route for route in loaded.spec.routes if route.backends]
+    assert loaded.warnings
+    assert loaded.spec.services
+
+
+@pytest.mark.parametrize(
+    ("name", "setting", "scheme"),
+    [
+        ("web-secure", "", "https"),
+        ("webSecure", "", "https"),
+        ("public-http", "", "http"),
+        ("edge", "x-swarmpy: {entry_points: {Edge: http}}", "http"),
+    ],
+)
+def test_a_public_entry_point_is_served(load: Load, name: str, setting: str, scheme: str) -> None:
+    text = compose(RULE, f"http.routers.r.entrypoints={name}") + setting
+    (route,) = load(text).spec.routes
+    assert (bool(route.backends), route.HasField("tls")) == (True, scheme == "https")

@@ -18,6 +18,7 @@ from swarmpy.pb.binds_pb2 import FileTree, FileTreeEntry, NewPath, PathState
 from swarmpy.pb.objects_pb2 import Secret
 from swarmpy.pb.specs_pb2 import ContainerSpec, SecretSpec
 from swarmpy.pb.types_pb2 import FileReference
+from swarmpy.runtime.id_mapping import IdMapping
 from swarmpy.runtime.storage import host_paths
 from swarmpy.runtime.storage.host_paths import create_path, path_state
 from swarmpy.runtime.task_files import SHARED_MEMORY, write_files
@@ -180,3 +181,11 @@ def test_which_sources_a_task_may_mount(shop, name, refused):
     for is_confined in (False, True):
         with pytest.raises(TaskRefused) if is_confined in refused else nullcontext():
             host_paths.check_source(f"{shop}/data/{name}", is_confined=is_confined)
+
+
+@pytest.mark.parametrize("gid", [0, os.getegid() or 100_000], ids=["root", "remapped root"])
+def test_only_a_containers_root_can_enter_the_directory_of_the_projects(shop, gid):
+    host_paths.close_projects(IdMapping(gids=((gid, 65536),)))
+    found = shop.parent.stat()
+    assert found.st_mode & 0o777 == (0o710 if gid else 0o700)
+    assert not gid or found.st_gid == gid

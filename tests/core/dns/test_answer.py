@@ -11,6 +11,7 @@ from swarmpy.core.dns.records import (
     AddressRecord,
     Answer,
     ClientScope,
+    ClientTask,
     PointerRecord,
     ServiceRecord,
 )
@@ -324,3 +325,23 @@ def test_external_names_are_aliases(target: str, expected: Answer) -> None:
     alias.balancer.SetInParent()
     alias.external_name = target
     assert answer(Zone([*SERVICES, alias]), SHOP, "alias", "A") == expected
+
+
+def asked_by_blog(name: str, **rules) -> Answer | None:
+    client = service("blog_app", "blog", {"front": 210}, [60])
+    client.MergeFrom(ServiceEndpoints(**rules))
+    scope = ClientScope(("front",), "blog", task=ClientTask(client.id, client.members[0]))
+    return answer(Zone((*SERVICES, client)), scope, name, "A")
+
+
+@pytest.mark.parametrize(
+    "rules",
+    [{"own_names": ["db", "lone", "web"]}, {"has_only_own_names": True}],
+    ids=["file", "pod"],
+)
+def test_a_stacks_own_name_never_resolves_to_another_stack(rules) -> None:
+    assert asked_by_blog("db") == DB_TASKS
+    for name in ("db", "tasks.db", "lone"):
+        assert asked_by_blog(name, **rules) in {FORWARDED, NXDOMAIN}
+    assert asked_by_blog("web", **rules) == a("10.1.0.202")
+    assert asked_by_blog("db.shop", **rules) == asked_by_blog("shop_db", **rules) == DB_TASKS

@@ -1,5 +1,7 @@
 """Nodes that advertise IPv6 addresses. h1 listens on all addresses, and h2 only on its own."""
 
+import sys
+
 import pytest
 
 from tests.e2e.cluster import Cluster, until
@@ -20,10 +22,27 @@ services:
     ports: ["8082:80"]
     deploy: {placement: {constraints: [node.hostname == h2]}}
 """
+WATCH = """
+import contextlib, socket, sys, urllib.request
+link = socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(3))
+link.bind(("eth0", 0))
+urllib.request.build_opener(urllib.request.ProxyHandler({})).open(sys.argv[1], timeout=5).read()
+link.setblocking(False)
+seen = b""
+with contextlib.suppress(BlockingIOError):
+    while True:
+        seen += link.recv(65535)
+print(b"?private" in seen)
+"""
 
 
 def answers(client, address, port):
     return client.exec("curl", "-gsf", "-m", "2", f"http://{address}:{port}/", check=False)
+
+
+def seen_in_clear(host, address, port):
+    """Return whether a request of a host is visible on its own link."""
+    return "True" in host.exec(sys.executable, "-c", WATCH, f"http://{address}:{port}/?private")
 
 
 def test_published_ports_and_vips_answer(make_hosts, tmp_path):
@@ -53,6 +72,9 @@ def test_published_ports_and_vips_answer(make_hosts, tmp_path):
     for client, address in entries:
         for port in (8081, 8082):
             until(lambda: answers(client, address, port), WAIT_S, f"{address}:{port}")  # noqa: B023
+    until(lambda: not seen_in_clear(first, f"[{ADDRESSES[0]}]", 8082), WAIT_S, "encryption")
+    assert seen_in_clear(first, f"[{ADDRESSES[1]}]", 8082), "a client's own request is visible"
+    assert "clear text" not in cluster.swarmpy(first, "doctor", check=False).stdout
     assert not answers(first, second.address, 8082), "h2 publishes only on its listen address"
     for host, source, target in ((first, "one", "two"), (second, "two", "one")):
         container = host.docker("ps", "-q", "-f", f"name=t_{source}.").split()[0]

@@ -6,6 +6,7 @@ from swarmpy.core.auth.pod_security import ENFORCE_LABEL, LABEL_PREFIX, WARN_LAB
 from swarmpy.core.findings.finding import uncoded
 from swarmpy.core.orchestrator.task_factory import new_task, successor
 from swarmpy.errors import InvalidInput, PermissionDenied
+from swarmpy.manager.auth.default_level import set_default_level
 from swarmpy.pb.specs_pb2 import ClusterSpec, StackSpec
 from swarmpy.rpc import call_warnings
 from tests.manager.auth.test_references import cron_job, service, volume, workload
@@ -37,7 +38,14 @@ def label(swarm, level, key=ENFORCE_LABEL):
     return swarm.admin.apply_objects(namespace("a", {key: level}))
 
 
-async def test_without_a_label_or_default_everything_is_admitted(swarm):
+async def test_baseline_is_the_default_for_accounts(swarm):
+    with pytest.raises(PermissionDenied, match='violates PodSecurity "baseline:latest"'):
+        await swarm.ed.apply_objects(workload(**PRIVILEGED))
+    await swarm.admin.apply_objects(workload(**PRIVILEGED))
+
+
+async def test_with_the_default_privileged_everything_is_admitted(swarm):
+    await swarm.admin.update_cluster(ClusterSpec(default_pod_security="privileged"))
     assert await warnings_of(swarm.ed.apply_objects(workload(**PRIVILEGED))) == []
     assert swarm.service("a_x").pod_security == ""
 
@@ -162,3 +170,27 @@ async def test_an_administrator_who_drops_the_enforce_label_is_warned(swarm):
     await label(swarm, "baseline")
     [warning] = await warnings_of(swarm.admin.apply_objects(namespace("a", {})))
     assert f"{ENFORCE_LABEL}=baseline is removed" in warning
+
+
+async def test_the_upgrade_labels_only_a_namespace_whose_account_needs_more(swarm):
+    await swarm.admin.update_cluster(ClusterSpec(default_pod_security="privileged"))
+    await swarm.ed.apply_objects(workload(**PRIVILEGED))
+    await swarm.admin.apply_objects(stack("b", services=[service("b_x", **PRIVILEGED)]))
+    async with swarm.store.update() as tx:
+        with tx.clusters.edit(tx.view.cluster.id) as cluster:
+            cluster.spec.default_pod_security = ""
+
+    await set_default_level(swarm.managers.managers["m1"]._ctx)
+
+    def levels():
+        return {row.name: row.labels.get(ENFORCE_LABEL) for row in swarm.store.view.stacks}
+
+    async def reported():
+        problems = (await swarm.admin.health()).problems
+        return [one.object_name for one in problems if one.reason == "NamespacePrivileged"]
+
+    assert swarm.store.view.cluster.spec.default_pod_security == "baseline"
+    assert (levels(), await reported()) == ({"a": "privileged", "b": None}, ["a"])
+    await swarm.ed.apply_objects(workload(image="next", **PRIVILEGED))
+    await swarm.admin.add_user("ann", namespace="a", role="edit")
+    assert (levels()["a"], await reported()) == ("baseline", [])

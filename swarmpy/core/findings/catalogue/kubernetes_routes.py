@@ -35,15 +35,15 @@ INGRESS_LACKS_OBJECT = warning(
     "Ingress {object} needs the {kind} {name}, which does not exist",
     "create it, or correct the name",
 )
-_DROP = "remove it if that is safe; a NetworkPolicy can restrict clients"
+_DROP = "remove that if it is safe; to restrict the clients of a Service, use a NetworkPolicy"
 RESTRICTION_BLOCKS = warning(
     "RestrictionBlocks",
-    "{kind} {object} {effect_text}, because {fields} is a restriction that is not supported",
+    "{kind} {object} {effect_text}, because SwarmPy cannot enforce {fields}",
     _DROP,
     meaning="A pod, a published port or a claim waits, because its restriction cannot be enforced.",
 )
 RESTRICTION_NOT_ENFORCED = warning(
     "RestrictionNotEnforced",
-    "{kind} {object} is in use without {fields}, a restriction that is not supported",
+    "{kind} {object} is in use, although SwarmPy cannot enforce {fields}",
     _DROP,
 )
