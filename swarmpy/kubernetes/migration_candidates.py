@@ -8,6 +8,7 @@ from typing import Any, Final
 
 from swarmpy.core.auth.users import is_of_user
 from swarmpy.core.model.kubernetes.claims import is_retained
+from swarmpy.core.model.service import STACK_LABEL
 from swarmpy.core.model.volumes import data_kind, is_derived
 from swarmpy.core.network.kubernetes_service import SHARED_NETWORKS
 from swarmpy.core.routes.route_parts import is_further_part
@@ -36,7 +37,6 @@ KINDS_OF_TABLE: Final[Mapping[str, tuple[str, ...]]] = {
 
 Secrets are not migrated, because their values were written on the promise of being write-only.
 """
-DOCKER_STACK_LABEL: Final = "com.docker.stack.namespace"
 """The Docker API creates objects with this label through ApplyObjects too."""
 
 
@@ -68,7 +68,7 @@ def _applied_rows(view: View, table: str, stack_id: str) -> list[Any]:
         name = name_of(row)
         if getattr(row, "removing", False) or name in deployed or is_further_part(name, deployed):
             return False
-        is_from_docker = DOCKER_STACK_LABEL in getattr(row.spec, "labels", ())
+        is_from_docker = STACK_LABEL in getattr(row.spec, "labels", ())
         if is_from_docker or (stack is not None and not name.startswith(f"{stack.name}_")):
             return False
         if table == "volumes":  # a stack's volumes outlive the revisions that defined them

@@ -4,7 +4,7 @@ import io
 
 import pytest
 
-from swarmpy.core.storage.backups.snapshots import volume_tags
+from swarmpy.core.storage.backups.snapshots import NAMESPACE_ID_TAG, volume_tags
 from swarmpy.errors import InvalidInput, NotFound, PermissionDenied
 from swarmpy.manager.brokers.storage import StorageBroker
 from swarmpy.pb.backups_pb2 import Repository
@@ -35,6 +35,7 @@ async def back_up(swarm, namespace, tagged_as):
     repository, volume = view.repositories.get("backups"), view.volumes.resolve(f"{namespace}_db")
     tags = volume_tags(view.cluster.id, repository, tagged_as, volume)
     tags["volume-id"] = f"earlier-volume-of-{tagged_as}"
+    tags[NAMESPACE_ID_TAG] = view.stacks.resolve(tagged_as).id
     saved = await swarm.backup_engine.backup_stream(repository.access, "file", content, tags, 1000)
     return saved.snapshot_id
 

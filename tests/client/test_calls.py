@@ -474,13 +474,14 @@ async def test_restore_points(client: Client, swarm: ServedSwarm) -> None:
         await anext(client.follow_stack_restore("shop", started.id))
 
 
-@calls("DeployStack ListStacks ListStackRevisions GetStack RemoveStack")
+@calls("DeployStack ListStacks ListStackRevisions GetStack HandOverData RemoveStack")
 async def test_stacks(client: Client) -> None:
     response = await client.deploy(StackSpec(name="shop", services=[web("shop_web")]))
     assert [(item.name, item.action) for item in response.changes] == [("shop_web", "created")]
     assert [item.tasks_running for item in await client.stacks()] == [2]
     assert [item.number for item in await client.stack_revisions("shop")] == [1]
     assert len((await client.stack("shop")).tasks) == 2
+    assert not (await client.hand_over_data("shop")).volumes
     await client.remove_stack("shop")
     assert await client.stacks() == []
 

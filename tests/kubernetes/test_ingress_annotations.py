@@ -12,6 +12,7 @@ from swarmpy.errors import InvalidManifest
 from swarmpy.kubernetes.decode.ingress_annotations import NGINX
 from swarmpy.kubernetes.decode.load import load_objects
 from swarmpy.kubernetes.decode.restrictions import may_restrict_access
+from swarmpy.kubernetes.decode.stored import decode_object
 from swarmpy.kubernetes.encode.cluster import ClusterView
 from swarmpy.kubernetes.encode.ingress import ingresses
 from swarmpy.pb.http_pb2 import RouteSpec
@@ -92,8 +93,8 @@ def test_auth_url_becomes_forward_authentication(url: str, service: str) -> None
 
 
 def test_an_ingress_is_not_served_with_a_part_of_its_authentication() -> None:
-    with pytest.raises(InvalidManifest, match="can restrict access"):
-        routes_of(protected(url="http://sso/auth", snippet="proxy_set_header X-Group admins;"))
+    text = protected(url="http://sso/auth", snippet="proxy_set_header X-Group admins;")
+    assert "nginx.ingress.kubernetes.io/auth-snippet" in decode_object(json.loads(text)).unenforced
 
 
 TRAEFIK = "traefik.ingress.kubernetes.io/"

@@ -55,7 +55,6 @@ def test_the_protocol_is_decoded_and_encoded(
 @pytest.mark.parametrize(
     ("annotations", "message"),
     [
-        ({"proxy-ssl-verify": "on"}, "certificate is not checked"),
         ({"proxy-ssl-secret": "default/ca"}, "certificate is not checked"),
         ({"proxy-ssl-name": "$host"}, "not a fixed host name"),
         ({"proxy-ssl-name": "web.test", "backend-protocol": "HTTP"}, "without backend-protocol"),

@@ -178,8 +178,8 @@ def test_traefik_labels_select_https(labels):
     assert_survives_an_export(loaded.spec)
 
 
-def test_a_servers_transport_only_warns():
-    labels = f"{BALANCER}server.scheme=https", f"{BALANCER}serversTransport=private@file"
+def test_a_servers_transport_that_skips_the_check_only_warns():
+    labels = f"{BALANCER}server.scheme=https", f"{BALANCER}serversTransport=skip-verify@file"
     loaded = load_text(compose(RULE, *labels))
     assert tls_of(loaded.spec.routes[0].backends[0]) == BackendTls()
     (warning,) = loaded.warnings

@@ -188,8 +188,8 @@ def test_spec_validation_errors_are_reported_in_full(load: Load) -> None:
 def test_harmless_keys_are_warned_about(load: Load) -> None:
     loaded = load("version: '3'\nservices: {web: {image: x, expose: [80], x-mine: 1}}")
     assert [warning.split(": ")[0].split(" ")[1] for warning in loaded.warnings] == [
-        "version",
         "services.web.expose",
+        "version",
     ]
 
 

@@ -25,6 +25,7 @@ def load(top: str = "", name: str = "shop", /, **services: str) -> LoadedStack:
     text, missing = export_stack_file(loaded.spec)
     again = load_stack_text(text, name=name, deployed={}).spec
     again.source = loaded.spec.source
+    again.inactive_names.extend(loaded.spec.inactive_names)
     for container in containers(loaded).values():
         for field in ("limits", "reservations"):  # joining a pod leaves empty messages
             container.ClearField(field)

@@ -74,7 +74,7 @@ REFUSALS = [
     ("volumes: ['/{{ dir }}:/a']", "function dir is not available", "for literal braces"),
     ("env_file: latin.env", "is not UTF-8", "save its file as UTF-8"),
     ("user: !!python a", "is not supported", "remove it"),
-    ("env_file: nameless.env", "'=1'", "expected NAME=value"),
+    ("env_file: nameless.env", "nameless.env:1:1", "expected NAME=value"),
     ("env_file: quote.env", "after the closing quote", "quote the whole value"),
     ("x-swarmpy: {updat: {}}", "unknown key 'updat'", "did you mean 'update'"),
     ("x-cron: daily", "is 'daily'", "give the minute, hour"),

@@ -137,7 +137,9 @@ def recording(tmp_path_factory):
 
 def is_own(path):
     """Return whether a key is SwarmPy's. A pod's containers have standard keys again."""
-    path = re.sub(r".*containers\.a\.(?=(probes|hooks|resources)\b)", "x-swarmpy.", path)
+    path = re.sub(
+        r".*containers\.a\.(?=(container_restart|probes|hooks|resources)\b)", "x-swarmpy.", path
+    )
     return bool(re.search(r"(^|\.)x-|deploy\.schedule", re.sub(r".*containers\.a\.", "", path)))
 
 
@@ -186,6 +188,8 @@ def test_an_unknown_key_is_invalid_exactly_where_the_loader_refuses_it(tmp_path)
         if path[0] != "jobs" and path[-1] not in {0, NAME, "/a"} and is_own(dotted(path[:-1]))
     }
     for section in sections:
+        if section[-2:] in {("containers", NAME), ("init_containers", NAME)}:
+            continue  # it also has the standard keys of a service
         document = file_with((*section, "misspelled"), 1)
         is_refused = any("misspelled" in line for line in refusals(tmp_path, document))
         assert VALIDATOR.is_valid(document) != is_refused, section

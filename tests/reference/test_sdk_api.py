@@ -12,7 +12,7 @@ from swarmpy.pb.git_pb2 import GitSecrets
 from tests.reference.sdk_api import PAGE, page
 
 GUIDE = PAGE.with_name("sdk.md").read_text()
-ROWS = re.findall(r"^\| `stack (\w+)[^|]*\| `(\w+)(\(.*?\))`", GUIDE, re.MULTILINE)
+ROWS = re.findall(r"^\| `stack ([\w-]+)[^|]*\| `(\w+)(\(.*?\))`", GUIDE, re.MULTILINE)
 GROUP = typer.main.get_group(stack.app)
 COMMANDS = {name: GROUP.get_command(None, name) for name in GROUP.list_commands(None)}
 OFFLINE = {"config", "schema"}

@@ -68,7 +68,9 @@ def test_a_member_of_a_new_namespace_gets_none_of_the_earlier_data(simulate, mou
         assert "shop_db" not in await site.run("events", "--since", "1h", user="bob")
         await site.run("stack", "hand-over", "shop", user="bob", exit_code=1)
 
-        assert "EarlierDataWithheld" in await deploy(site, mount, user="bob", exit_code=6)
+        refusal = await deploy(site, mount, user="bob", exit_code=6)
+        assert "EarlierDataWithheld" in refusal
+        assert "-earlier-" not in refusal
         await deploy(site, mount, *ACCEPT, user="bob")
         await asyncio.sleep(15)
         assert not finds_the_first_data(site)

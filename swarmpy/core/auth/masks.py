@@ -11,8 +11,8 @@ from contextlib import suppress
 from functools import cache
 from typing import Any, Final
 
-from swarmpy.core.container.templates.template import STACK_LABEL
 from swarmpy.core.model.field_search import PACKAGE_PREFIX, names_in
+from swarmpy.core.model.service import STACK_LABEL
 
 MASK: Final = re.compile(r"<hidden:[\w.-]+(?:#\d+)?>")
 MASK_PREFIX: Final = b"<hidden:"

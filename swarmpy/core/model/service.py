@@ -47,6 +47,8 @@ from swarmpy.pb.types_pb2 import (
 
 NO_STACK = "default"
 """The namespace of services that belong to no stack."""
+STACK_LABEL = "com.docker.stack.namespace"
+"""The label in which Swarm stores the name of a service's stack."""
 
 REPLICATED = "replicated"
 GLOBAL = "global"

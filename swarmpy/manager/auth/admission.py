@@ -14,12 +14,12 @@ from typing import Any
 
 from swarmpy.core.auth.masks import MASK, MASK_PREFIX
 from swarmpy.core.auth.rbac import EVERYTHING, Authorizer, describe_request, remedy_for
-from swarmpy.core.container.templates.template import STACK_LABEL
 from swarmpy.core.findings.catalogue import admission
 from swarmpy.core.model.events import port_name
 from swarmpy.core.model.kubernetes.kubernetes_object import display_name
 from swarmpy.core.model.pod import all_containers
 from swarmpy.core.model.references import task_spec
+from swarmpy.core.model.service import STACK_LABEL
 from swarmpy.core.network.reserved_ports import HOST_DNS, port_claims
 from swarmpy.errors import InvalidInput, NotFound, PermissionDenied
 from swarmpy.manager.auth.leftovers import admit_first_members

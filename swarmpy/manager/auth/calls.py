@@ -69,10 +69,10 @@ def _visibility(ctx: ManagerContext, subject: Subject) -> Visibility:
 
 
 def _filtered(ctx: ManagerContext, subject: Subject, method: Method, rights: Authorizer) -> Handler:
-    async def respond(request: Any) -> Any:
+    async def respond(request: Any, *guards: Any) -> Any:
         if not method.streams_request:
             HiddenValues(ctx, rights).restore(request)
-        response = await method.handler(request)
+        response = await method.handler(request, *guards)
         if method.name in RESPONSE_FILTERS:
             RESPONSE_FILTERS[method.name](_visibility(ctx, subject), response)
         return HiddenValues(ctx, rights).hidden_from(response)

@@ -15,11 +15,10 @@ from google.protobuf.message import Message
 from swarmpy.core.auth.pod_security import host_features
 from swarmpy.core.auth.rbac import USE, USER_PREFIX
 from swarmpy.core.container.logins import best_login
-from swarmpy.core.container.templates.template import STACK_LABEL
 from swarmpy.core.model.binds import all_constraints
 from swarmpy.core.model.events import port_name
 from swarmpy.core.model.pod import all_containers
-from swarmpy.core.model.service import NO_STACK, rules_of
+from swarmpy.core.model.service import NO_STACK, STACK_LABEL, rules_of
 from swarmpy.core.network import kubernetes_service
 from swarmpy.core.network.balancer import has_labels
 from swarmpy.core.network.kubernetes_service import POD_NETWORK, SHARED_NETWORKS

@@ -4,7 +4,7 @@ from collections.abc import Iterable
 
 from swarmpy.core.container.logs.retention import log_owner
 from swarmpy.core.container.port_readiness import awaited_ports, inherited_readiness
-from swarmpy.core.container.templates.template import STACK_LABEL, may_use_service_labels
+from swarmpy.core.container.templates.template import may_use_service_labels
 from swarmpy.core.health.rule import initial_rule, policy_of
 from swarmpy.core.model.file_versions import following_references, newest_id, newest_of
 from swarmpy.core.model.kubernetes.pod_identity import (
@@ -16,7 +16,7 @@ from swarmpy.core.model.kubernetes.pod_identity import (
 )
 from swarmpy.core.model.pod import follows_kubernetes_rules
 from swarmpy.core.model.references import is_resolved_per_pod
-from swarmpy.core.model.service import NO_STACK, is_job, is_one_off, runs_to_completion
+from swarmpy.core.model.service import NO_STACK, STACK_LABEL, is_job, is_one_off, runs_to_completion
 from swarmpy.core.model.volumes import data_kind
 from swarmpy.core.routes.fallback_port import set_fallback_port
 from swarmpy.core.storage.anonymous import assign_volumes, required_volumes

@@ -8,8 +8,7 @@ a secret that a rollback may need. They can outlive every revision that named th
 from collections.abc import Collection, Mapping
 from typing import Any
 
-from swarmpy.core.container.templates.template import STACK_LABEL
-from swarmpy.core.model.service import is_one_off
+from swarmpy.core.model.service import STACK_LABEL, is_one_off
 from swarmpy.core.model.volumes import data_kind, mounted_volumes
 from swarmpy.core.stack.objects import NOUNS
 from swarmpy.manager.auth.namespaces import name_of

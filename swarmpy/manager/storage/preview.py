@@ -46,6 +46,7 @@ from swarmpy.core.storage.volumes.options import ignored_options, option_differe
 from swarmpy.core.storage.volumes.reattach import owner_id
 from swarmpy.core.storage.volumes.relocation import delays_update, joins
 from swarmpy.errors import WrongState
+from swarmpy.manager.auth.namespaces import earlier_namespace
 from swarmpy.manager.queries.volumes import volume_finder, with_free_engine_name
 from swarmpy.manager.storage.binds import may_use_host_paths
 from swarmpy.manager.storage.locator import binding_state, path_state, ties_host_paths, workload
@@ -364,8 +365,10 @@ class Preview:
                 is_own = self._stack in {row.anonymous.stack, row.host_path.stack}
             else:
                 is_orphan = row.stack_id and row.stack_id not in view.stacks
+                is_set_aside = row.origin_stack == earlier_namespace(self._stack)
                 is_own = row.stack_id in self._stack_ids or (
-                    bool(is_orphan) and row.spec.name.startswith(f"{self._stack}_")
+                    bool(is_orphan and not is_set_aside)
+                    and row.spec.name.startswith(f"{self._stack}_")
                 )
             is_used = is_own and self._has_other_users(row)
             is_other_kind = is_slot_volume(row) or row.standalone or row.HasField("claim")

@@ -13,8 +13,8 @@ from dataclasses import dataclass
 from functools import cached_property, partial
 from itertools import product
 
-from swarmpy.core.container.templates.template import STACK_LABEL
 from swarmpy.core.findings.catalogue.manifest import TRAEFIK_ROUTER_OMITTED
+from swarmpy.core.model.service import STACK_LABEL
 from swarmpy.core.routes.filter import restrictions
 from swarmpy.core.routes.other_proxies.private_routers import private_routers, scheme_of
 from swarmpy.core.validation.errors import ErrorList

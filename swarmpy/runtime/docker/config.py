@@ -13,10 +13,10 @@ from typing import Any
 
 from swarmpy.core.container.devices import parse_device
 from swarmpy.core.container.step import stop_grace_period_s
-from swarmpy.core.container.templates.template import STACK_LABEL
 from swarmpy.core.model.pod import mount_path
 from swarmpy.core.model.protocol import format_protocol
 from swarmpy.core.model.requests import limits_of
+from swarmpy.core.model.service import STACK_LABEL
 from swarmpy.core.network.attachments import is_attachment
 from swarmpy.core.routes.fallback_port import DEFAULT_PORT
 from swarmpy.errors import TaskRefused

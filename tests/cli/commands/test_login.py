@@ -94,7 +94,7 @@ def test_sso_set_prints_what_to_register_and_how_to_log_in(run, swarm, monkeypat
     )
     assert "http://localhost:8250/callback" in result.stdout
     assert f"--ca-digest sha256:{AUTHORITY.digest}" in result.stdout
-    assert "--default-pod-security baseline" in result.stderr
+    assert "--group=oidc:GROUP" in result.stderr
     shown = run("sso", "show", "--format", "json").stdout
     assert json.loads(shown)["issuer"] == "https://id.example"
     assert "canary" not in shown + result.output

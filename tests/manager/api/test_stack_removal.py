@@ -2,7 +2,7 @@
 
 import pytest
 
-from swarmpy.core.container.templates.template import STACK_LABEL
+from swarmpy.core.model.service import STACK_LABEL
 from swarmpy.manager.api.stack.stacks import Stacks
 from swarmpy.pb.control_pb2 import RemoveStackRequest
 from swarmpy.pb.objects_pb2 import KubernetesObject

@@ -167,7 +167,7 @@ async def test_a_cdi_kind_needs_a_grant_unless_the_workload_already_has_it():
 
     disk = request("cdi", "vendor.test/disk=all")
     async with tenants() as swarm:
-        await swarm.ed.apply_objects(workload(**disk))
+        await swarm.admin.apply_objects(workload(**disk))
         await label(swarm, BASELINE)
         await swarm.ed.apply_objects(workload(image="hello:2", **disk))
         await swarm.ed.deploy(compose("nvidia.com/gpu=all"))

@@ -23,7 +23,9 @@ BIND = {"name": "a_root", "options": {"type": "none", "o": "bind", "device": "/"
 
 @pytest.fixture
 async def swarm():
+    """A swarm whose default level admits everything."""
     async with tenants() as fixture:
+        await fixture.admin.update_cluster(ClusterSpec(default_pod_security="privileged"))
         yield fixture
 
 
@@ -38,14 +40,14 @@ def label(swarm, level, key=ENFORCE_LABEL):
     return swarm.admin.apply_objects(namespace("a", {key: level}))
 
 
-async def test_baseline_is_the_default_for_accounts(swarm):
-    with pytest.raises(PermissionDenied, match='violates PodSecurity "baseline:latest"'):
-        await swarm.ed.apply_objects(workload(**PRIVILEGED))
-    await swarm.admin.apply_objects(workload(**PRIVILEGED))
+async def test_baseline_is_the_default_for_accounts():
+    async with tenants() as swarm:
+        with pytest.raises(PermissionDenied, match='violates PodSecurity "baseline:latest"'):
+            await swarm.ed.apply_objects(workload(**PRIVILEGED))
+        await swarm.admin.apply_objects(workload(**PRIVILEGED))
 
 
 async def test_with_the_default_privileged_everything_is_admitted(swarm):
-    await swarm.admin.update_cluster(ClusterSpec(default_pod_security="privileged"))
     assert await warnings_of(swarm.ed.apply_objects(workload(**PRIVILEGED))) == []
     assert swarm.service("a_x").pod_security == ""
 
@@ -173,7 +175,6 @@ async def test_an_administrator_who_drops_the_enforce_label_is_warned(swarm):
 
 
 async def test_the_upgrade_labels_only_a_namespace_whose_account_needs_more(swarm):
-    await swarm.admin.update_cluster(ClusterSpec(default_pod_security="privileged"))
     await swarm.ed.apply_objects(workload(**PRIVILEGED))
     await swarm.admin.apply_objects(stack("b", services=[service("b_x", **PRIVILEGED)]))
     async with swarm.store.update() as tx:

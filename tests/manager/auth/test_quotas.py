@@ -4,8 +4,8 @@ import random
 
 import pytest
 
-from swarmpy.core.container.templates.template import STACK_LABEL
 from swarmpy.core.model.actions import CreateRun, RecordEvent
+from swarmpy.core.model.service import STACK_LABEL
 from swarmpy.core.orchestrator.task_factory import is_current, new_task
 from swarmpy.core.status.cron_job import cron_job_status
 from swarmpy.daemon.clock import SystemClock

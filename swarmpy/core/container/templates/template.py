@@ -95,8 +95,6 @@ FIELDS = (
 )
 LABEL_PREFIX = ".Service.Labels."
 """Precedes the key of each service label in a template context."""
-STACK_LABEL = "com.docker.stack.namespace"
-"""The label in which Swarm stores the name of a service's stack."""
 FUNCTIONS = ("config", "env", "secret")
 """The additional functions of configs and secrets."""
 _OWN_FIELD = re.compile(r"(?<!\w)\.(?:Service|Node|Task)\b")
