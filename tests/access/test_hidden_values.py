@@ -17,15 +17,15 @@ from tests.access.matrix import OWN, compose_text, matrix, respond
 
 pytestmark = pytest.mark.slow
 
-PASSWORD = "canary"
+PASSWORD = "hushed"
 """Every value that has to be hidden starts with this."""
 PARTS = """
-    environment: {DB_PASSWORD: canary-stored, MODE: canary-plain}
-    command: [serve, --requirepass=canary-command, --mode, canary-plain]
-    healthcheck: {test: "check -pcanary-stored"}
+    environment: {DB_PASSWORD: hushed-stored, MODE: hushed-plain}
+    command: [serve, --requirepass=hushed-command, --mode, hushed-plain]
+    healthcheck: {test: "check -phushed-stored"}
     secrets: [key]"""
-SHARE = 'db: {driver_opts: {type: cifs, device: //nas/db, o: "username=u,password=canary-share"}}'
-STORED = {"DB_PASSWORD": "canary-stored", "CACHE_PASSWORD": "canary-command"}
+SHARE = 'db: {driver_opts: {type: cifs, device: //nas/db, o: "username=u,password=hushed-share"}}'
+STORED = {"DB_PASSWORD": "hushed-stored", "CACHE_PASSWORD": "hushed-command"}
 DEPLOYMENTS = f"/apis/apps/v1/namespaces/{OWN}/deployments"
 
 
@@ -38,7 +38,7 @@ def spec_with_passwords():
 
 async def add_passwords(swarm):
     await swarm.administrator.update_stack_variables(OWN, STORED)
-    await swarm.administrator.deploy(spec_with_passwords())
+    await swarm.administrator.deploy(spec_with_passwords(), ignore_stored=True)
     swarm.save()
 
 
@@ -82,12 +82,12 @@ async def test_an_export_and_a_plan_have_a_stored_value_only_on_request():
         await add_passwords(swarm)
         editor, quiet = swarm.clients["edit"], {"on_finding": lambda _finding: None}
         assert "--requirepass=${CACHE_PASSWORD:?}" in await editor.export_stack(OWN, **quiet)
-        assert "canary-command" in await editor.export_stack(OWN, show_values=True, **quiet)
+        assert "hushed-command" in await editor.export_stack(OWN, show_values=True, **quiet)
         changed = spec_with_passwords()
         changed.services[0].task.containers[0].args.append("--more")
         [field] = (one for x in (await editor.plan_stack(changed)).changes for one in x.fields)
-        assert "canary-command" in field.after
-        assert "canary-command" not in str(masked(field))
+        assert "hushed-command" in field.after
+        assert "hushed-command" not in str(masked(field))
 
 
 async def test_a_masked_export_cannot_be_deployed():
@@ -97,14 +97,14 @@ async def test_a_masked_export_cannot_be_deployed():
             OWN, show_values=True, on_finding=lambda _finding: None
         )
         assert PASSWORD not in text
-        text = text.replace("file: ./key", "content: hush").replace("file: key", "content: hush")
+        text = text.replace("file: ./key", "content: key").replace(OWN, "copy")
         with pytest.raises(InvalidInput, match="mask of a hidden value"):
-            await swarm.administrator.deploy(load_stack_text(text, name=OWN, deployed={}).spec)
+            await swarm.administrator.deploy(load_stack_text(text, name="copy", deployed={}).spec)
 
 
 async def test_a_mask_that_is_written_back_keeps_its_value():
     async with matrix(stores_kubernetes_objects=True) as swarm:
-        container = {"name": "c", "image": "hello", "env": [{"name": "KEY", "value": "canary-1"}]}
+        container = {"name": "c", "image": "hello", "env": [{"name": "KEY", "value": "hushed-1"}]}
         template = {"metadata": {"labels": {"a": "b"}}, "spec": {"containers": [container]}}
         spec = {"selector": {"matchLabels": {"a": "b"}}, "template": template}
         obj = {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "k"}}
@@ -113,7 +113,7 @@ async def test_a_mask_that_is_written_back_keeps_its_value():
             "kubectl.kubernetes.io/last-applied-configuration": applied
         }
         await kubernetes(swarm.administrator, "POST", DEPLOYMENTS, obj | {"spec": spec})
-        rule = {"verbs": ["update"], "api_groups": ["apps"], "resources": ["deployments"]}
+        rule = {"verbs": ["update"], "groups": ["apps"], "resources": ["deployments"]}
         binding = {"name": "writer", "role": "writer", "users": [f"{USER_PREFIX}{OWN}:view"]}
         await swarm.administrator.apply_objects(
             ApplyObjectsRequest(
@@ -128,4 +128,4 @@ async def test_a_mask_that_is_written_back_keeps_its_value():
         read["spec"]["template"]["spec"]["containers"][0]["image"] = "hello:2"
         assert PASSWORD not in await kubernetes(viewer, "PUT", f"{DEPLOYMENTS}/k", read)
         [stored] = (await swarm.administrator.service(f"{OWN}_k")).spec.task.containers
-        assert (stored.image, stored.environment["KEY"]) == ("hello:2", "canary-1")
+        assert (stored.image, stored.environment["KEY"]) == ("hello:2", "hushed-1")

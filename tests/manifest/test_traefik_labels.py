@@ -49,7 +49,7 @@ def test_chain_rewrite_and_body_limit_are_applied(load: Load) -> None:
         ([USE, f"{M}buffering.memRequestBodyBytes=1"], "bodies are streamed"),
         ([USE, f"{M}headers.accessControlMaxAge=1"], "accesscontrolmaxage has no effect"),
         ([f"{M}addprefix.prefix=/a"], "is not used in this file"),
-        (["http.routers.r.entrypoints=web,metrics"], "not on metrics"),
+        (["http.routers.r.entrypoints=web,metrics"], "not applied to metrics"),
         (["http.routers.r.entrypoints=websecure"], "the cluster CA signs"),
         (["http.routers.r.priority=2000000000"], "using 1000000"),
         (["http.routers.r.tls.domains[0].main=a"], "main has no effect"),

@@ -1,5 +1,6 @@
 """The swarm routes against a real manager and agents, on virtual time."""
 
+import asyncio
 import base64
 import json
 
@@ -351,9 +352,10 @@ async def test_data_that_does_not_bind_its_tasks_is_announced(docker, api):
     assert await docker.update("web") == (200, {"Warnings": None})
     _, body = await docker.update("web", lambda spec: container_of(spec).update(Image="hello:2"))
     assert body["Warnings"] == created["Warnings"]
+    await asyncio.sleep(60)  # each step of the update changes the service's version
     pinned = {"Placement": {"Constraints": ["node.hostname == m1"]}}
     _, body = await docker.update("web", lambda spec: spec["TaskTemplate"].update(pinned))
-    assert body["Warnings"] is None
+    assert body == {"Warnings": None}
 
 
 @simulated

@@ -28,7 +28,7 @@ async def test_the_route_serves_until_a_deployment_accepts_its_removal():
             return any(one.spec.backends for one in swarm.store.view.routes.by("name", "s_admin"))
 
         async def is_reported():
-            return "'internal'" in str((await swarm.admin.health()).problems)
+            return "may be private" in str((await swarm.admin.health()).problems)
 
         earlier = spec_of(FILE + PUBLIC)
         earlier.ClearField("entry_points")

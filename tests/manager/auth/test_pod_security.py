@@ -188,7 +188,7 @@ async def test_the_upgrade_labels_only_a_namespace_whose_account_needs_more(swar
 
     async def reported():
         problems = (await swarm.admin.health()).problems
-        return [one.object_name for one in problems if one.reason == "NamespacePrivileged"]
+        return [one.name for one in problems if one.reason == "NamespacePrivileged"]
 
     assert swarm.store.view.cluster.spec.default_pod_security == "baseline"
     assert (levels(), await reported()) == ({"a": "privileged", "b": None}, ["a"])
