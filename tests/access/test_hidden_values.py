@@ -98,6 +98,7 @@ async def test_a_masked_export_cannot_be_deployed():
         )
         assert PASSWORD not in text
         text = text.replace("file: ./key", "content: key").replace(OWN, "copy")
+        text = text.replace("//nas/db", "//nas/copy")
         with pytest.raises(InvalidInput, match="mask of a hidden value"):
             await swarm.administrator.deploy(load_stack_text(text, name="copy", deployed={}).spec)
 

@@ -1,4 +1,4 @@
-"""Nodes that advertise IPv6 addresses. h1 listens on all addresses, and h2 only on its own."""
+"""Nodes that advertise IPv6 addresses."""
 
 import sys
 
@@ -46,6 +46,7 @@ def seen_in_clear(host, address, port):
 
 
 def test_published_ports_and_vips_answer(make_hosts, tmp_path):
+    """h1 listens on all addresses, and h2 only on its own."""
     cluster = Cluster(make_hosts(2))
     first, second = cluster.hosts
     for host, address in zip(cluster.hosts, ADDRESSES, strict=True):
@@ -66,7 +67,7 @@ def test_published_ports_and_vips_answer(make_hosts, tmp_path):
     until(lambda: run(*outside, f"[{ADDRESSES[1]}]:8082", check=False), WAIT_S, "another host")
     task_port = second.docker("port", second.docker("ps", "-q").strip(), "80").strip()
     until(lambda: not run(*outside, task_port, check=False), 60, "the task port is closed")
-    assert "IPv6 clients" in deployed.stderr
+    assert "[Ipv6ClientsHidden]" in deployed.stderr
 
     entries = [(second, f"[{ADDRESSES[0]}]"), (second, first.address), (first, f"[{ADDRESSES[1]}]")]
     for client, address in entries:
