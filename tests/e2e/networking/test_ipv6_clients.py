@@ -28,8 +28,8 @@ services:
 def test_an_ipv6_client_has_no_private_address_through_any_node(make_hosts, tmp_path):
     cluster = Cluster(make_hosts(2))
     first, second = cluster.hosts
-    cluster.init(first)
-    cluster.join(second, "worker")
+    cluster.init(first, "--hostname", "h1")
+    cluster.join(second, "worker", "--hostname", "h2")
     (tmp_path / "stack.yaml").write_text(STACK)
     cluster.swarmpy(first, "stack", "deploy", "-c", str(tmp_path / "stack.yaml"), "t")
     run("ip", "-n", FABRIC, "addr", "add", "fd99::99/64", "dev", "br0", "nodad")
