@@ -115,11 +115,12 @@ def with_subdomain(plan: ContainerPlan, task: Task, cluster_domain: str) -> Cont
     return replace(plan, body={**plan.body, "Hostname": name})
 
 
-def with_resolv_conf(plan: ContainerPlan, path: Path) -> ContainerPlan:
+def with_resolv_conf(plan: ContainerPlan, path: Path, *, is_strict: bool) -> ContainerPlan:
     """Write a resolv.conf that has the node's server before the engine's, and mount it.
 
     The engine answers reverse queries for its own containers with their container names. It stays
     first for a pod with further networks, where it may know containers that the swarm does not.
+    A strict pod does not ask it, because it also resolves the hostnames of other namespaces' pods.
     """
     host = plan.body["HostConfig"]
     is_served = host.get("Dns") and host.get("DnsOptions")
@@ -127,8 +128,9 @@ def with_resolv_conf(plan: ContainerPlan, path: Path) -> ContainerPlan:
         return plan
     if not path.exists():  # a running container may have changed it
         path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
+        fallback = "" if is_strict else f"nameserver {ENGINE_DNS}\n"
         path.write_text(
-            f"nameserver {host['Dns'][0]}\nnameserver {ENGINE_DNS}\n"
+            f"nameserver {host['Dns'][0]}\n{fallback}"
             f"search {' '.join(host['DnsSearch'])}\noptions {' '.join(host['DnsOptions'])}\n"
         )
         path.chmod(0o644)

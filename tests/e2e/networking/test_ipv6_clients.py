@@ -37,5 +37,5 @@ def test_an_ipv6_client_has_no_private_address_through_any_node(make_hosts, tmp_
     for number, host in enumerate(cluster.hosts, 1):
         host.exec("ip", "addr", "add", f"fd99::{number}/64", "dev", "eth0", "nodad")
         url = f"http://[fd99::{number}]:8080/cgi-bin/who"
-        seen = until(lambda: run(*outside, url, check=False), 60, url)  # noqa: B023
-        assert not ip_address(seen.strip()).is_private, host.name
+        until(lambda: run(*outside, url, check=False), 60, url)  # noqa: B023
+        assert not ip_address(run(*outside, url).strip()).is_private, host.name

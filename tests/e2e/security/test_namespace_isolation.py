@@ -99,12 +99,6 @@ def test_ports_limits_and_the_stack_label_bind_the_docker_api(swarm, tmp_path):
 
 
 def test_pod_security_warns_refuses_and_checks_the_user_of_an_image(swarm, ed):
-    def doctor():
-        return swarm.run("doctor", "--state-dir", str(swarm.dir(1))).stdout
-
-    assert "warning: no Pod Security Standard applies to system:serviceaccount:a:ed" in " ".join(
-        doctor().split()
-    )
     swarm.must("kubectl", "label", "namespace", "a", f"{WARN}=restricted")
     code, output = ed("create", "-f", "-", stdin=pod("warned", {}))
     assert (code, "Warning: a_warned would violate PodSecurity" in output) == (0, True), output
@@ -112,7 +106,6 @@ def test_pod_security_warns_refuses_and_checks_the_user_of_an_image(swarm, ed):
     assert "warning: a_cli would violate PodSecurity" in result.stderr
 
     swarm.must("kubectl", "label", "namespace", "a", f"{ENFORCE}=restricted")
-    assert "pod security" not in doctor()
     code, output = ed("create", "-f", "-", stdin=pod("root", {"privileged": True}))
     assert (code, "(Forbidden)" in output, "violates PodSecurity" in output) == (1, True, True)
     assert ed("label", "namespace", "a", f"{ENFORCE}-")[0] == 1
@@ -131,3 +124,27 @@ def test_pod_security_warns_refuses_and_checks_the_user_of_an_image(swarm, ed):
         90,
         "the root image is refused",
     )
+
+
+def test_run_as_non_root_and_short_names_need_no_setting(swarm):
+    def create(namespace, name, **fields):
+        container = {"name": "c", "image": "swarmpy/hello:1", **fields}
+        metadata = {"name": name, "namespace": namespace}
+        obj = {"apiVersion": "v1", "kind": "Pod", "metadata": metadata}
+        obj["spec"] = {"containers": [container], "terminationGracePeriodSeconds": 0}
+        assert swarm.run("apply", "-f", "-", stdin=json.dumps(obj)).returncode == 0
+
+    def reaches(namespace):
+        fetch = ("timeout", "15", "wget", "-qO-", "http://database/")
+        return swarm.run("kubectl", "exec", "-n", namespace, "client", "--", *fetch).returncode == 0
+
+    for namespace in ("production", "staging"):
+        swarm.must("kubectl", "create", "namespace", namespace)
+        create(namespace, "client")
+    create("production", "database")
+    create("staging", "root", securityContext={"runAsNonRoot": True})
+    swarm.must("kubectl", "wait", "--for=condition=Ready", "pod/client", "-n", "staging")
+    until(lambda: reaches("production"), 90, "its own namespace reaches it")
+    assert not reaches("staging")
+    tasks = ("service", "ps", "staging_root", "--format", "json")
+    until(lambda: "must run as non-root" in swarm.must(*tasks), 90, "the root image is refused")

@@ -16,6 +16,7 @@ from tests.e2e.team.test_member import Member
 
 pytestmark = [pytest.mark.engine, pytest.mark.timeout(400)]
 
+IGNORE = ("--accept", "FilesIgnored")
 OWN = Path(PROJECTS_DIRECTORY, "team")
 SERVICE = """
   {name}:
@@ -46,6 +47,7 @@ def alice(swarm, tmp_path):
 def deploy(member, *flags, top="", code=0, **mounts):
     services = "".join(SERVICE.format(name=name, mounts=text) for name, text in mounts.items())
     Path(member.file).write_text(f"services:{services}{top}")
+    flags += ("--accept", "StartsEmpty")  # each test gives the stack other mounts
     result = member.run("stack", "deploy", *flags, "-c", member.file, "team", code=code)
     return result.stdout + result.stderr
 
@@ -67,7 +69,7 @@ def test_an_ordinary_file_deploys_and_is_seeded_once(alice):
     assert "warning" not in deploy(alice, web=mounts)
     alice.run("service", "update", "--env-add", "V=2", "team_web")
     file.write_text("a=3\n")
-    assert "app.ini are not delivered" in deploy(alice, web=f"{mounts}, './more:/more'")
+    assert "app.ini are not delivered" in deploy(alice, *IGNORE, web=f"{mounts}, './more:/more'")
     alice.run("stack", "rollback", "team")
     assert shell(alice, "cat /config/app.ini") == "a=1\nb=2\n"
 
@@ -78,7 +80,7 @@ def test_the_printed_steps_deliver_an_edit_of_a_generated_file(alice):
     shell(alice, "echo a=default >/etc/app/app.ini; chown 1234 /etc/app/app.ini")
     (project / "generated").mkdir()
     (project / "generated/app.ini").write_text("a=mine\n")
-    [steps] = re.findall(r"run in the project: (.*?); to keep", deploy(alice, web=mounts))
+    [steps] = re.findall(r"run in the project: (.*?); to keep", deploy(alice, web=mounts, code=6))
     environment = alice.environment | {"PATH": f"{Path(SWARMPY).parent}:{os.environ['PATH']}"}
     for _ in range(2):  # the second time must not overwrite the saved version
         subprocess.run(["sh", "-ec", steps], cwd=project, env=environment, check=True, timeout=120)
@@ -93,7 +95,7 @@ def test_absent_sources_are_empty_until_they_are_added(alice):
         "'./site.pem:/site.pem', './extra:/extra:ro', './inner.conf:/own/inner.conf:ro', "
         "{type: bind, source: ./own, target: /own}"
     )
-    assert "no source exists for" in deploy(alice, web=mounts)
+    assert "no source exists for" in deploy(alice, "--accept", "SourceAbsent", web=mounts)
     script = "ls -A /site.pem/ /extra/ /own/ | xargs; touch /extra/x /own/x 2>&1; ls /own"
     empty, refused, written = shell(alice, f"{script}; true").splitlines()
     assert (empty, written) == ("/extra/: /own/: /site.pem/:", "x")

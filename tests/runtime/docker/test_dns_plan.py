@@ -123,8 +123,8 @@ def test_dns_config_is_merged_into_a_pods_resolv_conf(tmp_path) -> None:
     dns.search.extend(["own.test", "node.test"])
     dns.options.extend(["ndots:2", "edns0"])
     with_two_networks = with_dns_servers(plan(wanted), wanted, served, ["node.test"])
-    assert with_resolv_conf(with_two_networks, path) == with_two_networks
-    result = with_resolv_conf(replace(with_two_networks, extra_networks={}), path)
+    assert with_resolv_conf(with_two_networks, path, is_strict=False) == with_two_networks
+    result = with_resolv_conf(replace(with_two_networks, extra_networks={}), path, is_strict=False)
     assert result.body["HostConfig"]["Dns"] == ["10.1.0.254", "192.0.2.1"]
     assert result.body["HostConfig"]["Mounts"][-1]["Source"] == str(path)
     assert path.read_text().splitlines() == [
@@ -133,3 +133,9 @@ def test_dns_config_is_merged_into_a_pods_resolv_conf(tmp_path) -> None:
         "search search.cluster.local node.test own.test",
         "options ndots:2 edns0",
     ]
+
+
+def test_a_strict_pod_does_not_ask_the_engine(tmp_path) -> None:
+    served = with_dns_servers(plan(pod()), pod(), {"swarmpy-front": "10.1.0.254"})
+    with_resolv_conf(replace(served, extra_networks={}), path := tmp_path / "f", is_strict=True)
+    assert path.read_text().count("nameserver") == 1

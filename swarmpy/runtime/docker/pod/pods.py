@@ -282,7 +282,9 @@ class Pods:
             sandbox = replace(sandbox, body=body)
             sandbox = await self._networks.with_dns(sandbox, task, dependencies.networks)
             resolv_conf = self._files / task.id / ".resolv.conf"
-            sandbox = await asyncio.to_thread(with_resolv_conf, sandbox, resolv_conf)
+            sandbox = await asyncio.to_thread(
+                with_resolv_conf, sandbox, resolv_conf, is_strict=task.spec.pod.is_strict
+            )
             await create(task, SANDBOX, sandbox, None, dependencies)
         finally:
             self._creating.discard(task.id)
