@@ -139,16 +139,16 @@ def test_a_link_leads_no_mount_out_of_the_directory(swarm, alice, tmp_path):
 
     (alice.home / "project/links/out/seed").mkdir(parents=True)
     (alice.home / "project/links/out/seed/file").write_text("x")
-    deploy(alice, "--detach", "--remove-now", link="'./links/out:/x'")
+    deploy(alice, *IGNORE, "--detach", "--remove-now", link="'./links/out:/x'")
     wait_for_error("team_link", "links/out is a symbolic link")
-    deploy(alice, "--detach", "--remove-now", seeded="'./links/out/seed:/x'")
+    deploy(alice, *IGNORE, "--detach", "--remove-now", seeded="'./links/out/seed:/x'")
     wait_for_error("team_seeded", "links/out is a symbolic link")
     assert list(outside.iterdir()) == []
 
     # Pod security does not see a service outside the stack, so only the node can refuse this.
     writer = ("--mount", f"type=bind,source={OWN}/links,target=/links", "--name", "writer")
     swarm.must("service", "create", *writer, "swarmpy/hello:1")
-    deploy(alice, "--detach", "--remove-now", inner="'./links/real:/x'")
+    deploy(alice, *IGNORE, "--detach", "--remove-now", inner="'./links/real:/x'")
     wait_for_error("team_inner", f"can write to {OWN}/links")
     swarm.must("service", "scale", "writer=0")
     until(lambda: swarm.tasks("team_inner"), 90, "team_inner runs")
