@@ -2,6 +2,7 @@
 
 import json
 import time
+from itertools import islice
 
 import grpc
 import pytest
@@ -9,11 +10,14 @@ import pytest
 from swarmpy.core.auth.rbac import USER_PREFIX
 from swarmpy.core.stack.masking import masked
 from swarmpy.errors import InvalidInput
+from swarmpy.kubernetes.apiserver.reading.feeds import Feeds
 from swarmpy.kubernetes.apiserver.server import ApiServer
+from swarmpy.kubernetes.encode.kinds import KINDS
 from swarmpy.manifest.load import load_stack_text
 from swarmpy.pb.control_pb2 import ApplyObjectsRequest
 from tests.access import test_grpc
 from tests.access.matrix import OWN, compose_text, matrix, respond
+from tests.access.test_kubernetes_api import routes
 
 pytestmark = pytest.mark.slow
 
@@ -42,9 +46,9 @@ async def add_passwords(swarm):
     swarm.save()
 
 
-async def kubernetes(client, method, path, body=None):
+async def kubernetes(client, method, path, body=None, feeds=None):
     headers = [(b"host", b"localhost"), (b"content-type", b"application/json")]
-    app = ApiServer(client, time.time).app()
+    app = ApiServer(client, time.time, feeds).app()
     status, text = await respond(app, method, path, json.dumps(body).encode(), {}, headers)
     assert status in {200, 201}, text
     return text.decode()
@@ -66,6 +70,30 @@ async def test_no_method_returns_a_password_to_a_viewer():
 
         assert await revealing("edit") >= {"GetService", "ListServices", "ListVolumes", "Watch"}
         assert await revealing("view") == set()
+
+
+async def test_no_kind_of_the_kubernetes_api_shows_a_password_to_a_viewer():
+    async with matrix(stores_kubernetes_objects=True) as swarm:
+        await add_passwords(swarm)
+        feeds = Feeds(swarm.administrator)  # as on a manager's port
+        lists = [
+            path for smallest, _, path, _ in islice(routes(), len(KINDS)) if smallest == "view"
+        ]
+
+        async def revealing(role):
+            found = set()
+            for path in (*lists, f"{DEPLOYMENTS}/web"):
+                text = await kubernetes(
+                    swarm.clients[role], "GET", path.replace("NS", OWN), None, feeds
+                )
+                found.update([path.rpartition("/")[2]] if PASSWORD in text else [])
+            return found
+
+        try:
+            assert await revealing("edit") >= {"deployments", "replicasets", "web"}
+            assert await revealing("view") == set()
+        finally:
+            await feeds.close()
 
 
 async def test_a_replaced_value_stays_hidden_in_the_history():

@@ -76,7 +76,8 @@ class Masks:
         self._copies: dict[str, dict[str, str]] = {TEXT: {}, LABELS: {}}
         """The masks of the values that are looked for in other text."""
         self._patterns: dict[str, re.Pattern[str]] = {}
-        for name, value in stored:
+        self._stored = dict.fromkeys(stored)
+        for name, value in self._stored:
             self._look_for(name, value, (TEXT, LABELS))
 
     def mask_of(self, name: str, value: str) -> str:
@@ -126,6 +127,8 @@ class Masks:
     def _masked(self, kind: str, key: str, text: str) -> str:
         if not text or key == STACK_LABEL:
             return text
+        if kind == ENVIRONMENT and (key, text) in self._stored:
+            return self.mask_of(key, text)  # however short it is
         if not self._only_stored:
             if kind == ENVIRONMENT or (kind == OPTIONS and is_credential(key)):
                 return self.mask_of(key, text)

@@ -12,7 +12,8 @@ from swarmpy.pb.specs_pb2 import ServiceSpec, StackSpec
 def dns_names_of(service: ServiceSpec, stack: str) -> set[str]:
     """Return the names by which the other services of its file address a service."""
     aliases = (alias for network in service.task.networks for alias in network.aliases)
-    names = (service.name.removeprefix(f"{stack}_"), service.container_name, *aliases)
+    hostnames = (container.hostname for container in service.task.containers)
+    names = (service.name.removeprefix(f"{stack}_"), service.container_name, *aliases, *hostnames)
     return {name.lower() for name in names if name}
 
 

@@ -35,10 +35,11 @@ _HARMLESS_DIRECTIVE = re.compile(
     r"|client_max_body_size|access_log|proxy_(http_version|hide_header)"
     r"|proxy_set_header\s+(?i:upgrade|connection|host|x-real-ip|x-forwarded-(for|proto|host)))\s"
 )
-_BALANCER = re.compile(r"load-?balancer|\blb\b|\belb\b|\bslb\b|firewall")
+_BALANCER = re.compile(r"load-?balancer|\blb\b|\belb\b|\bslb\b|firewall|metallb|azure-allowed")
 _PRIVATE_BALANCER = re.compile(
     r"internal(-subnet(id)?)?$|-private$|is-private|disable-public|source-ranges|prefix-lists"
     r"|allow(ed)?-(ip|service|rules|cidr)|deny-(rules|all)|security-groups$|acl|access-control"
+    r"|firewall-id"
 )
 _PRIVATE_VALUE = re.compile(r"internal|intranet|private|inner")
 ANY_SOURCE = frozenset({"0.0.0.0/0", "::/0"})

@@ -38,6 +38,8 @@ class ResourcePath:
     """The `apiVersion` that the client uses. Empty means the current one."""
     uid: str = ""
     """If set, it selects the object, whose name another one may share."""
+    has_hidden_values: bool = False
+    """The caller gets masks in place of the values of variables."""
 
     @classmethod
     def of(cls, kind: ResourceType, obj: Object) -> ResourcePath:

@@ -1,6 +1,7 @@
 """Hides the values of variables from the callers who may not read secrets.
 
 Every API and the dashboard call the control API as their user, so they need no rule of their own.
+The exception is the Kubernetes API's shared history; see kubernetes/apiserver/reading/reader.py.
 """
 
 import json

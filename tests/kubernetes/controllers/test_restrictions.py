@@ -71,11 +71,13 @@ def test_a_private_load_balancer_is_not_published():
             balancer({RANGES: "10.0.0.0/8"}, "b", 8082),
             balancer({"networking.gke.io/load-balancer-type": "Internal"}, "c", 8083),
             balancer(None, "d", 8084, loadBalancerSourceRanges=["10.0.0.0/8"]),
+            balancer({"service.beta.kubernetes.io/azure-allowed-ip-ranges": "10.0.0.0/8"}, "e", 85),
+            balancer({"metallb.io/address-pool": "internal"}, "f", 8086),
         ]
         await cluster.put(
             deployment(), *private, balancer({INTERNAL: "false", RANGES: "0.0.0.0/0"})
         )
-        assert [is_published(cluster, name) for name in "abcd"] == [False] * 4
+        assert [is_published(cluster, name) for name in "abcdef"] == [False] * 6
         assert is_published(cluster)
         assert INTERNAL in cluster.waiting()["Service/a"]
         with pytest.raises(InvalidInput, match=INTERNAL):

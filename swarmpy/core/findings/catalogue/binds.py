@@ -63,7 +63,7 @@ MOUNT_OMITTED = note("MountOmitted", "{object} does not exist on {nodes}, and is
 EARLIER_DIRECTORY_UNUSED = risk(
     "EarlierDirectoryUnused",
     "{object}: the earlier data in {previous} on {nodes} is not used",
-    "if you need it, stop the services and copy it to {path} on their node",
+    "if you need it, stop the services, copy it to {path} on their node, and then accept this",
     code="StartsEmpty",
 )
 EARLIER_DIRECTORY_REUSED = warning(

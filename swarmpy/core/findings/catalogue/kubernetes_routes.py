@@ -35,7 +35,7 @@ INGRESS_LACKS_OBJECT = warning(
     "Ingress {object} needs the {kind} {name}, which does not exist",
     "create it, or correct the name",
 )
-_DROP = "remove that if it is safe; to restrict the clients of a Service, use a NetworkPolicy"
+_DROP = "remove that if it is safe"
 RESTRICTION_BLOCKS = warning(
     "RestrictionBlocks",
     "{kind} {object} {effect_text}, because SwarmPy cannot enforce {fields}",

@@ -46,13 +46,18 @@ def watch_index(
 def _depends_on_caller(resource: ResourcePath) -> bool:
     """Return whether the permission for a resource does not cover all that is shown in it.
 
-    Related tables need permissions of their own. `default` also shows the events of nodes, volumes
-    that outlived their namespace, and the pods that a load balancer outside any stack selects.
+    Hidden values and related tables need permissions of their own. `default` also shows the events
+    of nodes, volumes that outlived their namespace, and the pods that a load balancer outside any
+    stack selects.
     """
-    return bool(resource.kind.related_tables) or (
-        resource.namespace == DEFAULT_NAMESPACE
-        and resource.kind.name in {"Endpoints", "EndpointSlice", "Event", "PersistentVolumeClaim"}
-    )
+    if resource.has_hidden_values or resource.kind.related_tables:
+        return True
+    return resource.namespace == DEFAULT_NAMESPACE and resource.kind.name in {
+        "Endpoints",
+        "EndpointSlice",
+        "Event",
+        "PersistentVolumeClaim",
+    }
 
 
 @dataclass(frozen=True, slots=True)

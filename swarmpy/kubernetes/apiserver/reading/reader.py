@@ -37,10 +37,14 @@ from swarmpy.kubernetes.encode.selectors import Selection, check_selectors, find
 from swarmpy.kubernetes.encode.stored import has_computed_status
 from swarmpy.kubernetes.machinery.errors import Expired
 from swarmpy.kubernetes.update.resource import ResourcePath, fetch_snapshot, find_entry
+from swarmpy.pb.access_pb2 import AccessQuestion
 
 READ_WAIT_S = 5.0
 """If a history does not catch up with the leader in this time, a get or list reads a snapshot."""
 WATCH_WAIT_S = 30.0
+
+TABLES_WITH_VALUES = frozenset({"configs", "routes", "services", "volumes"})
+"""A kind that is made of one of these can show what manager/auth/hidden_values.py masks."""
 
 
 class Reader:
@@ -55,6 +59,7 @@ class Reader:
         form = self.form(request, resource)
         if resource.name:
             return await form.one(await self.find(resource))
+        resource = await self._for_caller(resource)
         selection = request_selection(request, resource)
         if query_flag(request.query_params, "watch"):
             return await self._watch(resource, selection, watch_options(request.query_params), form)
@@ -66,6 +71,7 @@ class Reader:
     async def find(self, resource: ResourcePath) -> Object:
         """Return the object that a path names, which must not be modified. Raises NotFound."""
         kind, name = resource.kind, resource.name
+        resource = await self._for_caller(resource)
         if not self._feeds.is_shared(resource):
             # The caller may lack the permission to read the other objects, so no feed is started.
             entry = find_entry(await fetch_snapshot(self._client, resource, "get"), resource)
@@ -88,6 +94,26 @@ class Reader:
                 )
                 return with_version(obj, version_of(listed)) if is_same else obj
         return obj
+
+    async def _for_caller(self, resource: ResourcePath) -> ResourcePath:
+        """Keep a caller who may not read secrets from the shared history, which has no masks."""
+        question = self._needed_for_values(resource)
+        if question is None or (await self._client.check_access(question)).allowed:
+            return resource
+        return replace(resource, has_hidden_values=True)
+
+    def _needed_for_values(self, resource: ResourcePath) -> AccessQuestion | None:
+        """Return the further permission that reading a resource's shared history needs."""
+        if not self._feeds.is_shared(resource) or TABLES_WITH_VALUES.isdisjoint(
+            resource.kind.tables
+        ):
+            return None
+        return AccessQuestion(verb="get", resource="secrets", namespace=resource.namespace or "")
+
+    async def _require_watch(self, resource: ResourcePath) -> None:
+        await reviews.require(self._client, resource, "watch")
+        if question := self._needed_for_values(resource):
+            await self._client.check_access(question, enforce=True)
 
     async def _current(self, resource: ResourcePath, verb: str) -> tuple[History, bool]:
         """Authorize a read. Return the current objects, and whether their history is kept."""
@@ -147,7 +173,7 @@ class Reader:
         except BaseException:
             await stream.aclose()
             raise
-        require = partial(reviews.require, self._client, resource, "watch")
+        require = partial(self._require_watch, resource)
         access = Access(
             stream, end_of_commit(leader.index), require, checks if feed is running else -1
         )

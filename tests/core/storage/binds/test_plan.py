@@ -388,7 +388,7 @@ def test_a_checkout_with_its_own_data_gets_one_warning_about_the_earlier_data(
         assert again.directories == {Directory("n3", own, "./data")}
         assert warnings(again) == [
             f"./data: the earlier data in {path} on {node_id} is not used; if you need it, stop "
-            f"the services and copy it to {own} on their node"
+            f"the services, copy it to {own} on their node, and then accept this"
         ]
     else:
         assert (mounts(again), warnings(again)) == ({"web": [(STABLE, node_id)]}, [])
