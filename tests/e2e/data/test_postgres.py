@@ -55,10 +55,13 @@ def remove_and_deploy(site, databases):
 
 
 def crash(site, databases):
-    with restarting_in_place(site, databases, "after a crash"):
-        for one in databases:
-            [(container, host)] = site.containers(one.service).items()
-            host.docker("kill", container)
+    before = {one: site.containers(one.service) for one in databases}
+    for old in before.values():
+        [(container, host)] = old.items()
+        host.docker("kill", container)
+    for one, old in before.items():
+        site.until_reused(one.service, old)
+    check_rows(databases, "after a crash")
 
 
 def deploy_a_new_revision(site, databases):
