@@ -150,7 +150,7 @@ def test_control_characters_are_escaped_in_errors(keys: str, tmp_path: Path) -> 
 )
 def test_an_error_in_an_env_file_names_the_variable_and_not_its_value(tmp_path, lines):
     (tmp_path / ".env").write_text(lines)
-    (file := tmp_path / "compose.yaml").write_text("services: {web: {image: i}}")
+    (file := tmp_path / "compose.yaml").write_text("services: {web: {image: '${KEY}'}}")
     with pytest.raises(InvalidManifest, match=r"\.env:\d.*KEY") as raised:
         load_stack([file], name="shop", environment={})
     assert "hush" not in str(raised.value)

@@ -17,7 +17,7 @@ def test_stored_variables_survive_an_upgrade_and_stay_unreadable(swarm, tmp_path
     def deploy_commit(seconds):
         repository.commit("Change web", {"compose.yaml": STACK % seconds})
         swarm.swarmpy(1, "stack", "follow", "shop", "--now", "--detach")
-        deployed = swarm.swarmpy(1, "stack", "export", "shop").stdout
+        deployed = swarm.swarmpy(1, "stack", "export", "--show-values", "shop").stdout
         assert str(seconds) in deployed
         return deployed
 

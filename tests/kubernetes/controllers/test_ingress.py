@@ -161,7 +161,7 @@ def test_an_incomplete_ingress_is_reported():
         for obj, code, closed, is_problem in [
             (ingress({f"{NGINX}auth-secret": "users"}), "IngressBlocked", True, True),
             (ingress(ingressClassName="nginx-internal"), "IngressBlocked", True, True),
-            (ingress(ingressClassName="traefik"), "IngressClassUndefined", False, False),
+            (ingress(ingressClassName="office"), "IngressBlocked", True, True),
             (ingress(BASIC, tls=[{"secretName": "no"}]), "IngressLacksObject", False, True),
         ]:
             await cluster.delete(obj)
