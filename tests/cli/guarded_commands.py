@@ -166,7 +166,7 @@ NEVER_ASKS = {
         volume: pools
     """),
     "It keeps every copy of the data, and needs --force where it gives up writes.": named("""
-        volume: move failover reattach
+        volume: move failover reattach; stack: hand-over
     """),
     "It grants or revokes the access of a person or a node, which needs a credential.": named("""
         unlock-key; cluster: update; token: create revoke; user: add remove rm; sso: set rm;

@@ -344,7 +344,7 @@ async def a_missing_host_path_is_not_copied_as_an_empty_directory(host):
 
 @check
 async def a_volume_that_compose_left_is_used_as_it_is_and_never_removed(host):
-    volume = host.volume(bind_options(f"{host.root}/ignored"))
+    volume = host.volume()
     name = volume.spec.name
     host.create_compose_volume(name, ROW)
     task = await host.run(host.task(named(volume)), volume=volume)
@@ -431,3 +431,12 @@ async def changes_are_observed_at_every_kind_of_written_mount(host):
     baseline = await host.runtime.data_baseline(task, await baseline.dump())
     assert sorted((await baseline.compare(())).files) == ["/image/row", "/path/row", "/volume/row"]
     assert len((await baseline.compare(["/image", "/path"])).files) == 2
+
+
+@pytest.mark.slow
+@pytest.mark.engine
+async def test_a_volume_that_compose_left_with_other_options_is_refused(docker_node):
+    volume = docker_node.volume(bind_options(f"{docker_node.root}/ignored"))
+    docker_node.create_compose_volume(volume.spec.name, ROW)
+    with pytest.raises(TaskRefused, match="exists with no driver_opts"):
+        await docker_node.prepare(docker_node.task(named(volume)), (), volume)

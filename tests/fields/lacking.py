@@ -48,7 +48,7 @@ DOCKER_API = (
     container_restart mounts(ephemeral) configs.key configs.version configs.on_change secrets.key
     secrets.version secrets.on_change startup_probe readiness_probe liveness_probe post_start
     pre_stop environment_from pull_policy devices device_requests host.privileged host.ipc
-    host.pid no_args data mounts.selinux
+    first:restart host.pid no_args data mounts.selinux
 """)
 )
 
@@ -61,7 +61,8 @@ KUBERNETES = (
     restart.condition restart.delay_s restart.max_attempts restart.window_s force_update
     placement.spread placement.max_replicas_per_node placement.platforms networks
     limits.pids reservations.generic reservations.disk_bytes
-    service_account.tokens service_account_files pod.service_links pod.indexed
+    service_account.tokens service_account_files pod.service_links pod.indexed pod.is_strict
+    first:restart further:restart
     pod.pull_secrets.version first:labels further:labels expands no_entrypoint no_args
     mounts(tmpfs).type mounts.propagation mounts.no_copy mounts.tmpfs_mode mounts.create
     mounts.selinux mounts.tmpfs_options data pod_fields configs.pod_field configs.follows_pod
@@ -85,7 +86,7 @@ CLI = (
     + _SCHEDULING
     + _NATIVE
     + names("""
-    further:* name force_update placement.platforms placement.tolerations.stay_s
+    further:* name first:restart force_update placement.platforms placement.tolerations.stay_s
     mounts(ephemeral) mounts.create stdin_open host.privileged host.security_options host.ipc
     mounts.sub_path mounts.selinux
     host.pid device_requests.driver device_requests.device_ids device_requests.capabilities

@@ -48,6 +48,7 @@ READ_BY = {
     "core/storage/model.py": "data",
     "core/model/kubernetes/pod_identity.py": "pod.subdomain",
     "runtime/docker/networks.py": "pod.hostname_is_fqdn",  # only with a pod's identity
+    "runtime/docker/pod/pods.py": "pod.is_strict",  # likewise
     "core/model/binds.py": "device_node_ids",
     "core/scheduler": """
         priority constraints spread max_replicas_per_node strategy platforms.os
@@ -58,7 +59,7 @@ READ_BY = {
     """,
     "core/orchestrator": "restart.condition delay_s max_attempts window_s max_delay_s "
     "never_preempts",
-    "core/model": "container_restart sidecar_position task:labels pod.indexed version",
+    "core/model": "container_restart restart sidecar_position task:labels pod.indexed version",
     "core/allocator": "networks.aliases",
     "manager/api": "force_update",
     "manager/dispatcher": "service_account.name audience lifetime_s",

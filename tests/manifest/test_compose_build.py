@@ -202,5 +202,9 @@ def test_every_key_means_what_it_means_to_docker_compose(tmp_path: Path) -> None
         *flags, context = argv_of(build)[2:]
         target = targets[build.service]
         flags = [flag.replace("shop-base-base-linux-arm64", "shop-base") for flag in flags]
+        # The values of the arguments are in the environment.
+        given = build.options.get("build-arg", ())
+        arguments = {f"--build-arg={one.partition('=')[0]}": one for one in given}
+        flags = [f"--build-arg={arguments[x]}" if x in arguments else x for x in flags]
         assert context == target["context"]
         assert set(flags) == set(bake_flags(target))

@@ -71,8 +71,9 @@ kind: NetworkPolicy
 metadata:
   name: {{ .Release.Name }}-db
 spec:
+  # It selects no pod. A selected one would wait, because a loopback node enforces no policy.
   podSelector:
-    matchLabels: {{- include "shop.selector" $db | nindent 6 }}
+    matchLabels: {{- include "shop.selector" (dict "root" . "component" "standby") | nindent 6 }}
   policyTypes: [Ingress, Egress]
   egress: [{}]
   ingress:
