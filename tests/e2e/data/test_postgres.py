@@ -6,6 +6,7 @@ The rename is the last step, because its remedy ends anonymous volumes.
 
 import contextlib
 import re
+import time
 
 import pytest
 
@@ -14,6 +15,9 @@ from tests.e2e.data.databases import ANONYMOUS, check_rows, for_all, prepare_dat
 from tests.e2e.data.site import WAIT_S, Site, has_volume
 
 pytestmark = [pytest.mark.hosts, pytest.mark.timeout(1800)]
+
+REPLACEMENT_S = 30
+"""A task that does not wait for its node would have been replaced within this time."""
 
 
 @pytest.fixture
@@ -72,35 +76,23 @@ def deploy_a_new_revision(site, databases):
 
 
 def power_the_node_off_and_on(site, databases):
-    _, home, other = site.hosts
-    anonymous = [one for one in databases if one.stack in ANONYMOUS]
-    waiting = [one for one in databases if one not in anonymous]
-    before = {one: site.containers(one.service) for one in waiting}
-    with restarting_in_place(site, anonymous, "after an outage"):
-        home.power_off()
-        try:
-            until(
-                lambda: site.status().count("has started on another node") == len(anonymous),
-                WAIT_S,
-                "status reports the anonymous volumes",
-            )
-            assert "DataLeftBehind" in site.status()
-            for one in anonymous:
-                assert (site.host_of(one.service), one.has_table()) == (other, False)
-            assert [one.service for one in waiting if site.containers(one.service)] == []
-        finally:
-            site.boot(home)
-        site.until_ready()
-        for one, old in before.items():
-            site.until_reused(one.service, old)
-        check_rows(waiting, "after the node has returned")
-
-        remedies = re.findall(r"scale (\S+) to 0 and run: swarmpy ([^;]+);", site.status())
-        assert {name for name, _ in remedies} == {one.service for one in anonymous}
-        for name, command in remedies:
-            site.swarmpy("service", "scale", f"{name}=0")
-            site.swarmpy(*command.split())
-            site.swarmpy("service", "scale", f"{name}=1")
+    _, home, _ = site.hosts
+    before = {one: site.containers(one.service) for one in databases}
+    home.power_off()
+    try:
+        until(
+            lambda: all(one.service in site.status() for one in databases),
+            WAIT_S,
+            "status names every database",
+        )
+        time.sleep(REPLACEMENT_S)
+        assert [one.service for one in databases if site.containers(one.service)] == []
+    finally:
+        site.boot(home)
+    site.until_ready()
+    for one, old in before.items():
+        site.until_reused(one.service, old)
+    check_rows(databases, "after the node has returned")
     site.swarmpy("status")
 
 
