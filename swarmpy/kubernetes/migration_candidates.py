@@ -13,7 +13,7 @@ from swarmpy.core.model.volumes import data_kind, is_derived
 from swarmpy.core.network.kubernetes_service import SHARED_NETWORKS
 from swarmpy.core.routes.route_parts import is_further_part
 from swarmpy.manager.auth.namespaces import name_of
-from swarmpy.manager.history.stack_revisions import referenced_file_ids
+from swarmpy.manager.deploy.history.stack_revisions import referenced_file_ids
 from swarmpy.manager.kubernetes.derived import KIND_OF_TABLE, Part, owners_of
 from swarmpy.pb.specs_pb2 import ServiceSpec
 from swarmpy.store.view import View

@@ -6,7 +6,7 @@ from swarmpy.core.model.events import RecordEvent, node_display_name
 from swarmpy.core.stack.deployment_events import service_updated
 from swarmpy.manager.auth.admission import ACTOR
 from swarmpy.manager.controllers.apply_actions import apply_actions
-from swarmpy.manager.history.service_revisions import record_revision
+from swarmpy.manager.deploy.history.service_revisions import record_revision
 from swarmpy.pb.objects_pb2 import (
     EVENT_LEVEL_NORMAL,
     EVENT_LEVEL_WARNING,

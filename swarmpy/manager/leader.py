@@ -7,7 +7,6 @@ from contextlib import AbstractAsyncContextManager
 from functools import partial
 
 from swarmpy.concurrency.task_group import TaskGroup
-from swarmpy.manager.api.stack.automatic_rollback import restore
 from swarmpy.manager.auth.default_level import set_default_level
 from swarmpy.manager.auth.join import TokenExpiryController
 from swarmpy.manager.brokers.access_log import AccessLogBroker
@@ -34,6 +33,7 @@ from swarmpy.manager.controllers.outdated_files import FileVersionReaper
 from swarmpy.manager.controllers.quorum import QuorumReconciler
 from swarmpy.manager.controllers.registry import ORCHESTRATION_CONTROLLERS, PLACEMENT_CONTROLLERS
 from swarmpy.manager.controllers.stack_outcomes import StackOutcomeController
+from swarmpy.manager.deploy.rollback.writer import restore
 from swarmpy.manager.dispatcher.clock_skew import ClockSkewMonitor
 from swarmpy.manager.dispatcher.foreign_members import ForeignMemberRecorder
 from swarmpy.manager.dispatcher.liveness import LivenessMonitor

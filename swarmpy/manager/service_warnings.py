@@ -21,9 +21,9 @@ from swarmpy.core.model.service import (
 from swarmpy.core.model.task import is_serving
 from swarmpy.core.model.volumes import VolumeLookup, is_per_node, path_key
 from swarmpy.core.network.hold import hold_time_s
+from swarmpy.core.release.fallback import blocking_changes
 from swarmpy.core.scheduler.constraint import matches
 from swarmpy.core.stack.exposure import exposed_ports, with_all_ports_published
-from swarmpy.core.status.fallback import blocking_changes
 from swarmpy.core.status.replicas import Replicas
 from swarmpy.core.status.restore_point import way_back
 from swarmpy.core.storage.changed_data import describe_changes

@@ -18,7 +18,7 @@ from swarmpy.manager.api.workloads.service_changes import set_spec
 from swarmpy.manager.controllers.apply_actions import apply_actions
 from swarmpy.manager.controllers.base import Controller
 from swarmpy.manager.controllers.registry import ORCHESTRATION_CONTROLLERS
-from swarmpy.manager.history.service_revisions import record_revision
+from swarmpy.manager.deploy.history.service_revisions import record_revision
 from swarmpy.manager.queries.volumes import volume_finder
 from swarmpy.pb.objects_pb2 import Cluster, Event, Node, Service, Task
 from swarmpy.pb.specs_pb2 import ServiceSpec

@@ -8,7 +8,7 @@ from dataclasses import replace
 
 import pytest
 
-from swarmpy.core.update.verdict import UNPLACED_MS
+from swarmpy.core.release.verdict import UNPLACED_MS
 from swarmpy.kubernetes.backend import Backend
 from swarmpy.manager.api.objects import Objects
 from swarmpy.manager.api.stack.stacks import Stacks

@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
+from swarmpy.core.release.rollback.target import rollback_spec
 from swarmpy.core.routes.hosts.host_certificates import hosts_to_certify
-from swarmpy.core.stack.rollback.target import rollback_spec
 from swarmpy.core.stack.selection import selected
 from swarmpy.errors import InvalidManifest
 from swarmpy.manifest.checkout import CHECKOUT, Checkout

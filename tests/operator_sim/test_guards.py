@@ -9,14 +9,14 @@ from swarmpy.agent.tasks import task_step
 from swarmpy.core.container.restarts import offline_start
 from swarmpy.core.health import decision as health_decision
 from swarmpy.core.orchestrator import replacement
-from swarmpy.core.stack.rollback.services import Rollback
+from swarmpy.core.release import probation
+from swarmpy.core.release.rollback.services import Rollback
 from swarmpy.core.status import service as service_status
 from swarmpy.core.storage import affinity, anonymous, host_paths, notes
 from swarmpy.core.storage.leases import decision
 from swarmpy.core.storage.volumes import binding
-from swarmpy.core.update import probation
-from swarmpy.manager.api.stack import deployment, stack_changes, stack_preview
 from swarmpy.manager.controllers import allocator
+from swarmpy.manager.deploy import deployment, stack_changes, stack_preview
 from swarmpy.manager.dispatcher import balancers
 from swarmpy.manager.git import attempt
 from swarmpy.manager.health import slow_disks
@@ -125,8 +125,8 @@ def test_stopping_an_unhealthy_task_at_once_is_a_violation(settings, next_step, 
 @pytest.mark.parametrize(
     ("safeguard", "kind"),
     [
-        ("core.stack.rollback.services._is_working_server", "old-code-on-new-schema"),
-        ("manager.history.route_versions.has_restrictions", "access-widened"),
+        ("core.release.rollback.services._is_working_server", "old-code-on-new-schema"),
+        ("manager.deploy.history.route_versions.has_restrictions", "access-widened"),
         ("manager.service_warnings._stays_with_its_database", "old-schema-requested"),
     ],
 )

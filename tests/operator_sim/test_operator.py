@@ -8,7 +8,7 @@ from dataclasses import replace
 
 import pytest
 
-from swarmpy.core.stack.rollback.release import Release
+from swarmpy.core.release.composition import Release
 from swarmpy.manager.auth.namespaces import Namespaces
 from tests.operator_sim import __main__ as command
 from tests.operator_sim import known_failures

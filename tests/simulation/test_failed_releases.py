@@ -6,8 +6,8 @@ import pytest
 
 from swarmpy.core.model.file_versions import newest_of
 from swarmpy.core.model.task import is_serving
-from swarmpy.core.stack.history import REVISIONS_KEPT
-from swarmpy.core.stack.rollback.services import RECENT_MS, Rollback
+from swarmpy.core.release.history import REVISIONS_KEPT
+from swarmpy.core.release.rollback.services import RECENT_MS, Rollback
 from swarmpy.errors import Unhealthy
 from swarmpy.pb.specs_pb2 import StackSpec
 from swarmpy.pb.types_pb2 import (

@@ -7,7 +7,7 @@ from grpc.aio import AioRpcError
 
 from swarmpy.core.model.task import is_serving, occupies_slot
 from swarmpy.core.status.service import ServiceState
-from swarmpy.manager.history.stack_revisions import revisions_of
+from swarmpy.manager.deploy.history.stack_revisions import revisions_of
 from swarmpy.manager.queries.service_status import service_statuses
 from swarmpy.pb import control_pb2 as api
 from swarmpy.pb import types_pb2 as t

@@ -9,10 +9,10 @@ import pytest
 
 from swarmpy.agent.storage.backups.capture import NodeCapture
 from swarmpy.core.model.task import is_running
-from swarmpy.core.stack import history
+from swarmpy.core.release import history
 from swarmpy.core.storage.restore_points.tags import restore_points, trigger_name
 from swarmpy.errors import InUse, TimedOut
-from swarmpy.manager.history import stack_revisions
+from swarmpy.manager.deploy.history import stack_revisions
 from swarmpy.manager.storage.restore_points.members import stack_data
 from swarmpy.manifest.load import load_stack_text
 from swarmpy.pb import restore_points_pb2 as pb

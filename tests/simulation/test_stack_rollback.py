@@ -5,7 +5,7 @@ import random
 import pytest
 
 from swarmpy.core.model.task import occupies_slot
-from swarmpy.core.stack.history import REVISIONS_KEPT, rollback_target
+from swarmpy.core.release.history import REVISIONS_KEPT, rollback_target
 from swarmpy.pb import control_pb2 as api
 from swarmpy.pb.objects_pb2 import RevisionOutcome
 from swarmpy.pb.specs_pb2 import StackSpec

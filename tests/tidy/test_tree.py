@@ -140,9 +140,9 @@ RAW_FIELDS = {
         "core/stack/forecast.py",  # its `stopped` are tasks
         "core/stack/retirement.py",
         "dashboard/pages/editor.py",  # it shows a forecast
-        "manager/api/stack/deferred_removal.py",
+        "manager/deploy/deferred_removal.py",
         "manager/api/workloads/stop.py",
-        "manager/history/removed_services.py",  # it writes a new retirement
+        "manager/deploy/rollback/removed_services.py",  # it writes a new retirement
     ),
     "rules_of": (
         r'HasField\("(pod|docker)"\)',

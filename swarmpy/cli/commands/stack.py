@@ -54,7 +54,7 @@ from swarmpy.core.findings.finding import demoted
 from swarmpy.core.model.service import (
     phase,
 )
-from swarmpy.core.stack.history import describe_outcome, history_lines
+from swarmpy.core.release.history import describe_outcome, history_lines
 from swarmpy.core.stack.masking import mask_revisions
 from swarmpy.core.stack.origin import describe_commit, describe_origin, running_revision
 from swarmpy.pb.control_pb2 import DeployStackRequest, RemoveStackResponse, StackSummary

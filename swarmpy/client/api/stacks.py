@@ -197,7 +197,7 @@ class StackCalls(Calls):
 
         Raises NotFound: there is none that differs from the stack.
         """
-        from swarmpy.core.stack.history import is_good, rollback_target  # noqa: PLC0415
+        from swarmpy.core.release.history import is_good, rollback_target  # noqa: PLC0415
 
         revisions = await self.stack_revisions(name)
         if revisions and is_good(revisions[-1]) and await self._has_left(name, revisions[-1]):

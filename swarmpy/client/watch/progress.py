@@ -74,7 +74,7 @@ def progress_of(
             service.id, service.spec.name, live, 0, (), ROLLOUT_STATE_NONE, "", undone=False,
             blocked="", failing="", done=not (live or replicas.tasks), is_job=False,
         )  # fmt: skip
-    from swarmpy.core.status.fallback import pause_message  # noqa: PLC0415  not for listings
+    from swarmpy.core.release.fallback import pause_message  # noqa: PLC0415  not for listings
     from swarmpy.core.status.migrations import migration_phase  # noqa: PLC0415
     from swarmpy.core.status.update_phase import describe_phase  # noqa: PLC0415
 

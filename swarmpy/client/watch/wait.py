@@ -162,7 +162,7 @@ class WaitCalls(StreamCalls, ServiceCalls, StackCalls):
             from swarmpy.core.findings.catalogue.fallback import (  # noqa: PLC0415
                 DATABASE_MAY_BE_MIGRATED,
             )
-            from swarmpy.core.status.fallback import aftermath, is_undecided  # noqa: PLC0415
+            from swarmpy.core.release.fallback import aftermath, is_undecided  # noqa: PLC0415
             from swarmpy.core.status.restore_point import way_back  # noqa: PLC0415
 
             cache, services = ObjectCache(), []

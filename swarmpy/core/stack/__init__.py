@@ -1,1 +1,1 @@
-"""Plans stack deployments, keeps their revision history and evaluates their outcome."""
+"""Plans the deployment of a stack."""

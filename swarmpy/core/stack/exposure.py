@@ -6,8 +6,8 @@ from copy import deepcopy
 from swarmpy.core.findings.catalogue.traffic import BINDING_LOST, ROUTE_BYPASSED, ROUTE_EXPOSED
 from swarmpy.core.model.events import port_name
 from swarmpy.core.network.loopback import loopback_address
+from swarmpy.core.release.rollback.restrictions import serving_route, single_matches
 from swarmpy.core.routes.filter import restrictions
-from swarmpy.core.stack.rollback.restrictions import serving_route, single_matches
 from swarmpy.core.stack.route_succession import match_set, routes_to
 from swarmpy.pb.findings_pb2 import Finding
 from swarmpy.pb.http_pb2 import HttpMatch, RouteBackend, RouteSpec

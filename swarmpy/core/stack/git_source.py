@@ -8,8 +8,8 @@ from typing import Final, NamedTuple
 
 from google.protobuf.message import Message
 
-from swarmpy.core.stack.history import is_same_deployment
-from swarmpy.core.stack.rollback.release import reported_release
+from swarmpy.core.release.composition import reported_release
+from swarmpy.core.release.history import is_same_deployment
 from swarmpy.errors import InvalidInput
 from swarmpy.pb.git_pb2 import (
     COMMIT_STATE_FAILED,

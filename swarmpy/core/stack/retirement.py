@@ -38,8 +38,8 @@ from swarmpy.core.model.task import (
     occupies_slot,
 )
 from swarmpy.core.model.volumes import VolumeLookup, mount_sources
+from swarmpy.core.release.outcome import Verdicts
 from swarmpy.core.scheduler.place import Placement
-from swarmpy.core.stack.outcome import Verdicts
 from swarmpy.core.status.crashes import is_from_outside
 from swarmpy.core.storage.changed_data import Fallback, assess_tasks, describe_changes
 from swarmpy.core.storage.model import data_keys, written_keys

@@ -36,8 +36,8 @@ from swarmpy.core.model.task import (
 )
 from swarmpy.core.orchestrator.depends_on import unmet_dependencies
 from swarmpy.core.orchestrator.restart import BACKOFF_RESET_MS
+from swarmpy.core.release.fallback import aftermath, blocking_changes, pause_message
 from swarmpy.core.status.crashes import crash_problems, has_crashed
-from swarmpy.core.status.fallback import aftermath, blocking_changes, pause_message
 from swarmpy.core.status.problem import Problem
 from swarmpy.core.status.replicas import Replicas, ReplicaState
 from swarmpy.core.status.restore_point import with_way_back

@@ -13,7 +13,7 @@ from itertools import accumulate, pairwise, takewhile
 from math import sqrt
 from typing import Final, NamedTuple
 
-from swarmpy.core.update.probation import CONFIRM_MS
+from swarmpy.core.release.probation import CONFIRM_MS
 
 BASELINE_MS: Final = 300_000
 MIN_RESPONSES: Final = 20

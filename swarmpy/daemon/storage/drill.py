@@ -18,7 +18,7 @@ from typing import Final, Literal
 from swarmpy.agent.images.layers import LayerDirectory
 from swarmpy.core.cluster.free_disk import RESERVE_BYTES
 from swarmpy.core.model.volumes import describe
-from swarmpy.core.stack.history import restore_stack_spec
+from swarmpy.core.release.history import restore_stack_spec
 from swarmpy.core.storage.backups.order import is_newer
 from swarmpy.core.storage.backups.repositories import local_path
 from swarmpy.core.storage.backups.snapshots import OUTPUT_FILE, ROOT_TAG, Snapshot

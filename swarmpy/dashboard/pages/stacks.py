@@ -7,7 +7,7 @@ from contextlib import suppress
 from swarmpy.client.client import Client
 from swarmpy.core.auth.rbac import STACK_HISTORY_RESOURCES, needed_to_deploy
 from swarmpy.core.model.service import is_job, phase, rules_of
-from swarmpy.core.stack.history import as_shown, describe_outcome
+from swarmpy.core.release.history import as_shown, describe_outcome
 from swarmpy.core.stack.origin import describe_origin
 from swarmpy.core.stack.report_text import next_step, table_rows
 from swarmpy.dashboard.cache import SwarmState

@@ -23,8 +23,8 @@ from swarmpy.core.model.service import is_job, is_one_off, phase, rules_of
 from swarmpy.errors import AlreadyExists, InUse, NotFound
 from swarmpy.manager.api.workloads.service_changes import set_spec
 from swarmpy.manager.context import ManagerContext
-from swarmpy.manager.history.probation import continue_probation
-from swarmpy.manager.history.service_revisions import record_revision
+from swarmpy.manager.deploy.history.probation import continue_probation
+from swarmpy.manager.deploy.history.service_revisions import record_revision
 from swarmpy.manager.queries.stack_state import relevant_files
 from swarmpy.manager.storage.preview import warn_of_restart
 from swarmpy.pb.objects_pb2 import Config, Secret

@@ -14,10 +14,10 @@ from swarmpy.core.routes.route_parts import is_further_part
 from swarmpy.core.stack.services import FIELDS, apply_service_policies, keep_service_policies
 from swarmpy.core.validation.stack import validate_network, validate_roles, validate_stack
 from swarmpy.errors import AlreadyExists, InUse, InvalidInput, NotFound
-from swarmpy.manager.api.stack.stack_changes import NAME_LABEL, StackChanges
 from swarmpy.manager.api.volumes import find_volume, reclaim_volume, users_of
 from swarmpy.manager.auth.service_accounts import account_named
 from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.deploy.stack_changes import NAME_LABEL, StackChanges
 from swarmpy.manager.events import record_user_action
 from swarmpy.manager.queries.stack_state import Pruning
 from swarmpy.pb.control_pb2 import (

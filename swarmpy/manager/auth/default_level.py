@@ -18,11 +18,11 @@ from swarmpy.core.auth.rbac import EVERYTHING
 from swarmpy.core.model.pod import all_containers
 from swarmpy.core.model.references import task_spec
 from swarmpy.errors import Conflict, StorageFull, Unavailable
-from swarmpy.manager.api.stack.stack_changes import StackChanges
 from swarmpy.manager.auth.pod_security import Workload, violations_of
 from swarmpy.manager.auth.rbac import rights_of_user
 from swarmpy.manager.auth.scope import Cluster
 from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.deploy.stack_changes import StackChanges
 from swarmpy.pb.objects_pb2 import KubernetesAuthor, Service
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View

@@ -43,7 +43,7 @@ from swarmpy.manager.api.workloads.stop import targets
 from swarmpy.manager.auth.admission import TABLES as ADMITTED_TABLES
 from swarmpy.manager.auth.namespaces import Namespaces
 from swarmpy.manager.auth.service_accounts import account_with_id, sso_account
-from swarmpy.manager.history.stack_revisions import revisions_of
+from swarmpy.manager.deploy.history.stack_revisions import revisions_of
 from swarmpy.manager.queries.event_owners import subject_of
 from swarmpy.manager.queries.volumes import volume_finder
 from swarmpy.pb.access_pb2 import AccessQuestion

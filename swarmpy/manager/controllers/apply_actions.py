@@ -73,8 +73,8 @@ from swarmpy.core.model.slots import slots_of
 from swarmpy.core.model.task import is_serving, is_valid_transition
 from swarmpy.core.model.volumes import data_kind, may_have_data, volume_uses
 from swarmpy.core.network.loopback import stamp_claims
+from swarmpy.core.release.outcome import set_outcome
 from swarmpy.core.routes.other_proxies.traefik_drain import traefik_drain_s
-from swarmpy.core.stack.outcome import set_outcome
 from swarmpy.core.storage.affinity import empty_copy_warning
 from swarmpy.core.storage.recovery.rewinds import record_rewind
 from swarmpy.core.storage.volumes.hold import replacement_of
@@ -83,8 +83,8 @@ from swarmpy.manager.controllers.task_preparation import (
     set_file_versions,
     set_service_variables,
 )
-from swarmpy.manager.history.probation import set_rollback_target
-from swarmpy.manager.history.service_revisions import revert_to_revision, store_verdict
+from swarmpy.manager.deploy.history.probation import set_rollback_target
+from swarmpy.manager.deploy.history.service_revisions import revert_to_revision, store_verdict
 from swarmpy.manager.queries.deleted_files import deleted_file_reason
 from swarmpy.manager.queries.event_owners import set_owners
 from swarmpy.manager.queries.volumes import volume_finder

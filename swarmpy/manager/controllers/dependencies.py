@@ -19,8 +19,8 @@ from swarmpy.core.status.replicas import Replicas
 from swarmpy.interfaces import Clock
 from swarmpy.manager.controllers.base import Controller
 from swarmpy.manager.controllers.service_base import tasks_of
-from swarmpy.manager.history.service_revisions import verdict_of
-from swarmpy.manager.history.stack_revisions import revisions_of
+from swarmpy.manager.deploy.history.service_revisions import verdict_of
+from swarmpy.manager.deploy.history.stack_revisions import revisions_of
 from swarmpy.pb.objects_pb2 import Service
 from swarmpy.store.ids import IdSource
 from swarmpy.store.store import Store

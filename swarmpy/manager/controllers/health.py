@@ -25,12 +25,12 @@ from swarmpy.core.model.task import (
     unhealthy_since_ms,
 )
 from swarmpy.core.orchestrator.replacement import is_being_rolled_back
+from swarmpy.core.release.verdict import start_of
 from swarmpy.core.stack.retirement import takes_requests
-from swarmpy.core.update.verdict import start_of
 from swarmpy.interfaces import Clock
 from swarmpy.manager.controllers.base import Controller
 from swarmpy.manager.controllers.service_base import nodes_of, tasks_of
-from swarmpy.manager.history.service_revisions import current_revision
+from swarmpy.manager.deploy.history.service_revisions import current_revision
 from swarmpy.manager.queries.service_status import service_lookup
 from swarmpy.pb.health_pb2 import ReplicaHealth
 from swarmpy.pb.objects_pb2 import Service, Task

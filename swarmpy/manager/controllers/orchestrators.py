@@ -39,12 +39,12 @@ from swarmpy.core.orchestrator.replicated import reconcile as reconcile_replicat
 from swarmpy.core.orchestrator.restart import restart
 from swarmpy.core.orchestrator.standalone import reconcile as reconcile_bare
 from swarmpy.core.orchestrator.stateful import reconcile as reconcile_stateful
+from swarmpy.core.release.probation import available_since_ms, awaits_recovery
 from swarmpy.core.storage.volumes.reattach import owner_id
 from swarmpy.core.storage.volumes.relocation import delays_update
 from swarmpy.core.update.canary import canary_obstacle
 from swarmpy.core.update.fit import Capacity, Fit, check_fit
 from swarmpy.core.update.image_pull import nodes_to_pull
-from swarmpy.core.update.probation import available_since_ms, awaits_recovery
 from swarmpy.core.update.rollout import ClusterLookup, is_rollout_idle, roll_out
 from swarmpy.core.update.strategies import Replacement
 from swarmpy.core.update.update import Update
@@ -58,8 +58,8 @@ from swarmpy.manager.controllers.service_base import (
     nodes_of,
     tasks_of,
 )
-from swarmpy.manager.history.probation import restarted_revision
-from swarmpy.manager.history.service_revisions import verdict_of
+from swarmpy.manager.deploy.history.probation import restarted_revision
+from swarmpy.manager.deploy.history.service_revisions import verdict_of
 from swarmpy.manager.queries.selectors import node_wait_of, scheduling_context
 from swarmpy.manager.queries.service_status import service_lookup
 from swarmpy.manager.queries.volumes import volume_finder

@@ -30,12 +30,12 @@ from swarmpy.core.stack.route_succession import after_success
 from swarmpy.core.storage.writers import takes_over_data
 from swarmpy.interfaces import Clock
 from swarmpy.manager.controllers.base import Controller
-from swarmpy.manager.history.route_versions import (
+from swarmpy.manager.deploy.history.route_versions import (
     has_changed_rewrites,
     has_restrictions,
     route_changes,
 )
-from swarmpy.manager.history.stack_revisions import revisions_of, verdicts_of
+from swarmpy.manager.deploy.history.stack_revisions import revisions_of, verdicts_of
 from swarmpy.manager.queries.selectors import scheduling_context
 from swarmpy.manager.queries.service_status import service_lookup
 from swarmpy.manager.queries.volumes import volume_finder

@@ -6,22 +6,22 @@ from functools import partial
 from typing import ClassVar
 
 from swarmpy.core.model.actions import NO_ACTION, Action, Decision, SetRevisionOutcome
-from swarmpy.core.stack.outcome import (
+from swarmpy.core.release.outcome import (
     StackState,
     evaluate_outcome,
     is_open,
     revocation,
     set_outcome,
 )
-from swarmpy.core.stack.rollback.services import Rollback
-from swarmpy.core.stack.rollback.summary import summary
-from swarmpy.core.stack.rollback.target import RollbackTarget
-from swarmpy.core.update.verdict import Assessment
+from swarmpy.core.release.rollback.services import Rollback
+from swarmpy.core.release.rollback.summary import summary
+from swarmpy.core.release.rollback.target import RollbackTarget
+from swarmpy.core.release.verdict import Assessment
 from swarmpy.interfaces import Clock
 from swarmpy.manager.controllers.verdicts import OpenKeyController
-from swarmpy.manager.history.removed_services import is_successor
-from swarmpy.manager.history.restoration import Attempt, Part, Restoration, Restorer
-from swarmpy.manager.history.stack_revisions import revisions_of, state_of, verdicts_of
+from swarmpy.manager.deploy.history.stack_revisions import revisions_of, state_of, verdicts_of
+from swarmpy.manager.deploy.rollback.removed_services import is_successor
+from swarmpy.manager.deploy.rollback.restoration import Attempt, Part, Restoration, Restorer
 from swarmpy.manager.queries.volumes import volume_finder
 from swarmpy.pb.objects_pb2 import (
     REVISION_OUTCOME_FAILED,

@@ -2,8 +2,8 @@
 
 from swarmpy.core.container.images import images_of
 from swarmpy.core.update.migrations import may_migrate_database, migration_time_s
-from swarmpy.manager.history.service_revisions import verdict_of
-from swarmpy.manager.history.stack_revisions import revisions_of
+from swarmpy.manager.deploy.history.service_revisions import verdict_of
+from swarmpy.manager.deploy.history.stack_revisions import revisions_of
 from swarmpy.manager.images.queries import images_of_task
 from swarmpy.manager.queries.service_status import service_lookup
 from swarmpy.pb.objects_pb2 import REVISION_OUTCOME_SUCCEEDED, Service, Task

@@ -10,14 +10,14 @@ from swarmpy.core.model.references import networks_of
 from swarmpy.core.model.service import desired_replicas, is_one_off
 from swarmpy.core.model.task import just_terminated, should_run
 from swarmpy.core.orchestrator.depends_on import dependencies_of
+from swarmpy.core.release import verdict
 from swarmpy.core.status.crashes import Neighbor
 from swarmpy.core.status.service import ServiceLookup
-from swarmpy.core.update import verdict
 from swarmpy.interfaces import Clock
 from swarmpy.manager.controllers.base import Controller
-from swarmpy.manager.history.probation import attribute_failure
-from swarmpy.manager.history.removed_services import is_successor
-from swarmpy.manager.history.service_revisions import current_revision
+from swarmpy.manager.deploy.history.probation import attribute_failure
+from swarmpy.manager.deploy.history.service_revisions import current_revision
+from swarmpy.manager.deploy.rollback.removed_services import is_successor
 from swarmpy.manager.queries.service_status import service_lookup
 from swarmpy.pb.objects_pb2 import (
     REVISION_OUTCOME_IN_PROGRESS,

@@ -46,8 +46,8 @@ from swarmpy.errors import (
     SwarmPyError,
     WrongState,
 )
-from swarmpy.manager.api.stack.stack_changes import StackChanges
 from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.deploy.stack_changes import StackChanges
 from swarmpy.manager.git.builds import Builds, built_images
 from swarmpy.manager.git.images import failed_digests, look_up, moved_tags, running_digests
 from swarmpy.manager.git.interface import LoadedCommit

@@ -8,8 +8,8 @@ from swarmpy.core.container.images import images_of
 from swarmpy.core.model.service import is_restored
 from swarmpy.core.stack.git_source import live_commit, live_revision, title
 from swarmpy.errors import Conflict, InvalidInput, StateConflict
+from swarmpy.manager.deploy.history.stack_revisions import revisions_of
 from swarmpy.manager.git.rollbacks import runs_version
-from swarmpy.manager.history.stack_revisions import revisions_of
 from swarmpy.pb.git_pb2 import GitCommit, GitSource
 from swarmpy.pb.objects_pb2 import (
     REVISION_OUTCOME_IN_PROGRESS,

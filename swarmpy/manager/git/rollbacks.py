@@ -7,10 +7,10 @@ from collections.abc import Collection
 from typing import NamedTuple
 
 from swarmpy.core.container.images import digests_for, images_of
-from swarmpy.core.stack.history import has_same_manifest
-from swarmpy.core.update.verdict import is_same_version
+from swarmpy.core.release.history import has_same_manifest
+from swarmpy.core.release.verdict import is_same_version
+from swarmpy.manager.deploy.history.stack_revisions import revisions_of
 from swarmpy.manager.git.interface import LoadedCommit
-from swarmpy.manager.history.stack_revisions import revisions_of
 from swarmpy.pb.git_pb2 import COMMIT_STATE_FAILED, GitCommit, GitSource
 from swarmpy.pb.objects_pb2 import Revision, Service, StackRevision
 from swarmpy.store.view import View

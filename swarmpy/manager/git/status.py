@@ -6,6 +6,8 @@ from typing import Final
 
 from swarmpy.core.auth.resources import RESOURCES, is_built_in
 from swarmpy.core.model.kubernetes.kubernetes_object import display_name, key_of
+from swarmpy.core.release.history import as_shown, describe_outcome
+from swarmpy.core.release.outcome import evaluate_outcome
 from swarmpy.core.stack.git_source import (
     all_commits,
     approval,
@@ -17,11 +19,9 @@ from swarmpy.core.stack.git_source import (
     state_name,
     title,
 )
-from swarmpy.core.stack.history import as_shown, describe_outcome
 from swarmpy.core.stack.manual_changes import undone_scales
-from swarmpy.core.stack.outcome import evaluate_outcome
 from swarmpy.core.status.problem import Problem
-from swarmpy.manager.history.stack_revisions import revisions_of, state_of
+from swarmpy.manager.deploy.history.stack_revisions import revisions_of, state_of
 from swarmpy.pb.git_pb2 import (
     COMMIT_STATE_FAILED,
     COMMIT_STATE_HELD,

@@ -1,6 +1,6 @@
 """Relates a service's failed requests to the deployment or the rollback that began or ended them.
 
-Only `status` uses this. Whether such responses fail a version is core/update/response_verdict.py.
+Only `status` uses this. Whether such responses fail a version is core/release/response_verdict.py.
 """
 
 from collections.abc import Iterable, Sequence
@@ -8,7 +8,7 @@ from typing import Final
 
 from swarmpy.core.model.slots import oldest_first
 from swarmpy.core.model.task import is_serving, is_terminated, readiness_since_ms, since_ms
-from swarmpy.core.stack.rollback.running import (
+from swarmpy.core.release.rollback.running import (
     changed_services,
     deployed_version,
     running_version,
@@ -18,7 +18,7 @@ from swarmpy.core.stack.rollback.running import (
 from swarmpy.core.status.problem import Problem
 from swarmpy.core.status.restore_point import with_way_back
 from swarmpy.core.update.responses import PROBLEM_SHARE, Window
-from swarmpy.manager.history.stack_revisions import revisions_of, state_of
+from swarmpy.manager.deploy.history.stack_revisions import revisions_of, state_of
 from swarmpy.pb.deployment_report_pb2 import RUNNING_VERSION_BOTH, RUNNING_VERSION_NEW
 from swarmpy.pb.objects_pb2 import Service, Task, Verdict
 from swarmpy.store.view import View

@@ -15,15 +15,16 @@ from swarmpy.core.model.references import networks_of
 from swarmpy.core.model.service import phase
 from swarmpy.core.model.task import is_live, since_ms
 from swarmpy.core.orchestrator.depends_on import dependencies_of
-from swarmpy.core.status.crashes import Neighbor
-from swarmpy.core.status.service import service_status
-from swarmpy.core.update.migrations import postpone_for_migration
-from swarmpy.core.update.response_verdict import (
+from swarmpy.core.release.response_verdict import (
     failing_responses,
     is_judged_by_responses,
     running_since_ms,
     unfinished_probations,
 )
+from swarmpy.core.release.verdict import is_open, revoked, start_of
+from swarmpy.core.status.crashes import Neighbor
+from swarmpy.core.status.service import service_status
+from swarmpy.core.update.migrations import postpone_for_migration
 from swarmpy.core.update.responses import (
     BASELINE_MS,
     Window,
@@ -32,13 +33,12 @@ from swarmpy.core.update.responses import (
     lasting_errors,
     total,
 )
-from swarmpy.core.update.verdict import is_open, revoked, start_of
 from swarmpy.errors import SwarmPyError
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.verdicts import neighbors_of
+from swarmpy.manager.deploy.history.service_revisions import current_revision, store_verdict
 from swarmpy.manager.health.error_origin import has_changed_version, revision_at_fault
 from swarmpy.manager.health.gateway import is_version_at_fault
-from swarmpy.manager.history.service_revisions import current_revision, store_verdict
 from swarmpy.manager.queries.service_status import service_lookup
 from swarmpy.pb.objects_pb2 import (
     REVISION_OUTCOME_FAILED,

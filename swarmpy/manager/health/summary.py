@@ -47,6 +47,7 @@ from swarmpy.core.storage.protection import (
 )
 from swarmpy.core.storage.standby.quota import is_unlimited
 from swarmpy.manager.auth.rbac import namespace_of, permission_for
+from swarmpy.manager.deploy.history.service_revisions import verdict_of
 from swarmpy.manager.health.backup_notes import backup_notes
 from swarmpy.manager.health.causes import is_planned, lost_nodes, mark_consequences
 from swarmpy.manager.health.certificates import certificate_states, dns_problems, expiry_problems
@@ -61,7 +62,6 @@ from swarmpy.manager.health.likely_causes import explain_failures
 from swarmpy.manager.health.offline import unstored_secrets_note
 from swarmpy.manager.health.slow_disks import problems_with_disk
 from swarmpy.manager.health.snapshot import Snapshot
-from swarmpy.manager.history.service_revisions import verdict_of
 from swarmpy.manager.queries.route_status import certificate_problems, problems_of_route
 from swarmpy.manager.queries.selectors import cluster_settings
 from swarmpy.manager.queries.service_status import service_statuses

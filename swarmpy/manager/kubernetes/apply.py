@@ -12,11 +12,11 @@ from swarmpy.core.routes.filter import restrictions
 from swarmpy.core.stack.services import FIELDS as POLICY_FIELDS
 from swarmpy.errors import AlreadyExists, InvalidInput
 from swarmpy.manager.api.objects import apply_request
-from swarmpy.manager.api.stack.stack_changes import StackChanges
 from swarmpy.manager.api.volumes import reclaim_volume, users_of
 from swarmpy.manager.auth.pod_security import task_template
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.apply_actions import apply_actions
+from swarmpy.manager.deploy.stack_changes import StackChanges
 from swarmpy.manager.kubernetes.derived import (
     TABLE_OF_KIND,
     Part,

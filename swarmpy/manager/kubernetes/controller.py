@@ -23,11 +23,11 @@ from swarmpy.errors import (
     SwarmPyError,
     Unavailable,
 )
-from swarmpy.manager.api.stack.stack_changes import StackChanges
 from swarmpy.manager.auth.admission import admit
 from swarmpy.manager.auth.namespaces import name_of
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.base import wait_for_either
+from swarmpy.manager.deploy.stack_changes import StackChanges
 from swarmpy.manager.kubernetes.apply import (
     NativeChanges,
     has_finalizers,

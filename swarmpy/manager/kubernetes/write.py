@@ -32,10 +32,10 @@ from swarmpy.core.model.kubernetes.kubernetes_object import (
 from swarmpy.core.model.service import NO_STACK
 from swarmpy.errors import AlreadyExists, InUse, InvalidInput, NotFound, StateConflict
 from swarmpy.manager.api.objects import remove_objects
-from swarmpy.manager.api.stack.stack_changes import StackChanges
 from swarmpy.manager.auth.admission import admit
 from swarmpy.manager.auth.rbac import required_permissions
 from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.deploy.stack_changes import StackChanges
 from swarmpy.manager.kubernetes.apply import (
     NativeChanges,
     has_finalizers,

@@ -3,11 +3,11 @@
 from collections.abc import Sequence
 
 from swarmpy.core.findings.catalogue.fallback import DATABASE_MAY_BE_MIGRATED
-from swarmpy.core.stack.rollback.report import deployment_report
+from swarmpy.core.release.rollback.report import deployment_report
 from swarmpy.core.status.service import service_status
+from swarmpy.manager.deploy.history.stack_revisions import state_of
 from swarmpy.manager.health.gateway import gateway_problems
 from swarmpy.manager.health.likely_causes import explain_failures
-from swarmpy.manager.history.stack_revisions import state_of
 from swarmpy.manager.queries.service_status import service_lookup
 from swarmpy.pb.deployment_report_pb2 import DeploymentReport
 from swarmpy.pb.objects_pb2 import REVISION_OUTCOME_FAILED, StackRevision

@@ -5,7 +5,7 @@ from functools import partial
 from swarmpy.core.model.service import is_one_off
 from swarmpy.core.status.replicas import Replicas
 from swarmpy.core.status.service import ServiceLookup, ServiceStatus, service_status
-from swarmpy.manager.history.service_revisions import verdict_of
+from swarmpy.manager.deploy.history.service_revisions import verdict_of
 from swarmpy.pb.objects_pb2 import Service
 from swarmpy.store.view import View
 

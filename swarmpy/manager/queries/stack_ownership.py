@@ -12,7 +12,7 @@ from swarmpy.core.model.service import STACK_LABEL, is_one_off
 from swarmpy.core.model.volumes import data_kind, mounted_volumes
 from swarmpy.core.stack.objects import NOUNS
 from swarmpy.manager.auth.namespaces import name_of
-from swarmpy.manager.history.stack_revisions import revisions_of
+from swarmpy.manager.deploy.history.stack_revisions import revisions_of
 from swarmpy.manager.queries.stack_state import STANDALONE_TABLES
 from swarmpy.pb.objects_pb2 import Stack, StackRevision, Volume
 from swarmpy.pb.specs_pb2 import StackSpec

@@ -14,7 +14,7 @@ from swarmpy.core.model.volumes import data_kind
 from swarmpy.core.stack.objects import KINDS, NOUNS, pruned_by_deployment
 from swarmpy.core.stack.plan import CurrentState, PrunePredicate, prune_all
 from swarmpy.manager.auth.namespaces import name_of
-from swarmpy.manager.history.stack_revisions import referenced_file_ids
+from swarmpy.manager.deploy.history.stack_revisions import referenced_file_ids
 from swarmpy.pb.objects_pb2 import Config, Network, Secret, Service
 from swarmpy.pb.specs_pb2 import ServiceSpec, StackSpec
 from swarmpy.pb.types_pb2 import FileReference

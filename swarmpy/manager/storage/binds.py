@@ -14,8 +14,8 @@ from swarmpy.core.model.binds import bind_mounts, project_root
 from swarmpy.core.model.events import node_name
 from swarmpy.core.model.service import is_one_off
 from swarmpy.core.model.volumes import VolumeLookup, path_key
+from swarmpy.core.release.history import is_good
 from swarmpy.core.stack.forecast import ClusterSnapshot
-from swarmpy.core.stack.history import is_good
 from swarmpy.core.storage.binds.deployed import describe_deployed
 from swarmpy.core.storage.binds.devices import device_paths, with_devices
 from swarmpy.core.storage.binds.directories import Directory, recorded, unrecorded, with_records
@@ -29,7 +29,7 @@ from swarmpy.manager.auth.namespaces import planned_stack
 from swarmpy.manager.auth.pod_security import enforced_level
 from swarmpy.manager.brokers.storage import StorageBroker
 from swarmpy.manager.context import ManagerContext
-from swarmpy.manager.history.stack_revisions import history
+from swarmpy.manager.deploy.history.stack_revisions import history
 from swarmpy.manager.queries.selectors import planned_colocation, scheduling_context
 from swarmpy.manager.queries.volumes import volume_finder
 from swarmpy.pb.binds_pb2 import BindSource, PathState

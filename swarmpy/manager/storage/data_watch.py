@@ -2,11 +2,11 @@
 
 from swarmpy.core.model.pod import follows_kubernetes_rules
 from swarmpy.core.model.service import runs_once
+from swarmpy.core.release.verdict import is_open, start_of
 from swarmpy.core.storage.changed_data import final_changes
 from swarmpy.core.storage.model import written_keys
-from swarmpy.core.update.verdict import is_open, start_of
-from swarmpy.manager.history.removed_services import writes_removed_data
-from swarmpy.manager.history.service_revisions import current_revision
+from swarmpy.manager.deploy.history.service_revisions import current_revision
+from swarmpy.manager.deploy.rollback.removed_services import writes_removed_data
 from swarmpy.pb.objects_pb2 import REVISION_OUTCOME_SUCCEEDED, Service, Task
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View

@@ -11,8 +11,8 @@ from swarmpy.client.streams import Changes
 from swarmpy.client.watch.cache import ObjectCache
 from swarmpy.client.watch.progress import progress_of
 from swarmpy.core.model.service import is_job
+from swarmpy.core.release.outcome import evaluate_outcome
 from swarmpy.core.scheduler.explain import ExplainInput, explain_service
-from swarmpy.core.stack.outcome import evaluate_outcome
 from swarmpy.core.status.replicas import Replicas
 from swarmpy.core.status.service import ServiceLookup, service_status
 from swarmpy.dashboard.cache import SwarmState
@@ -22,9 +22,9 @@ from swarmpy.kubernetes.encode.cluster import ClusterView
 from swarmpy.kubernetes.encode.counts import ReplicaCounts, job_counts
 from swarmpy.manager.api.stack.stacks import Stacks
 from swarmpy.manager.api.workloads.services import Services
+from swarmpy.manager.deploy.history.stack_revisions import state_of
 from swarmpy.manager.health.metrics import RestartCounter, cluster_metrics
 from swarmpy.manager.health.summary import health_of
-from swarmpy.manager.history.stack_revisions import state_of
 from swarmpy.pb import objects_pb2 as o
 from swarmpy.pb import types_pb2 as t
 from swarmpy.pb.control_pb2 import ListServicesRequest, ListStacksRequest

@@ -3,7 +3,7 @@
 from swarmpy.core.model.service import resize
 from swarmpy.core.update.status import is_known_bad
 from swarmpy.manager.api.workloads.service_changes import restart
-from swarmpy.manager.history.service_revisions import record_revision
+from swarmpy.manager.deploy.history.service_revisions import record_revision
 from swarmpy.pb.objects_pb2 import (
     JOB_STATE_FAILED,
     ROLLOUT_STATE_PAUSED,

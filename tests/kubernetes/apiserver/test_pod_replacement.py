@@ -6,7 +6,7 @@ from swarmpy.core.container.projected_files import expand_task, projected_files
 from swarmpy.core.model.task import is_ready, should_run
 from swarmpy.core.status.service import service_status
 from swarmpy.errors import Unhealthy
-from swarmpy.manager.history.service_revisions import verdict_of
+from swarmpy.manager.deploy.history.service_revisions import verdict_of
 from swarmpy.manager.queries.service_status import service_lookup
 from swarmpy.pb.monitoring_pb2 import SEVERITY_WARNING
 from swarmpy.pb.objects_pb2 import REVISION_OUTCOME_FAILED, REVISION_OUTCOME_SUCCEEDED

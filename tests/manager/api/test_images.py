@@ -7,7 +7,7 @@ import pytest
 
 from swarmpy.core.container.images import digests_for
 from swarmpy.core.orchestrator.task_factory import new_task, successor
-from swarmpy.core.stack.history import rollback_target
+from swarmpy.core.release.history import rollback_target
 from swarmpy.errors import ImageMissing, InvalidInput
 from swarmpy.interfaces.registry import RegistryImage
 from swarmpy.manager.api.images import RESOLVE_TIMEOUT_S, Images

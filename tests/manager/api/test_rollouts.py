@@ -9,7 +9,7 @@ from swarmpy.manager.api.workloads.rollouts import Rollouts
 from swarmpy.manager.api.workloads.services import Services
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.apply_actions import apply_actions
-from swarmpy.manager.history.service_revisions import REVISIONS_KEPT
+from swarmpy.manager.deploy.history.service_revisions import REVISIONS_KEPT
 from swarmpy.pb.control_pb2 import (
     CreateServiceRequest,
     ListRevisionsRequest,

@@ -5,10 +5,10 @@ import pytest
 from swarmpy.client.transport.consent import add_accepted
 from swarmpy.errors import InvalidInput
 from swarmpy.manager.api.networks import Routes
-from swarmpy.manager.api.stack.stack_warnings import missing_trusted_proxy
 from swarmpy.manager.api.stack.stacks import Stacks
 from swarmpy.manager.certs.host_certificates import LIFETIME_S, HostCertificateIssuer
 from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.deploy.stack_warnings import missing_trusted_proxy
 from swarmpy.manager.leader import LeaderState
 from swarmpy.manager.queries.route_status import configuration_problems, problems_of_route
 from swarmpy.pb.control_pb2 import (

@@ -8,7 +8,7 @@ import yaml
 from swarmpy.core.container.images import digests_for
 from swarmpy.core.model.file_versions import family_of
 from swarmpy.core.orchestrator.cron import new_run
-from swarmpy.core.stack.history import REVISIONS_KEPT
+from swarmpy.core.release.history import REVISIONS_KEPT
 from swarmpy.errors import InvalidInput
 from swarmpy.manager.api.objects import Objects
 from swarmpy.manager.api.stack.stacks import Stacks

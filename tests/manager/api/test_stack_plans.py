@@ -2,7 +2,7 @@
 
 import pytest
 
-from swarmpy.core.stack.history import REVISIONS_KEPT
+from swarmpy.core.release.history import REVISIONS_KEPT
 from swarmpy.errors import NotFound, StateConflict
 from swarmpy.manager.api.stack.stacks import Stacks
 from swarmpy.manager.context import ManagerContext

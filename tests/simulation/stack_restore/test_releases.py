@@ -5,8 +5,8 @@ import asyncio
 import pytest
 
 from swarmpy.core.container.images import digests_for
-from swarmpy.core.stack.history import history_lines, rollback_target
-from swarmpy.manager.history.stack_revisions import revisions_of
+from swarmpy.core.release.history import history_lines, rollback_target
+from swarmpy.manager.deploy.history.stack_revisions import revisions_of
 from swarmpy.pb.control_pb2 import RollbackServiceRequest
 from swarmpy.pb.objects_pb2 import REVISION_OUTCOME_SUCCEEDED
 from swarmpy.pb.restore_points_pb2 import BackupStackRequest

@@ -2,10 +2,10 @@
 
 import pytest
 
-from swarmpy.core.stack.history import rollback_target
-from swarmpy.core.stack.rollback.restrictions import with_restrictions
+from swarmpy.core.release.history import rollback_target
+from swarmpy.core.release.rollback.restrictions import with_restrictions
 from swarmpy.errors import InUse, InvalidInput, NotFound, StorageFull, WrongState
-from swarmpy.manager.history.stack_revisions import revisions_of
+from swarmpy.manager.deploy.history.stack_revisions import revisions_of
 from swarmpy.pb import control_pb2 as api
 from swarmpy.pb.backups_pb2 import SnapshotVolumeRequest
 from swarmpy.pb.objects_pb2 import REVISION_OUTCOME_FAILED, REVISION_OUTCOME_SUCCEEDED

@@ -14,7 +14,7 @@ from swarmpy.cli.task_lookup import find_native, in_project
 from swarmpy.core.model.events import task_name
 from swarmpy.core.model.node import is_down
 from swarmpy.core.model.task import should_run
-from swarmpy.core.stack.history import as_shown, describe_outcome
+from swarmpy.core.release.history import as_shown, describe_outcome
 from swarmpy.pb.control_pb2 import Explanation, NodeVerdict, TaskExplanation
 from swarmpy.pb.deployment_report_pb2 import DeploymentReport
 from swarmpy.pb.objects_pb2 import RevisionOutcome

@@ -9,13 +9,13 @@ from copy import deepcopy
 
 from swarmpy.core.findings.catalogue import traffic
 from swarmpy.core.model.events import port_name
-from swarmpy.core.routes.filter import restrictions
-from swarmpy.core.stack.rollback.restrictions import (
+from swarmpy.core.release.rollback.restrictions import (
     distinct_matches,
     restricted_parts,
     serving_route,
     with_restrictions,
 )
+from swarmpy.core.routes.filter import restrictions
 from swarmpy.core.stack.route_succession import match_set, remainder, routes_to
 from swarmpy.pb.findings_pb2 import Finding
 from swarmpy.pb.http_pb2 import HttpMatch, RouteBackend, RouteSpec

@@ -4,7 +4,7 @@ from collections import defaultdict
 from collections.abc import Collection, Sequence
 from typing import NamedTuple
 
-from swarmpy.core.stack.rollback.release import Release, reported_release
+from swarmpy.core.release.composition import Release, reported_release
 from swarmpy.core.storage.backups.order import newest, ranks
 from swarmpy.core.storage.restore_points.tags import point_position
 from swarmpy.errors import Ambiguous, NotFound

@@ -35,12 +35,12 @@ from swarmpy.manager.api.access.credentials import (
     store_credentials,
     valid_credentials,
 )
-from swarmpy.manager.api.stack.stack_changes import StackChanges
 from swarmpy.manager.auth.admission import ACTOR
 from swarmpy.manager.auth.credential_check import PRESENTED, is_trusted
 from swarmpy.manager.auth.rbac import namespace_of, rights_of_user, user_of
 from swarmpy.manager.auth.users import invited_account, user_named
 from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.deploy.stack_changes import StackChanges
 from swarmpy.manager.kubernetes.permissions import caller_rights
 from swarmpy.pb.access_pb2 import AccessQuestion, AccessRule, AccountSpec, RoleBindingSpec
 from swarmpy.pb.objects_pb2 import Account, Credential, RoleBinding, Stack, UserRecord

@@ -1,1 +1,1 @@
-"""The handlers that plan, deploy and remove stacks."""
+"""The handlers for stacks and their variables."""

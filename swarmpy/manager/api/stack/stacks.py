@@ -9,14 +9,14 @@ from swarmpy.core.stack.origin import describe_commit, describe_deployer
 from swarmpy.core.status.service import ServiceLookup
 from swarmpy.core.storage.notes import kept_volume_notes
 from swarmpy.manager.api.lookup import caller_may
-from swarmpy.manager.api.stack.deployment import ApiCall, Origin, deploy
-from swarmpy.manager.api.stack.earlier_data import hand_over
 from swarmpy.manager.api.stack.finding_texts import report_as_text
-from swarmpy.manager.api.stack.stack_changes import NAME_LABEL, StackChanges
 from swarmpy.manager.brokers.storage import StorageBroker
 from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.deploy.deployment import ApiCall, Origin, deploy
+from swarmpy.manager.deploy.earlier_data import hand_over
+from swarmpy.manager.deploy.history import stack_revisions
+from swarmpy.manager.deploy.stack_changes import NAME_LABEL, StackChanges
 from swarmpy.manager.events import record_user_action
-from swarmpy.manager.history import stack_revisions
 from swarmpy.manager.queries.deployment_report import report_of
 from swarmpy.manager.queries.git_sources import git_state
 from swarmpy.manager.queries.lost_values import warn_of_data_without_values

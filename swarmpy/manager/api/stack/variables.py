@@ -6,8 +6,8 @@ from swarmpy.core.findings.catalogue.values import STORED_VALUE_EMPTIED
 from swarmpy.core.stack.stored_inputs import VARIABLES_FORMAT, validate_variables
 from swarmpy.core.validation.stack import validate_stack
 from swarmpy.errors import InvalidInput, NotFound
-from swarmpy.manager.api.stack.stack_changes import StackChanges
 from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.deploy.stack_changes import StackChanges
 from swarmpy.manager.queries.stack_variables import (
     keep_former_values,
     readable_values,

@@ -18,9 +18,9 @@ from swarmpy.manager.api.workloads.stop import reject_if_stopped
 from swarmpy.manager.auth.rbac import namespace_of
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.apply_actions import apply_actions
+from swarmpy.manager.deploy.history.probation import continue_probation
+from swarmpy.manager.deploy.history.service_revisions import reopen_verdict
 from swarmpy.manager.events import record_service_update
-from swarmpy.manager.history.probation import continue_probation
-from swarmpy.manager.history.service_revisions import reopen_verdict
 from swarmpy.manager.queries.image_pins import digests_of_revision
 from swarmpy.manager.queries.stack_variables import values_to_hide
 from swarmpy.manager.storage.preview import check_update, warn_of_restart

@@ -35,7 +35,7 @@ from swarmpy.core.routes.other_proxies.takeover import taken_ports
 from swarmpy.core.stack.image_choice import has_data
 from swarmpy.core.update.status import has_working_task, is_known_bad, is_known_good
 from swarmpy.errors import InUse
-from swarmpy.manager.history.service_revisions import verdict_of
+from swarmpy.manager.deploy.history.service_revisions import verdict_of
 from swarmpy.manager.queries.selectors import served_routes
 from swarmpy.pb.objects_pb2 import (
     CANARY_STATE_BLOCKED,

@@ -36,9 +36,9 @@ from swarmpy.manager.api.workloads.service_changes import (
 )
 from swarmpy.manager.api.workloads.stop import reject_if_stopped
 from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.deploy.history.probation import continue_probation
+from swarmpy.manager.deploy.history.service_revisions import record_revision
 from swarmpy.manager.events import record_service_update, record_user_action
-from swarmpy.manager.history.probation import continue_probation
-from swarmpy.manager.history.service_revisions import record_revision
 from swarmpy.manager.kubernetes.derived import Part, owners_of
 from swarmpy.manager.queries.image_pins import record_platforms
 from swarmpy.manager.queries.service_status import service_lookup

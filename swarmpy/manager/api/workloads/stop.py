@@ -22,8 +22,8 @@ from swarmpy.core.stack.reruns import is_running_migration
 from swarmpy.core.stack.selection import full_names
 from swarmpy.errors import WrongState
 from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.deploy.history.service_revisions import store_verdict, verdict_of
 from swarmpy.manager.events import record_user_action
-from swarmpy.manager.history.service_revisions import store_verdict, verdict_of
 from swarmpy.manager.queries.stack_ownership import is_from_kubernetes
 from swarmpy.manager.storage.users import stopped_backup_services
 from swarmpy.pb.control_pb2 import SetStoppedRequest, SetStoppedResponse

@@ -6,7 +6,7 @@ from contextlib import AsyncExitStack
 from typing import Final
 
 from swarmpy.concurrency.task_group import raising_first_error
-from swarmpy.core.stack.rollback.release import current_release
+from swarmpy.core.release.composition import current_release
 from swarmpy.core.storage.backups.repositories import find_repository
 from swarmpy.core.storage.backups.snapshots import sequence_tags
 from swarmpy.core.storage.backups.source import source_node, without_command
@@ -15,7 +15,7 @@ from swarmpy.core.storage.restore_points.tags import member_tags, revision_ids
 from swarmpy.errors import InUse, SwarmPyError, WrongState
 from swarmpy.manager.brokers.transfer import TransferBroker
 from swarmpy.manager.context import ManagerContext
-from swarmpy.manager.history.stack_revisions import revisions_of, state_of
+from swarmpy.manager.deploy.history.stack_revisions import revisions_of, state_of
 from swarmpy.manager.storage.backups.attempt import BackupAttempts, BackupOptions, nodes_of
 from swarmpy.manager.storage.restore_points.capture import Capture
 from swarmpy.manager.storage.restore_points.members import stack_data

@@ -18,10 +18,10 @@ from swarmpy.core.storage.hostnames import restored_hostnames
 from swarmpy.core.storage.volumes.archive import DOWNLOAD
 from swarmpy.core.storage.volumes.hold import writers
 from swarmpy.errors import Conflict, NotFound, SwarmPyError, TimedOut, Unavailable
-from swarmpy.manager.api.stack import deployment
 from swarmpy.manager.brokers.storage import StorageBroker
 from swarmpy.manager.brokers.transfer import TransferBroker
 from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.deploy import deployment
 from swarmpy.manager.kubernetes.permissions import acting_as
 from swarmpy.manager.storage.backups.scheduler import LeaderBackups
 from swarmpy.manager.storage.recovery.download import Download

@@ -20,7 +20,7 @@ from swarmpy.core.model.volumes import (
     is_per_node,
     nonlocal_data_reason,
 )
-from swarmpy.core.stack.rollback.release import Release, as_revision
+from swarmpy.core.release.composition import Release, as_revision
 from swarmpy.core.storage.anonymous import may_mount
 from swarmpy.core.storage.binds.sources import workloads_of
 from swarmpy.core.storage.model import written_keys
@@ -28,10 +28,10 @@ from swarmpy.core.storage.stack_restore.selection import oldest_data_ms, release
 from swarmpy.core.storage.volumes.binding import is_plain
 from swarmpy.core.storage.volumes.reattach import owner_id
 from swarmpy.errors import InvalidInput, NotFound, WrongState
-from swarmpy.manager.api.stack import deployment
 from swarmpy.manager.auth.admission import CALLER
 from swarmpy.manager.context import ManagerContext
-from swarmpy.manager.history.stack_revisions import revisions_of
+from swarmpy.manager.deploy import deployment
+from swarmpy.manager.deploy.history.stack_revisions import revisions_of
 from swarmpy.manager.leader import LeaderState
 from swarmpy.manager.queries.volumes import volume_finder
 from swarmpy.manager.storage.backups.api import not_retried

@@ -5,15 +5,15 @@ from dataclasses import dataclass, field
 
 from swarmpy.core.model.events import format_utc_time
 from swarmpy.core.model.file_versions import newest_of
-from swarmpy.core.stack.history import REVISIONS_KEPT, as_shown, is_good, is_same_deployment
+from swarmpy.core.release.history import REVISIONS_KEPT, as_shown, is_good, is_same_deployment
 from swarmpy.core.stack.origin import running_revision
 from swarmpy.core.storage.stack_restore.access import with_current_access
-from swarmpy.manager.api.stack import deployment
-from swarmpy.manager.api.stack.request_kinds import StoredRevision
 from swarmpy.manager.auth.admission import ACTOR
 from swarmpy.manager.brokers.storage import StorageBroker
 from swarmpy.manager.context import ManagerContext
-from swarmpy.manager.history.stack_revisions import revisions_of
+from swarmpy.manager.deploy import deployment
+from swarmpy.manager.deploy.history.stack_revisions import revisions_of
+from swarmpy.manager.deploy.request_kinds import StoredRevision
 from swarmpy.pb.control_pb2 import DeployStackRequest, DeployStackResponse
 from swarmpy.pb.findings_pb2 import Finding
 from swarmpy.pb.objects_pb2 import (

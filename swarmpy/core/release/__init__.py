@@ -1,0 +1,1 @@
+"""The history of a stack, the judging of its releases, and their rollback. See README.md."""

@@ -1,0 +1,1 @@
+"""Deploys stacks, records their revisions and rolls them back. See core/release/README.md."""

@@ -1,0 +1,1 @@
+"""Reads and writes the revisions of services and stacks."""

@@ -1,0 +1,1 @@
+"""The parts of an automatic rollback that read and write the store."""

@@ -1,1 +1,0 @@
-"""Writes the revisions of services and stacks, and derives from them what a rollback restores."""
