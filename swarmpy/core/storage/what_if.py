@@ -27,6 +27,7 @@ from swarmpy.core.model.standby import failover_after_s
 from swarmpy.core.model.task import is_live, occupies_slot
 from swarmpy.core.model.volumes import (
     follows_tasks,
+    has_identity,
     host_path_remedy,
     is_bound,
     is_derived,
@@ -229,17 +230,31 @@ class _Recovery:
             options = ("--env-file", "CREDENTIALS_FILE") if repository.access.environment else ()
             location = shown_location(repository.access.location)
             yield _command("restore", "--repository", location, *options)
-            loss.notes.extend(self._restore_notes(repository))
+            kept = self._kept_workers()
+            loss.notes.extend(self._restore_notes(repository, kept))
+            if self._awaits_former_manager({*kept, self._host.id}):
+                name = node_display_name(self._node)
+                loss.notes.append(f"the data on other hosts waits until node rm gives {name} up")
+                yield _command("node", "rm", name)
 
-    def _restore_notes(self, repository: Repository) -> Iterator[str]:
+    def _kept_workers(self) -> set[str]:
+        """Return the workers that stay in the swarm when it is restored on the chosen host."""
+        others = (node for node in self._remaining.values() if node.id != self._host.id)
+        running = {node.id for node in others if not is_down(node)}
+        rows = filter(has_one_copy, self._state.cluster.volumes)
+        volumes = [SurvivingVolume(row, owner_id(row)) for row in rows]
+        return running - removed_workers(running, self._host.id, volumes).keys()
+
+    def _awaits_former_manager(self, survivor_ids: Collection[str]) -> bool:
+        """Return whether a surviving volume could have moved to the lost node after the backup."""
+        rows = (row for row in self._state.cluster.volumes if owner_id(row) in survivor_ids)
+        return any(is_bound(row) and has_identity(row) and not row.removing for row in rows)
+
+    def _restore_notes(self, repository: Repository, kept: Collection[str]) -> Iterator[str]:
         saved = format_utc_time(repository.state_backup.snapshot_at_ms)
         yield f"stacks and secrets return to their backup of {saved}; repeat any later deployment"
         yield "the restore asks for the recovery key, and exits with 1 if a volume is not back"
         workers = [node for node in self._remaining.values() if node.id != self._host.id]
-        running = {node.id for node in workers if not is_down(node)}
-        rows = filter(has_one_copy, self._state.cluster.volumes)
-        volumes = [SurvivingVolume(row, owner_id(row)) for row in rows]
-        kept = running - removed_workers(running, self._host.id, volumes).keys()
         for node in sorted(workers, key=node_display_name):
             if node.id not in kept:
                 yield self._removed_worker_note(node)

@@ -90,9 +90,8 @@ def test_a_restore_uses_or_offers_the_standby_copies(make_hosts, tmp_path, how):
     until(lambda: shell(worker, "db", read) == "new\nnew", WAIT_S, "the newest data is back")
     if how == "file":  # the manager's host may return, so its anonymous volume is awaited
         assert "VolumeUnreachable" in cluster.swarmpy(worker, "status", check=False).stdout
-        [name] = re.findall(
-            r"shop_scratch\S+", cluster.swarmpy(worker, "volume", "ls", "-q").stdout
-        )
+        volumes = (row["volume"] for row in cluster.json(worker, "volume", "ls"))
+        [name] = (row["spec"]["name"] for row in volumes if row.get("anonymous"))
         cluster.swarmpy(worker, "volume", "rm", "--force", name)
     until(lambda: shell(worker, "scratch", "ls -a /anonymous") == ".\n..", WAIT_S, "a start")
     if how == "repository":

@@ -12,6 +12,7 @@ import threading
 import time
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
+from itertools import zip_longest
 from pathlib import Path
 
 import pytest
@@ -221,15 +222,18 @@ def used_copy(data):
 
 
 def follow(site, answer):
-    """Do what the answer says. Each command must succeed at the first attempt."""
+    """Do what the answer says. Each command must succeed, or a restore ask for the next one."""
     hosts = site.cluster.hosts[1:]
     site.via = next((one for one in hosts if one.name == answer.get("commands_host")), hosts[0])
     if answer.get("wait_s"):
         until(lambda: site.sql("db", "select 1"), answer["wait_s"] + WAIT_S, "the failover")
-    for printed in answer["commands"]:
+    for printed, following in zip_longest(answer["commands"], answer["commands"][1:], fillvalue=""):
         command = printed.removeprefix("swarmpy ")
         command = command.replace("CREDENTIALS_FILE", str(site.s3.env_file))
-        site.run(command, stdin=site.key)
+        if command.startswith("restore") and following.startswith("swarmpy node rm"):
+            assert following in site.run(command, stdin=site.key, check=False).stderr
+        else:
+            site.run(command, stdin=site.key)
 
 
 def compare_rows(site, name, committed, copy):
